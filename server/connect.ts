@@ -17,8 +17,8 @@ import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "..
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
 import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client-options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client-options.js";
-import { clientRoute } from "./backup/client-route.js";
-import { onlineBackup } from "./backup/online.js";
+import { clientRoute, shardRoutes } from "./backup/client-route.js";
+import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { nodeOf } from "./address-text.js";
 import { ClusterMembers } from "./cluster-members.js";
@@ -271,12 +271,18 @@ export class KvClient implements AsyncDisposable {
 
   /**
    * Streams a backup of all groups while the cluster runs. Only operators may. If the stream throws, discard its bytes.
+   * If the cluster holds a shard map, the backup covers the whole store, and no shard moves until the stream ends.
    * @throws BackupError from the stream, with a code such as NOT_PERMITTED, UNAVAILABLE or BACKUP_INTERRUPTED.
    * @example
    * await pipeline(client.backup(), createWriteStream("kv.backup", { mode: 0o600 }));
    */
   backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
-    return onlineBackup(clientRoute(this.#runtime, this.#discovery, this.#router, this.#fatalError), options);
+    const shards = shardRoutes(this.shards, this.#group, this.#discovery, (other) => other.#backupRoute());
+    return onlineBackup({ ...this.#backupRoute(), shards }, options);
+  }
+
+  #backupRoute(): BackupRoute {
+    return clientRoute(this.#runtime, this.#discovery, this.#router, this.#fatalError);
   }
 
   /** The ids of the nodes that `status` reports, as far as the client has learned them. See `ready`. */

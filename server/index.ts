@@ -8,7 +8,7 @@ export { BackupError, BackupFileError } from "./backup/errors.js";
 export type { BackupBytes, BackupHeader, GroupKind } from "./backup/format.js";
 export { inspectBackup, type BackupInspection, type InspectedGroup } from "./backup/inspect.js";
 export type { BackupOptions, BackupProgress, CommonBackupOptions } from "./backup/options.js";
-export { restore, type RestoreOptions, type RestoreReport } from "./backup/restore.js";
+export { restore, type RestoredCluster, type RestoreOptions, type RestoreReport } from "./backup/restore.js";
 export type { ClusterMembers, MemberChange, MemberChangeOptions } from "./cluster-members.js";
 export { MemberChangeError } from "./member-change.js";
 export type { MemberOverview, MemberProgress, MemberStatus } from "./member-overview.js";

@@ -10,5 +10,6 @@ export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";
 export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type ShardQuery } from "./protocol.js";
 export { GroupStore } from "./server/group-store.js";
+export { highestNumberIn, SavedStore, type NewStore } from "./server/rebase.js";
 export { ShardServer as NodeShardServer } from "./server/server.js";
 export type { Slot } from "./server/slot.js";

@@ -14,7 +14,7 @@ export const MAP_FOLDER = "map";
 export const STATE = `${MAP_FOLDER}/state/`;
 export const STORE_KEY = `${STATE}store`;
 export const CONFIG_KEY = `${STATE}config`;
-const CURRENT_KEY = `${STATE}current`;
+export const CURRENT_KEY = `${STATE}current`;
 /** While this key exists, no move begins. It has a lease. */
 export const PAUSE_KEY = `${STATE}paused`;
 export const PLACEMENTS = `${STATE}shards/`;
@@ -36,7 +36,7 @@ export interface Placement {
   readonly shard: number;
   /** The group that clients may call, or null before the shard has been created. */
   readonly owner: ShardGroup | null;
-  /** The number of owners that the shard has had. */
+  /** Rises by one with each owner of the shard. A restore raises it to the new first revision. */
   readonly epoch: number;
   /** The target of the move that has begun, or null. A move that has begun cannot be cancelled. */
   readonly to: ShardGroup | null;
@@ -84,11 +84,33 @@ export function groupsOf({
 }
 
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- each key of the map has its own type
-const parse = <T>(entry: Entry | null | undefined): T | undefined =>
+const parse = <T>(entry: Pick<Entry, "value"> | null | undefined): T | undefined =>
   entry ? (JSON.parse(String(entry.value)) as T) : undefined;
 const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];
 /** The condition that a key has not been written since a state was read. Only the pause is ever deleted. */
 const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
+
+/** Parses the keys of the map. Returns null if it has no first configuration. */
+export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revision: number): ShardMapState | null {
+  const byKey = new Map(entries.map((entry) => [entry.key, entry]));
+  const config = parse<ShardConfig>(byKey.get(CONFIG_KEY));
+  if (config === undefined) return null;
+  // The newest configuration has the current addresses of a group. A group that has left keeps those with which it was recorded.
+  const newest = new Map(config.groups.map((group) => [group.name, group]));
+  const resolve = (group: ShardGroup): ShardGroup => newest.get(group.name) ?? group;
+  const placements = config.shards.map((_, shard): Placement => {
+    const { owner, epoch, to } = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
+    const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
+    return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem };
+  });
+  const leftovers = entries.flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<Leftover>(entry) ?? []) : []));
+  return {
+    ...{ revision, config, placements, isPaused: byKey.has(PAUSE_KEY) },
+    store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
+    current: parse(byKey.get(CURRENT_KEY)) as number,
+    leftovers: leftovers.map((leftover) => ({ ...leftover, group: resolve(leftover.group) })),
+  };
+}
 
 export class ShardMap {
   readonly clerk: Clerk;
@@ -100,26 +122,7 @@ export class ShardMap {
   /** Reads the map. Returns null if it has no first configuration. */
   async tryRead(options: CallOptions): Promise<ShardMapState | null> {
     const { entries, revision } = await this.clerk.list(STATE, options);
-    const byKey = new Map(entries.map((entry) => [entry.key, entry]));
-    const config = parse<ShardConfig>(byKey.get(CONFIG_KEY));
-    if (config === undefined) return null;
-    // The newest configuration has the current addresses of a group. A group that has left keeps those with which it was recorded.
-    const newest = new Map(config.groups.map((group) => [group.name, group]));
-    const resolve = (group: ShardGroup): ShardGroup => newest.get(group.name) ?? group;
-    const placements = config.shards.map((_, shard): Placement => {
-      const { owner, epoch, to } = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
-      const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
-      return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem };
-    });
-    const leftovers = entries.flatMap((entry) =>
-      entry.key.startsWith(LEFTOVERS) ? (parse<Leftover>(entry) ?? []) : [],
-    );
-    return {
-      ...{ revision, config, placements, isPaused: byKey.has(PAUSE_KEY) },
-      store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
-      current: parse(byKey.get(CURRENT_KEY)) as number,
-      leftovers: leftovers.map((leftover) => ({ ...leftover, group: resolve(leftover.group) })),
-    };
+    return stateOf(entries, revision);
   }
 
   /** @throws NotShardedError */

@@ -1,8 +1,10 @@
 import type { Runtime } from "../../runtime/index.js";
+import type { ShardController, ShardGroup } from "../../shards/internal.js";
 import type { Discovery } from "../discovery.js";
 import type { Router } from "../router.js";
 import { NODE_GROUP } from "../settings.js";
-import type { BackupRoute } from "./online.js";
+import type { BackupRoute, ShardRoutes } from "./online.js";
+import type { Closable } from "./sharded.js";
 
 /** Returns a remote client's way to the nodes: direct, or through a node that forwards. */
 export function clientRoute(
@@ -20,6 +22,33 @@ export function clientRoute(
       const leader = reply?.leader ?? id;
       if (reply === null || !discovery.members.some((member) => member.id === leader)) discovery.refresh();
       return reply;
+    },
+  };
+}
+
+/** The members of `KvClient.shards` that a backup uses. */
+interface Shards<Client> {
+  controller(): ShardController;
+  connectTo(group: ShardGroup): Client;
+}
+
+/** Returns the ways from a client of `group` to the other clusters of a sharded store. */
+export function shardRoutes<Client extends Closable & { readonly shards: Shards<Client> }>(
+  shards: Shards<Client>,
+  group: string,
+  discovery: Discovery,
+  routeOf: (client: Client) => BackupRoute,
+): ShardRoutes {
+  return {
+    group,
+    onChange: (listener) => discovery.onChange(listener),
+    openMap: (name) => {
+      const other = name === group ? null : shards.connectTo({ name, servers: discovery.addresses, group: name });
+      return { controller: (other?.shards ?? shards).controller(), close: async () => other?.close() };
+    },
+    openCluster: (member) => {
+      const client = shards.connectTo(member);
+      return { route: routeOf(client), close: () => client.close() };
     },
   };
 }

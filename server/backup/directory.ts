@@ -27,6 +27,11 @@ export interface DirectoryBackupOptions extends CommonBackupOptions {
   readonly groups?: readonly string[] | undefined;
   /** The groups with a program's own state machine. Default: none. */
   readonly customGroups?: readonly string[] | undefined;
+  /**
+   * For a sharded store, whose map is in `dir`: the directory of one stopped node of each further cluster. Stop all clusters first.
+   * A backup that lacks a shard cannot be restored.
+   */
+  readonly shardDirs?: readonly string[] | undefined;
 }
 
 /** The fields of node.json that a backup needs. */
@@ -53,16 +58,17 @@ const names = listOf(nonEmpty, "group names");
  * await restore(backupFromDirectory("data/node-2"), { dataDir: "new", nodes });
  */
 export function backupFromDirectory(dir: string, options: DirectoryBackupOptions = {}): AsyncIterable<Uint8Array> {
-  checkOptions("backupFromDirectory", options, [...COMMON_OPTIONS, "groups", "customGroups"]);
+  checkOptions("backupFromDirectory", options, [...COMMON_OPTIONS, "groups", "customGroups", "shardDirs"]);
   const kinds = new Map<string, GroupKind>();
   for (const name of names(options.groups ?? [DEFAULT_GROUP], "groups")) kinds.set(name, "kv");
   for (const name of names(options.customGroups ?? [], "customGroups")) kinds.set(name, "custom");
   kinds.set(USERS_GROUP, "system");
-  return writeBackup(partsOf(nonEmpty(dir, "dir"), kinds, options, progressOf(options)));
+  const dirs = [nonEmpty(dir, "dir"), ...listOf(nonEmpty, "directories")(options.shardDirs ?? [], "shardDirs")];
+  return writeBackup(partsOf(dirs, kinds, options, progressOf(options)));
 }
 
 async function* partsOf(
-  given: string,
+  dirs: readonly string[],
   kinds: ReadonlyMap<string, GroupKind>,
   options: DirectoryBackupOptions,
   progress: ReturnType<typeof progressOf>,
@@ -74,41 +80,57 @@ async function* partsOf(
   check();
   const stopWatching = watchDeadline(realRuntime().clock, "backup", options, (limit) => (cancelled = limit(false)));
   try {
-    const dir = await nodeDirectory(given);
-    const node = await readNodeFile(dir);
-    const engine = (node.engine ?? "raft") as EngineName;
-    const groups = [];
     // All groups are read first, so that a damaged one is reported before any byte is written.
-    for (const name of await groupsIn(dir, node, kinds)) {
-      check();
-      const state = await readStored(join(dir, name), (old) => engines[engine].upgrade(old, node.nodes ?? []));
-      groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state) });
-    }
-    const about = {
-      createdAtMs: Date.now(),
-      source: "directory",
-      release: RELEASE,
-      clusterId: node.clusterId,
-    } as const;
-    yield { type: "header", header: { ...about, engine, groups: groups.map(({ name }) => name) } };
-    const total = groups.reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
-    for (const { name, snapshot, entries } of groups) {
-      const [index, term] = [snapshot?.index ?? 0, (snapshot?.about[0] as number | undefined) ?? 0];
-      yield { type: "group", group: { name, kind: kinds.get(name) as GroupKind, index, term } };
-      for await (const bytes of piecesOf(snapshot)) {
-        check();
-        progress(name, bytes.length, total);
-        yield { type: "snapshot", bytes };
-      }
-      for (const batch of batchesOf(entries)) {
-        check();
-        progress(name, bytesOf(batch), total);
-        yield { type: "entries", entries: batch };
+    const clusters: StoredCluster[] = [];
+    for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check));
+    const total = clusters
+      .flatMap(({ groups }) => groups)
+      .reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
+    const about = { createdAtMs: Date.now(), source: "directory", release: RELEASE } as const;
+    for (const [i, { clusterId, engine, groups }] of clusters.entries()) {
+      const header = { ...about, clusterId, engine, groups: groups.map(({ name }) => name) };
+      yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
+      for (const { name, snapshot, entries } of groups) {
+        const [index, term] = [snapshot?.index ?? 0, (snapshot?.about[0] as number | undefined) ?? 0];
+        yield { type: "group", group: { name, kind: kinds.get(name) as GroupKind, index, term } };
+        for await (const bytes of piecesOf(snapshot)) {
+          check();
+          progress(name, bytes.length, total);
+          yield { type: "snapshot", bytes };
+        }
+        for (const batch of batchesOf(entries)) {
+          check();
+          progress(name, bytesOf(batch), total);
+          yield { type: "entries", entries: batch };
+        }
       }
     }
   } finally {
     stopWatching?.();
   }
+}
+
+interface StoredCluster {
+  readonly clusterId: string;
+  readonly engine: EngineName;
+  readonly groups: { name: string; snapshot: StoredState["snapshot"]; entries: BackupEntry[] }[];
+}
+
+async function readCluster(
+  given: string,
+  kinds: ReadonlyMap<string, GroupKind>,
+  check: () => void,
+): Promise<StoredCluster> {
+  const dir = await nodeDirectory(given);
+  const node = await readNodeFile(dir);
+  const engine = (node.engine ?? "raft") as EngineName;
+  const groups: StoredCluster["groups"] = [];
+  for (const name of await groupsIn(dir, node, kinds)) {
+    check();
+    const state = await readStored(join(dir, name), (old) => engines[engine].upgrade(old, node.nodes ?? []));
+    groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state) });
+  }
+  return { clusterId: node.clusterId, engine, groups };
 }
 
 async function* piecesOf(snapshot: StoredState["snapshot"]): AsyncGenerator<Uint8Array> {

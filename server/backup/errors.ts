@@ -1,13 +1,14 @@
 import { KvraftError } from "../../runtime/index.js";
 
 /**
- * A backup file cannot be used. The code is `NOT_A_BACKUP`, `BACKUP_TRUNCATED`, `BACKUP_DAMAGED`, or `BACKUP_TOO_NEW` if a later
- * release wrote it.
+ * A backup file cannot be used. The code is `NOT_A_BACKUP`, `BACKUP_TRUNCATED`, `BACKUP_DAMAGED`, `BACKUP_TOO_NEW` if a later
+ * release wrote it, or `BACKUP_INCOMPLETE` if it has only a part of a sharded store.
  */
 export class BackupFileError extends KvraftError {}
 
 /**
- * A backup could not be taken. The code is `BACKUP_UNSUPPORTED` if a node's release has no online backup, and
- * `BACKUP_INTERRUPTED` if the sending node stopped or gave up on a stalled reader. Discard the bytes received so far.
+ * A backup could not be taken. The code is `BACKUP_UNSUPPORTED` if a node's release has no online backup or the backup
+ * would have only a part of a sharded store, and `BACKUP_INTERRUPTED` if the sending node stopped, the reader stalled or a shard moved.
+ * Discard the bytes received so far.
  */
 export class BackupError extends KvraftError {}

@@ -1,9 +1,10 @@
-// The backup file, format 1: a preamble, then numbered parts. docs/backup.md specifies the bytes.
+// The backup file: a preamble, then numbered parts. docs/backup.md specifies the bytes.
 //
 //   preamble   magic 8 | version 4 | crc 4
 //   part       type 1 | number 4 | length 4 | crc 4 | payload | crc 4
 //   order      header, then for each group: group, snapshot..., entries...; then the end mark
 //
+// Format 2 is that of a sharded store. It repeats the header and the groups for each further cluster. Other backups have format 1.
 // A payload's CRC continues that of the previous one, so a part from another backup does not fit in either.
 
 import { crc32 } from "node:zlib";
@@ -11,7 +12,8 @@ import { crc32 } from "node:zlib";
 import { concatBytes, decode, encode, InvalidArgumentError, isCount, SnapshotBlob } from "../../runtime/index.js";
 import { BackupFileError } from "./errors.js";
 
-export const BACKUP_FORMAT = 1;
+const ONE_CLUSTER = 1;
+const SEVERAL_CLUSTERS = 2;
 
 /** A backup's metadata. */
 export interface BackupHeader {
@@ -25,6 +27,8 @@ export interface BackupHeader {
   readonly engine: string;
   /** The names of the groups, in the order in which they follow. */
   readonly groups: readonly string[];
+  /** Set if the cluster holds a shard map, and the clusters of its groups follow in the file. */
+  readonly isSharded?: true;
 }
 
 /** A key/value store, the system group with the users, or a program's own state machine. */
@@ -83,7 +87,7 @@ export async function* writeBackup(
   };
   for await (const part of parts) {
     // The preamble waits for the header, so that a backup that cannot begin writes nothing.
-    if (number === 0) yield preamble();
+    if (number === 0) yield preamble(part.type === "header" && part.header.isSharded ? SEVERAL_CLUSTERS : ONE_CLUSTER);
     yield frame(TYPES[part.type], payloadOf(part));
   }
   yield frame(TYPES.end, new Uint8Array(0));
@@ -92,10 +96,10 @@ export async function* writeBackup(
 /** zlib resets the CRC if an empty buffer has no memory behind it. */
 const continueCrc = (crc: number, payload: Uint8Array): number => (payload.length === 0 ? crc : crc32(payload, crc));
 
-function preamble(): Uint8Array {
+function preamble(format: number): Uint8Array {
   const bytes = new Uint8Array(PREAMBLE_BYTES);
   bytes.set(MAGIC);
-  viewOf(bytes).setUint32(8, BACKUP_FORMAT);
+  viewOf(bytes).setUint32(8, format);
   viewOf(bytes).setUint32(12, crc32(bytes.subarray(0, 12)));
   return bytes;
 }
@@ -162,8 +166,8 @@ function checkPreamble(bytes: Uint8Array): void {
   if (bytes.length < PREAMBLE_BYTES) throw truncation(bytes.length);
   const version = viewOf(bytes).getUint32(8);
   if (viewOf(bytes).getUint32(12) !== crc32(bytes.subarray(0, 12))) throw damage("its preamble has a wrong checksum");
-  if (version <= BACKUP_FORMAT) return;
-  const what = `the backup has format ${version}, and this release reads up to ${BACKUP_FORMAT}`;
+  if (version <= SEVERAL_CLUSTERS) return;
+  const what = `the backup has format ${version}, and this release reads up to ${SEVERAL_CLUSTERS}`;
   throw new BackupFileError("BACKUP_TOO_NEW", `${what}; use the release that wrote it, or a later one`);
 }
 
@@ -206,6 +210,7 @@ function isEntry(value: unknown): value is BackupEntry {
 class Order {
   #names: readonly string[] = [];
   #groups = 0;
+  #isSharded = false;
   #last: BackupPart["type"] | null = null;
 
   get isComplete(): boolean {
@@ -213,10 +218,14 @@ class Order {
   }
 
   accepts(part: BackupPart): boolean {
-    const last = this.#last;
+    const [last, isComplete] = [this.#last, this.isComplete];
     this.#last = part.type;
-    if (part.type === "header") this.#names = part.header.groups;
-    if (part.type === "header" || last === null) return part.type === "header" && last === null;
+    if (part.type === "header") {
+      if (last === null) this.#isSharded = part.header.isSharded === true;
+      [this.#names, this.#groups] = [part.header.groups, 0];
+      return last === null || (this.#isSharded && isComplete);
+    }
+    if (last === null) return false;
     if (part.type === "group") return part.group.name === this.#names[this.#groups++];
     return last !== "header" && (part.type === "entries" || last !== "entries");
   }
@@ -276,25 +285,34 @@ export interface BackupGroup extends GroupHeader {
   readonly entries: readonly BackupEntry[];
 }
 
-export interface Backup {
+export interface BackupCluster {
   readonly header: BackupHeader;
   readonly groups: readonly BackupGroup[];
 }
 
+export interface Backup extends BackupCluster {
+  /** The further clusters of a sharded store. */
+  readonly others: readonly BackupCluster[];
+}
+
 /** Reads a backup into memory. It resolves only if the backup is whole. @throws BackupFileError */
 export async function readBackup(source: BackupBytes): Promise<Backup> {
-  let header: BackupHeader | undefined;
-  const found: { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] }[] = [];
+  type Found = { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] }[];
+  const clusters: { header: BackupHeader; found: Found }[] = [];
+  let found: Found = [];
   for await (const part of readParts(source)) {
-    if (part.type === "header") header = part.header;
+    if (part.type === "header") clusters.push({ header: part.header, found: (found = []) });
     else if (part.type === "group") found.push({ group: part.group, chunks: [], entries: [] });
     else if (part.type === "snapshot") found.at(-1)?.chunks.push(part.bytes);
     else for (const entry of part.entries) found.at(-1)?.entries.push(entry);
   }
-  const groups = found.map(({ group, chunks, entries }) => ({
-    ...group,
-    snapshot: chunks.length === 0 ? null : new SnapshotBlob(chunks),
-    entries,
+  const [first, ...others] = clusters.map((cluster) => ({
+    header: cluster.header,
+    groups: cluster.found.map(({ group, chunks, entries }) => ({
+      ...group,
+      snapshot: chunks.length === 0 ? null : new SnapshotBlob(chunks),
+      entries,
+    })),
   }));
-  return { header: header as BackupHeader, groups };
+  return { ...(first as BackupCluster), others };
 }

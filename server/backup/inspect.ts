@@ -8,6 +8,7 @@ import {
   withDeadline,
   type CallOptions,
 } from "../../runtime/index.js";
+import { MAP_SHARD } from "../../shards/internal.js";
 import {
   chunksOf,
   readBackup,
@@ -16,7 +17,7 @@ import {
   type BackupHeader,
   type GroupKind,
 } from "./format.js";
-import { replayStore, replaySystem } from "./restore-groups.js";
+import { Replayed, type ReplayedCluster } from "./replayed.js";
 
 /** The contents of one group of a backup, as a restore would find them. */
 export interface InspectedGroup {
@@ -34,6 +35,16 @@ export interface InspectedGroup {
     readonly revision: number;
     readonly jobs: readonly { readonly name: string; readonly lastRunMs: number }[];
   } | null;
+  /**
+   * Set if the group is part of a sharded store. `name` is its name there, or null if it only holds the map. If the backup does not
+   * cover that store, `isCovered` is false, and `store` counts none of the shards.
+   */
+  readonly sharding?: {
+    readonly name: string | null;
+    readonly hasMap: boolean;
+    readonly isCovered: boolean;
+    readonly shards: readonly number[];
+  };
 }
 
 /** The result of `inspectBackup`. */
@@ -43,6 +54,14 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
   readonly sha256: string;
   readonly groups: readonly InspectedGroup[];
   readonly users: readonly string[];
+  /** Set for a sharded store: its number of shards, its newest configuration, and its clusters other than the one with the map. */
+  readonly shards?: {
+    readonly count: number;
+    readonly config: number;
+    readonly clusters: readonly Pick<BackupInspection, "clusterId" | "engine" | "groups">[];
+  };
+  /** Set if `restore` would refuse the backup, because it has only a part of a sharded store. It gives the reason. */
+  readonly problem?: string;
 }
 
 /**
@@ -59,7 +78,8 @@ export async function inspectBackup(backup: BackupBytes, options: CallOptions = 
   );
 }
 
-async function inspect(backup: BackupBytes, signal: AbortSignal | undefined): Promise<BackupInspection> {
+/** Does the work of `inspectBackup`, without a clock. */
+export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promise<BackupInspection> {
   const hash = createHash("sha256");
   let bytes = 0;
   async function* hashed(): AsyncGenerator<Uint8Array> {
@@ -70,18 +90,36 @@ async function inspect(backup: BackupBytes, signal: AbortSignal | undefined): Pr
       yield chunk;
     }
   }
-  const found = await readBackup(hashed());
-  const groups: InspectedGroup[] = [];
-  for (const group of found.groups) groups.push(await inspectGroup(group));
-  const system = found.groups.find(({ kind }) => kind === "system");
-  const users = system === undefined ? [] : (await replaySystem(system)).users;
-  return { ...found.header, bytes, sha256: hash.digest("hex"), groups, users };
+  const replayed = await Replayed.of(await readBackup(hashed()));
+  const { users, sharded, problem } = replayed;
+  const [first, ...others] = replayed.clusters;
+  const groupsOf = (cluster: ReplayedCluster): InspectedGroup[] =>
+    cluster.groups.map((group) => inspectGroup(replayed, cluster, group));
+  const clusters = others.map((each) => ({
+    clusterId: each.header.clusterId,
+    engine: each.header.engine,
+    groups: groupsOf(each),
+  }));
+  const config = sharded?.state.config;
+  return {
+    ...first.header,
+    ...{ bytes, sha256: hash.digest("hex"), groups: groupsOf(first), users },
+    ...(config && { shards: { count: config.shards.length, config: config.number, clusters } }),
+    ...(problem !== null && { problem }),
+  };
 }
 
-async function inspectGroup(group: BackupGroup): Promise<InspectedGroup> {
+function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: BackupGroup): InspectedGroup {
   const { name, kind, index, snapshot, entries } = group;
   const sizes = { lastIndex: index + entries.length, snapshotBytes: snapshot?.length ?? 0, entries: entries.length };
-  if (kind !== "kv") return { name, kind, ...sizes, store: null };
-  const { keys, leases, revision, jobs } = await replayStore(group);
-  return { name, kind, ...sizes, store: { keys, leases, revision, jobs } };
+  const found = stores.find((each) => each.name === name);
+  if (found === undefined) return { name, kind, ...sizes, store: null };
+  const inspected = { name, kind, ...sizes, store: replayed.contentsOf(found) };
+  const { enrollment, mapOf, slots } = found.store;
+  if (enrollment === null && !mapOf) return inspected;
+  const isCovered = !replayed.isForeign(found);
+  const kept = replayed.sharded?.shardsOf(found.store) ?? [];
+  const held = [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving");
+  const shards = (isCovered ? kept : held).map(([shard]) => shard).sort((a, b) => a - b);
+  return { ...inspected, sharding: { name: enrollment?.member[1] ?? null, hasMap: Boolean(mapOf), isCovered, shards } };
 }

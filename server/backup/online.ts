@@ -1,14 +1,26 @@
 // The receiving side of an online backup (protocol.ts). It finds each group's leader, pulls one piece whenever the reader of the
 // stream asks for more, and writes the file format. Remote clients and nodes differ only in their `BackupRoute`.
+// If the cluster holds a shard map, the clusters of the store's groups follow it in the same file (sharded.ts).
 
-import { checkOptions, KvraftError, number, refusal, watchDeadline, withDeadline } from "../../runtime/index.js";
+import {
+  checkOptions,
+  KvraftError,
+  number,
+  onAbort,
+  refusal,
+  watchDeadline,
+  withDeadline,
+} from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
+import type { ShardController, ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../release.js";
 import { BackupError } from "./errors.js";
 import { writeBackup, type BackupPart } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type BackupOptions } from "./options.js";
-import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan } from "./protocol.js";
+import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type PlannedGroup } from "./protocol.js";
+import { IDLE_MS } from "./sender.js";
+import { inGroup, PausedStore, type Closable } from "./sharded.js";
 
 /** The way to the nodes of a cluster. */
 export interface BackupRoute {
@@ -19,6 +31,19 @@ export interface BackupRoute {
   call<R>(id: number, method: string, args: unknown): Promise<R | null>;
   /** Returns an error if retrying cannot help, for example because the client is closed. */
   fatalError(): Error | null;
+  /** Absent if the route cannot leave its cluster. */
+  readonly shards?: ShardRoutes;
+}
+
+/** The ways from the cluster with a shard map to the rest of the store. */
+export interface ShardRoutes {
+  /** The client's own group. Its map is the one to back up if the cluster holds several. */
+  readonly group: string;
+  /** Calls `listener` whenever `fatalError` may have a new result. Returns the function that unsubscribes it. */
+  onChange(listener: () => void): () => void;
+  /** Returns a controller of the map in one of the cluster's groups. */
+  openMap(group: string): Closable & { readonly controller: ShardController };
+  openCluster(group: ShardGroup): Closable & { readonly route: BackupRoute };
 }
 
 const REQUEST_TIMEOUT_MS = 30_000;
@@ -41,7 +66,8 @@ export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): A
 }
 
 class Download {
-  readonly #route: BackupRoute;
+  /** The route to the cluster that is being copied. */
+  #route: BackupRoute;
   readonly #options: CallOptions;
   readonly #requestTimeoutMs: number;
   readonly #progress: ReturnType<typeof progressOf>;
@@ -50,6 +76,10 @@ class Download {
   /** The token of the current capture, and the nodes that may hold one under it. */
   #token = "";
   readonly #holders = new Set<number>();
+  /** The pause and the connections of a sharded store's backup, in the order in which they were opened. */
+  readonly #opened: Closable[] = [];
+  #createdAtMs = 0;
+  #totalBytes = 0;
 
   constructor(route: BackupRoute, options: BackupOptions) {
     const { requestTimeoutMs = REQUEST_TIMEOUT_MS } = options;
@@ -63,37 +93,121 @@ class Download {
     const { runtime } = this.#route;
     const refused = refusal("backup", this.#options);
     if (refused !== undefined) throw refused;
-    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => {
-      this.#cancelled.abort(limit(false));
-      // The reader may never ask for another part, so the generator's cleanup may never run.
-      void this.#release();
-    });
+    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => this.#cancel(limit(false)));
     try {
-      const createdAtMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
-      const [, { clusterId, engine, groups }] = await this.#find<Plan>("Plan", [], "no node has answered");
-      const about = { createdAtMs, source: "online", release: RELEASE, clusterId, engine } as const;
-      yield { type: "header", header: { ...about, groups: groups.map(({ name }) => name) } };
-      const totalBytes = groups.reduce((sum, { bytes }) => sum + bytes, 0);
-      for (const group of groups) yield* this.#group(group, totalBytes);
+      this.#createdAtMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+      const plan = await this.#plan();
+      this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
+      const maps = plan.groups.filter(({ role }) => role?.hasMap);
+      const map = maps.find(({ name }) => name === this.#route.shards?.group) ?? maps[0];
+      if (map === undefined) yield* this.#cluster(unlessOnlyShards(plan), null);
+      else yield* this.#unlessStalled(this.#store(plan, map));
     } finally {
       stopWatching?.();
-      await this.#release();
+      await this.#close();
     }
   }
 
-  async *#group({ name, kind }: Plan["groups"][number], totalBytes: number): AsyncGenerator<BackupPart> {
+  #cancel(error: Error): void {
+    this.#cancelled.abort(error);
+    // The reader may never ask for another part, so the generator's cleanup may never run.
+    void this.#close();
+  }
+
+  async #close(): Promise<void> {
+    await this.#release();
+    for (const each of this.#opened.splice(0).reverse()) await each.close();
+  }
+
+  #open<T extends Closable>(each: T): T {
+    this.#opened.push(each);
+    return each;
+  }
+
+  async #plan(): Promise<Plan> {
+    return (await this.#find<Plan>("Plan", [], "no node has answered"))[1];
+  }
+
+  /** Yields the map's cluster, and then each cluster with a group that the backup still lacks. */
+  async *#store(plan: Plan, map: PlannedGroup): AsyncGenerator<BackupPart> {
+    const home = this.#route;
+    const { shards } = home;
+    if (shards === undefined) {
+      const advice = "use `kvraft backup`, or backup() of a client from connect()";
+      throw new BackupError(
+        "BACKUP_UNSUPPORTED",
+        `this store is sharded, and a node backs up only its own cluster; ${advice}`,
+      );
+    }
+    // Closing the client must also close the connections to the other clusters.
+    const unsubscribe = shards.onChange(() => {
+      const error = home.fatalError();
+      if (error !== null) this.#cancel(error);
+    });
+    this.#open({ close: async () => unsubscribe() });
+    const { controller } = this.#open(shards.openMap(map.name));
+    const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requestTimeoutMs));
+    await store.begin().finally(() => this.#check());
+    const local = new Set(plan.groups.map(({ role }) => role?.member?.[1]));
+    for (const { group, bytes } of store.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
+    // A restore takes the first map in the file for that of the store.
+    yield* this.#cluster({ ...plan, groups: [map, ...plan.groups.filter((each) => each !== map)] }, store, true);
+    for (const { group } of store.groups) {
+      if (store.has(group)) continue;
+      this.#check();
+      this.#route = this.#open(shards.openCluster(group)).route;
+      try {
+        yield* this.#cluster(await this.#plan(), store);
+      } catch (error) {
+        throw this.#cancelled.signal.aborted ? error : inGroup(group, error);
+      }
+      await store.check(group);
+    }
+    await store.finish().finally(() => this.#cancelled.signal.throwIfAborted());
+  }
+
+  /** Cancels the backup if the reader stalls, which would otherwise keep the mover paused for as long as this process lives. */
+  async *#unlessStalled(parts: AsyncIterable<BackupPart>): AsyncGenerator<BackupPart> {
+    const { clock } = this.#route.runtime;
+    const what = `the reader has taken nothing for ${IDLE_MS} ms, so shards may move again; take the backup again`;
+    for await (const part of parts) {
+      const timer = clock.setTimeout(() => this.#cancel(new BackupError("BACKUP_INTERRUPTED", what)), IDLE_MS);
+      const release = onAbort(this.#cancelled.signal, () => clock.clearTimeout(timer));
+      try {
+        yield part;
+      } finally {
+        release();
+        clock.clearTimeout(timer);
+      }
+    }
+  }
+
+  async *#cluster(plan: Plan, store: PausedStore | null, isSharded = false): AsyncGenerator<BackupPart> {
+    const { clusterId, engine, groups } = plan;
+    const about = { createdAtMs: this.#createdAtMs, source: "online", release: RELEASE, clusterId, engine } as const;
+    yield {
+      type: "header",
+      header: { ...about, groups: groups.map(({ name }) => name), ...(isSharded && { isSharded }) },
+    };
+    for (const group of groups) yield* this.#group(group, store);
+  }
+
+  async *#group({ name, kind, role: planned }: PlannedGroup, store: PausedStore | null): AsyncGenerator<BackupPart> {
     this.#token = randomToken(this.#route.runtime);
-    const [id, { index, term }] = await this.#find<Opened>(
+    const [id, { index, term, role }] = await this.#find<Opened>(
       "Open",
       [this.#token, name],
       `group "${name}" has no leader`,
     );
+    if (role !== undefined && planned === undefined && store === null)
+      throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
+    if (role !== undefined) store?.onCaptured(name, role);
     yield { type: "group", group: { name, kind, index, term } };
     for (let next = 0, isLast = false; !isLast; next++) {
       const piece = await this.#pull(id, next);
       isLast = piece.isLast;
       if (isLast) await this.#release();
-      this.#progress(name, piece.bytes.length, totalBytes);
+      this.#progress(name, piece.bytes.length, this.#totalBytes);
       yield { type: "snapshot", bytes: piece.bytes };
     }
   }
@@ -183,6 +297,16 @@ class Download {
     };
     await Promise.allSettled(holders.map(close));
   }
+}
+
+/** Refuses a cluster that has nothing but groups with shards, because their backup could not be restored without the map's. */
+function unlessOnlyShards(plan: Plan): Plan {
+  const groups = plan.groups.filter(({ kind }) => kind !== "system");
+  const { member, mapAddress } = groups[0]?.role ?? {};
+  if (!member || groups.some(({ role }) => role === undefined)) return plan;
+  const what = `this cluster is group ${JSON.stringify(member[1])} of a sharded store, and cannot be restored alone`;
+  const advice = `back up the whole store from the cluster with the shard map${mapAddress ? ` (${mapAddress})` : ""}`;
+  throw new BackupError("BACKUP_UNSUPPORTED", `${what}; ${advice}`);
 }
 
 function unsupported(id: number): BackupError {

@@ -7,16 +7,35 @@ import type { GroupKind } from "./format.js";
 
 export const BACKUP_SERVICE = "Backup";
 
+/** A group's part in a sharded store. */
+export interface ShardRole {
+  readonly hasMap: boolean;
+  /** The id of the store that the group has joined, and its name there. */
+  readonly member: readonly [store: string, name: string] | null;
+  readonly mapAddress: string;
+  readonly serving: readonly (readonly [shard: number, epoch: number])[];
+}
+
+export interface PlannedGroup {
+  readonly name: string;
+  readonly kind: GroupKind;
+  /** An estimate of the size of the group's snapshot. */
+  readonly bytes: number;
+  /** Absent unless the group is part of a sharded store. It is out of date if the node lags. */
+  readonly role?: ShardRole;
+}
+
 export interface Plan {
   readonly clusterId: string;
   readonly engine: string;
-  /** `bytes` estimates the size of the group's snapshot. */
-  readonly groups: readonly { readonly name: string; readonly kind: GroupKind; readonly bytes: number }[];
+  readonly groups: readonly PlannedGroup[];
 }
 
 export interface Opened {
   readonly index: number;
   readonly term: number;
+  /** The role at the moment of the capture. */
+  readonly role?: ShardRole;
 }
 
 export interface Piece {

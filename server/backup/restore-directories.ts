@@ -1,4 +1,4 @@
-// Writes the data directories of a restored cluster.
+// Writes the data directories of a restored cluster, or of all clusters of a sharded store.
 //
 // A node must never start on half of a restore, nor on an empty directory beside full ones. So each directory first gets a
 // node.json that no release accepts. Then all logs are written, and only then the real node.json files. A restore that fails
@@ -30,6 +30,10 @@ export interface NewCluster {
   readonly clusterId: string;
   readonly engine: EngineName;
   readonly instanceId: string;
+  readonly groups: readonly FirstState[];
+}
+
+export interface WriteContext {
   readonly runtime: Runtime;
   readonly disk: Disk;
   /** Throws if the restore has been cancelled. */
@@ -39,6 +43,9 @@ export interface NewCluster {
 const IDENTITY = "node.json";
 
 export const nodeDirectory = (dataDir: string, id: number): string => join(dataDir, `node-${id}`);
+
+const directoriesOf = ({ dataDir, ids }: Pick<NewCluster, "dataDir" | "ids">): string[] =>
+  ids.map((id) => nodeDirectory(dataDir, id));
 
 const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
 
@@ -70,10 +77,10 @@ async function identityIn(directory: string, disk: Disk): Promise<{ format?: unk
 }
 
 /** @throws WrongDirectoryError if a node's directory holds anything but the remains of an unfinished restore. */
-export async function checkEmpty(dataDir: string, ids: readonly number[], disk: Disk): Promise<void> {
+export async function checkEmpty(clusters: readonly Pick<NewCluster, "dataDir" | "ids">[], disk: Disk): Promise<void> {
   const crashed = new Set<unknown>();
   const used = new Map<string, unknown>();
-  for (const directory of ids.map((id) => nodeDirectory(dataDir, id))) {
+  for (const directory of clusters.flatMap(directoriesOf)) {
     const files = await filesIn(directory, disk);
     if (files.every((file) => file === `${IDENTITY}.tmp`)) continue;
     const { format, instanceId } = await identityIn(directory, disk);
@@ -92,9 +99,10 @@ export async function checkEmpty(dataDir: string, ids: readonly number[], disk: 
 }
 
 /** Writes the directory of every node. @throws WrongDirectoryError, DirectoryLockedError, DiskFullError, DiskFailedError */
-export async function writeCluster(cluster: NewCluster, groups: readonly FirstState[]): Promise<void> {
-  const { dataDir, ids, disk } = cluster;
-  const directories = ids.map((id) => new Directory(nodeDirectory(dataDir, id), disk));
+export async function writeClusters(clusters: readonly NewCluster[], context: WriteContext): Promise<void> {
+  const { disk } = context;
+  const { dataDir } = clusters[0] as NewCluster;
+  const directories = clusters.flatMap(directoriesOf).map((path) => new Directory(path, disk));
   const locks: DiskLock[] = [];
   try {
     for (const { path } of directories) {
@@ -102,8 +110,8 @@ export async function writeCluster(cluster: NewCluster, groups: readonly FirstSt
       locks.push(await disk.lock(path));
     }
     // Reading the backup may have taken minutes since the first check.
-    await checkEmpty(dataDir, ids, disk);
-    await fill(cluster, directories, groups).catch(async (error: unknown) => {
+    await checkEmpty(clusters, disk);
+    await fill(clusters, directories, context).catch(async (error: unknown) => {
       // If this fails too, what is left cannot be started, and the next restore removes it.
       await undo(directories).catch(() => {});
       throw error;
@@ -117,21 +125,27 @@ export async function writeCluster(cluster: NewCluster, groups: readonly FirstSt
 }
 
 async function fill(
-  cluster: NewCluster,
+  clusters: readonly NewCluster[],
   directories: readonly Directory[],
-  groups: readonly FirstState[],
+  context: WriteContext,
 ): Promise<void> {
-  const marker = Buffer.from(`${JSON.stringify({ format: UNFINISHED, instanceId: cluster.instanceId })}\n`);
-  for (const directory of directories) await (await directory.create(IDENTITY, [marker])).close();
-  for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
-  for (const { path } of directories) {
-    for (const group of groups) await writeGroup(cluster, join(path, group.name), group);
+  const { runtime, disk } = context;
+  for (const cluster of clusters) {
+    const marker = Buffer.from(`${JSON.stringify({ format: UNFINISHED, instanceId: cluster.instanceId })}\n`);
+    for (const directory of directoriesOf(cluster).map((path) => new Directory(path, disk)))
+      await (await directory.create(IDENTITY, [marker])).close();
   }
-  cluster.checkCancelled();
-  const { dataDir, ids, clusterId, instanceId, engine, runtime, disk } = cluster;
-  const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
-  for (const myid of ids) {
-    await writeRestoredIdentity(nodeDirectory(dataDir, myid), { clusterId, instanceId, engine, myid, members }, disk);
+  for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+  for (const cluster of clusters) {
+    for (const path of directoriesOf(cluster))
+      for (const group of cluster.groups) await writeGroup({ ...cluster, ...context }, join(path, group.name), group);
+  }
+  context.checkCancelled();
+  for (const { dataDir, ids, clusterId, instanceId, engine } of clusters) {
+    const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
+    for (const myid of ids) {
+      await writeRestoredIdentity(nodeDirectory(dataDir, myid), { clusterId, instanceId, engine, myid, members }, disk);
+    }
   }
 }
 
@@ -147,7 +161,7 @@ async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string)
   }
 }
 
-async function writeGroup(cluster: NewCluster, dir: string, group: FirstState): Promise<void> {
+async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group: FirstState): Promise<void> {
   const { engine, ids, disk, runtime, checkCancelled } = cluster;
   const { index, entries } = group;
   // A storage waits for free space, but a restore should fail instead.

@@ -3,9 +3,10 @@
 
 import { decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryType } from "../../consensus/index.js";
-import { highestNumberOf, JOBS, KvStore, oldFormat, rebasedSnapshot } from "../../kvraft/internal.js";
+import { JOBS, oldFormat, type KvStore } from "../../kvraft/internal.js";
 import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
+import { GroupStore } from "../../shards/internal.js";
 import { SystemState } from "../system-state.js";
 import { BackupFileError } from "./errors.js";
 import type { BackupEntry, BackupGroup } from "./format.js";
@@ -65,32 +66,35 @@ function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
 /** A key/value group of a backup. */
 export interface ReplayedStore {
   readonly name: string;
-  readonly keys: number;
-  readonly leases: number;
-  readonly revision: number;
-  /** The highest revision or version in the backup. */
-  readonly highest: number;
-  /** The progress of each job of `every`. */
-  readonly jobs: readonly { readonly name: string; readonly lastRunMs: number }[];
-  rebase(floor: number, skipsMissedJobs: boolean): FirstState;
+  readonly store: GroupStore;
+  /** Returns the group's first state, in which `state` is the snapshot of the store. */
+  beginWith(state: () => Iterable<Uint8Array>): FirstState;
 }
 
 export async function replayStore(group: BackupGroup): Promise<ReplayedStore> {
-  const store = new KvStore(0);
+  const store = new GroupStore(0);
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
-  const jobs: ReplayedStore["jobs"][number][] = [];
+  return { name: group.name, store, beginWith: (state) => compacted(group, sessions.snapshot(), state) };
+}
+
+/** The progress of a job of `every`. */
+export interface Job {
+  readonly name: string;
+  readonly lastRunMs: number;
+}
+
+export function jobsOf(store: KvStore): Job[] {
+  const jobs: Job[] = [];
   for (const { key, value } of store.entries()) {
     const isProgress = key.startsWith(JOBS) && key.endsWith(PROGRESS_KEY) && typeof value === "string";
     if (!isProgress || !/^-?\d+$/.test(value)) continue;
     jobs.push({ name: key.slice(JOBS.length, -PROGRESS_KEY.length), lastRunMs: Number(value) });
   }
-  const rebase = (floor: number, skipsMissedJobs: boolean): FirstState => {
-    const dropped = new Set(skipsMissedJobs ? jobs.map(({ name }) => JOBS + name + PROGRESS_KEY) : []);
-    return compacted(group, sessions.snapshot(), () => rebasedSnapshot(store, floor, dropped));
-  };
-  const { size: keys, leases, revision } = store;
-  return { name: group.name, keys, leases: leases.size, revision, highest: highestNumberOf(store), jobs, rebase };
+  return jobs;
 }
+
+export const progressKeysOf = (store: KvStore): Set<string> =>
+  new Set(jobsOf(store).map(({ name }) => JOBS + name + PROGRESS_KEY));
 
 /** Keeps the users of the system group, and forgets the members that it wants, which are those of the old cluster. */
 export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {

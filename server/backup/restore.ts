@@ -5,20 +5,27 @@ import {
   boolean,
   checkOptions,
   integer,
+  mustBe,
   nonEmpty,
   readText,
   realRuntime,
   TimeoutError,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
+import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
+import { randomToken } from "../../service/internal.js";
+import { highestNumberIn, type NewStore } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { ConfigError, configured } from "../config-error.js";
 import { newInstanceId } from "../instance.js";
 import { nodeSettings, type EngineName, type NodeAddress } from "../settings.js";
 import { expandHome } from "../typed-files.js";
+import { BackupFileError } from "./errors.js";
 import { readBackup, type BackupBytes, type BackupHeader } from "./format.js";
-import { checkEmpty, nodeDirectory, writeCluster } from "./restore-directories.js";
-import { keepCustom, replayStore, replaySystem, type FirstState, type ReplayedStore } from "./restore-groups.js";
+import { Replayed, type ReplayedCluster } from "./replayed.js";
+import { checkEmpty, nodeDirectory, writeClusters, type NewCluster } from "./restore-directories.js";
+import { keepCustom, progressKeysOf, type FirstState } from "./restore-groups.js";
+import { groupsAt, placeClusters, serversOf, type Destination, type PlacedCluster } from "./restore-shards.js";
 
 /** The options of `restore`. */
 export interface RestoreOptions extends CallOptions {
@@ -26,6 +33,12 @@ export interface RestoreOptions extends CallOptions {
   readonly dataDir: string;
   /** The nodes of the new cluster, as `startNode` takes them. Default: the one node that `openStore` runs. */
   readonly nodes?: readonly NodeAddress[] | string | undefined;
+  /**
+   * For a sharded store: the nodes of each group's new cluster, by the group's name. `nodes` is the cluster with the map. A
+   * cluster with a group is written to `dataDir/NAME`. If a cluster runs several groups, name one of them.
+   * @example { east: "1=a:7001,2=b:7001,3=c:7001", west: "1=d:7001,2=e:7001,3=f:7001" }
+   */
+  readonly shardGroups?: Readonly<Record<string, readonly NodeAddress[] | string>> | undefined;
   /** Default: the engine of the cluster that the backup was taken from. */
   readonly engine?: EngineName | undefined;
   /** Default: the `clusterId` of the cluster that the backup was taken from. */
@@ -42,22 +55,36 @@ export interface RestoreOptions extends CallOptions {
   readonly disk?: Disk | undefined;
 }
 
-/** The result of `restore`, with the things that an operator should check before the nodes start. */
-export interface RestoreReport {
-  /** When, how and from which cluster the backup was taken. */
-  readonly backup: BackupHeader;
+/** A cluster that `restore` has written. */
+export interface RestoredCluster {
   readonly clusterId: string;
   readonly engine: EngineName;
   /** Tells the new cluster from the old one, and from other restores. */
   readonly instanceId: string;
   /** The directory of each node. Copy it to that node's machine. */
   readonly nodes: readonly { readonly id: number; readonly directory: string }[];
-  /** The first revision of the new cluster, and the version of every key. */
-  readonly revision: number;
   /** The key/value groups, as the backup has them. */
   readonly stores: readonly { readonly group: string; readonly keys: number; readonly leases: number }[];
   /** The groups of a program's own state machines, whose state is unchanged. */
   readonly customGroups: readonly string[];
+  /** Set if the cluster has groups of the restored sharded store: each one's name in the store and in the cluster, and its shards. */
+  readonly shardGroups?: readonly {
+    readonly name: string;
+    readonly group: string;
+    readonly shards: readonly number[];
+  }[];
+  /** Set if key/value groups were left empty, because they are part of a sharded store that the backup does not cover. */
+  readonly emptiedGroups?: readonly string[];
+}
+
+/** The result of `restore`, with the things that an operator should check before the nodes start. */
+export interface RestoreReport extends RestoredCluster {
+  /** When, how and from which cluster the backup was taken. */
+  readonly backup: BackupHeader;
+  /** The first revision of the new cluster, and the version of every key. */
+  readonly revision: number;
+  /** Set for a sharded store: its clusters other than the one with the map. */
+  readonly shardClusters?: readonly RestoredCluster[];
   /** The jobs of `every`, with the start of the last period that the backup knows to be done. */
   readonly jobs: readonly { readonly group: string; readonly name: string; readonly lastRunMs: number }[];
   /** Whether the jobs begin anew. Otherwise they run again for periods after `lastRunMs`. */
@@ -66,7 +93,9 @@ export interface RestoreReport {
   readonly users: readonly string[];
 }
 
-const OPTIONS = "dataDir nodes engine clusterId above skipMissedJobs runtime disk signal timeoutMs".split(" ");
+const OPTIONS = "dataDir nodes shardGroups engine clusterId above skipMissedJobs runtime disk signal timeoutMs".split(
+  " ",
+);
 /** A cluster gives out fewer revisions than this, so the time of day stays ahead of every cluster's revision. */
 const REVISIONS_PER_MS = 1000;
 /** This leaves 10^15 revisions before numbers stop being exact. */
@@ -77,7 +106,8 @@ const MAX_SKEW_MS = 60_000;
 /**
  * Makes a new cluster from a backup, offline: writes `dataDir/node-ID` for every node. Its size, ids and engine may differ from
  * the old cluster's. Revisions, versions and fencing tokens continue above all that the old cluster has given out. The backup is
- * read into memory and checked before anything is written, and a restore that fails removes what it wrote.
+ * read into memory and checked before anything is written, and a restore that fails removes what it wrote. The backup of a sharded
+ * store makes all of its clusters at once, and needs `shardGroups`.
  *
  * @example
  * import { createReadStream } from "node:fs";
@@ -87,7 +117,7 @@ const MAX_SKEW_MS = 60_000;
  * DirectoryLockedError; DiskFullError; DiskFailedError; AbortError; TimeoutError
  */
 export async function restore(backup: BackupBytes, options: RestoreOptions): Promise<RestoreReport> {
-  const { dataDir, ids, above, skipMissedJobs, ...chosen } = configured(() => resolveOptions(options));
+  const { above, skipMissedJobs, ...chosen } = configured(() => resolveOptions(options));
   const { runtime = realRuntime(), disk = nodeDisk, signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
   const deadline = clock.now() + timeoutMs;
@@ -98,50 +128,86 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   checkCancelled();
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
-  await checkEmpty(dataDir, ids, disk);
+  await checkEmpty([{ dataDir: chosen.dataDir, ids: idsOf(chosen.nodes) }], disk);
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
-  const { header, groups } = await withDeadline(clock, "restore", limits, readBackup(backup)).catch(
-    (error: unknown) => {
-      // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
-      checkCancelled();
-      throw error;
-    },
-  );
+  const file = await withDeadline(clock, "restore", limits, readBackup(backup)).catch((error: unknown) => {
+    // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
+    checkCancelled();
+    throw error;
+  });
 
-  const stores: ReplayedStore[] = [];
-  const states: FirstState[] = [];
-  const users: string[] = [];
-  for (const group of groups) {
-    if (group.kind === "kv") stores.push(await replayStore(group));
-    else if (group.kind === "custom") states.push(await keepCustom(group));
-    else {
-      const system = await replaySystem(group);
-      states.push(system.state);
-      users.push(...system.users);
-    }
-  }
+  const { header } = file;
+  const replayed = await Replayed.of(file);
+  const { problem, sharded } = replayed;
+  if (problem !== null) throw new BackupFileError("BACKUP_INCOMPLETE", problem);
+  const placed = placeClusters(replayed, chosen);
+  const stores = replayed.clusters.flatMap((cluster) => cluster.stores);
   // A fixed step above the backup's revision would repeat numbers at the second restore from one file. The time of day does not.
   const nowMs = Math.floor(runtime.timeOfDay?.() ?? clock.now());
-  const known = Math.max(above, ...stores.map(({ highest }) => highest));
+  const known = Math.max(above, ...stores.map(({ store }) => highestNumberIn(store)));
   const floor = Math.max(known + 1, nowMs * REVISIONS_PER_MS);
   if (nowMs < header.createdAtMs - MAX_SKEW_MS && options.above === undefined) throw clockBehind(header, nowMs);
-  states.push(...stores.map((store) => store.rebase(floor, skipMissedJobs)));
 
-  const { clusterId = header.clusterId, engine = configured(() => nodeSettings.engine(header.engine, "engine")) } =
-    chosen;
-  const cluster = { clusterId, engine, instanceId: newInstanceId(floor, runtime) };
+  const next: NewStore = {
+    id: sharded === null ? "" : randomToken(runtime),
+    floor,
+    address: serversOf(placed[0] as PlacedCluster).join(","),
+    groups: groupsAt(placed),
+    droppedFrom: (store: KvStore) => (skipMissedJobs ? progressKeysOf(store) : new Set()),
+  };
+  const clusters: NewCluster[] = [];
+  for (const { cluster, dataDir, nodes, clusterId } of placed) {
+    const engine = chosen.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
+    const groups = await firstStates(replayed, cluster, next);
+    clusters.push({ dataDir, ids: idsOf(nodes), clusterId, engine, instanceId: newInstanceId(floor, runtime), groups });
+  }
   checkCancelled();
-  await writeCluster({ ...cluster, dataDir, ids, runtime, disk, checkCancelled }, states);
+  await writeClusters(clusters, { runtime, disk, checkCancelled });
+  const [first, ...others] = replayed.clusters.map((each, i) => describe(replayed, each, clusters[i] as NewCluster));
   return {
     backup: header,
-    ...cluster,
-    nodes: ids.map((id) => ({ id, directory: nodeDirectory(dataDir, id) })),
+    ...(first as RestoredCluster),
     revision: floor,
-    stores: stores.map(({ name, keys, leases }) => ({ group: name, keys, leases })),
-    customGroups: groups.filter(({ kind }) => kind === "custom").map(({ name }) => name),
-    jobs: stores.flatMap(({ name, jobs }) => jobs.map((job) => ({ group: name, ...job }))),
+    ...(sharded !== null && { shardClusters: others }),
+    jobs: stores.flatMap((each) => replayed.contentsOf(each).jobs.map((job) => ({ group: each.name, ...job }))),
     areMissedJobsSkipped: skipMissedJobs,
-    users,
+    users: replayed.users,
+  };
+}
+
+const idsOf = (nodes: Destination["nodes"]): number[] => nodes?.map(({ id }) => id) ?? [1];
+
+async function firstStates({ sharded }: Replayed, cluster: ReplayedCluster, next: NewStore): Promise<FirstState[]> {
+  const states = cluster.system === null ? [] : [cluster.system.state];
+  for (const group of cluster.groups) if (group.kind === "custom") states.push(await keepCustom(group));
+  for (const { store, beginWith } of cluster.stores) {
+    states.push(
+      beginWith(() => sharded?.snapshotOf(store, next) ?? rebasedSnapshot(store, next.floor, next.droppedFrom(store))),
+    );
+  }
+  return states;
+}
+
+function describe(
+  replayed: Replayed,
+  { stores, groups, members }: ReplayedCluster,
+  written: NewCluster,
+): RestoredCluster {
+  const { clusterId, engine, instanceId, dataDir, ids } = written;
+  const shardGroups = Array.from(members, ([name, { name: group, store }]) => {
+    return { name, group, shards: replayed.sharded?.shardsOf(store).map(([shard]) => shard) ?? [] };
+  });
+  const emptiedGroups = stores.filter((each) => replayed.isForeign(each)).map(({ name }) => name);
+  return {
+    ...{ clusterId, engine, instanceId },
+    nodes: ids.map((id) => ({ id, directory: nodeDirectory(dataDir, id) })),
+    stores: stores.map((each) => {
+      const { keys, leases } = replayed.contentsOf(each);
+      return { group: each.name, keys, leases };
+    }),
+    customGroups: groups.filter(({ kind }) => kind === "custom").map(({ name }) => name),
+    ...(shardGroups.length > 0 && { shardGroups }),
+    ...(emptiedGroups.length > 0 && { emptiedGroups }),
   };
 }
 
@@ -154,18 +220,23 @@ function clockBehind({ createdAtMs }: BackupHeader, nowMs: number): ConfigError 
   );
 }
 
-interface ResolvedOptions extends Pick<RestoreOptions, "dataDir" | "engine" | "clusterId"> {
-  readonly ids: readonly number[];
+interface ResolvedOptions extends Destination {
+  readonly engine: EngineName | undefined;
   readonly above: number;
   readonly skipMissedJobs: boolean;
 }
 
 function resolveOptions(options: RestoreOptions): ResolvedOptions {
   checkOptions("restore", options, OPTIONS);
-  const { dataDir, nodes, engine, clusterId, above = 0, skipMissedJobs = false } = options ?? {};
+  const { dataDir, nodes, shardGroups = {}, engine, clusterId, above = 0, skipMissedJobs = false } = options ?? {};
+  if (Object.prototype.toString.call(shardGroups) !== "[object Object]")
+    throw mustBe("shardGroups", "an object with the nodes of each group", shardGroups);
   return {
     dataDir: resolve(expandHome(nonEmpty(dataDir, "dataDir"))),
-    ids: nodes === undefined ? [1] : nodesOf(nodes).map(({ id }) => id),
+    nodes: nodes === undefined ? undefined : nodesOf(nodes, "nodes"),
+    shardGroups: new Map(
+      Object.entries(shardGroups).map(([name, each]) => [name, nodesOf(each, `shardGroups.${name}`)]),
+    ),
     engine: engine === undefined ? undefined : nodeSettings.engine(engine, "engine"),
     clusterId: clusterId === undefined ? undefined : nodeSettings.clusterId(clusterId, "clusterId"),
     above: integer(0, MAX_FLOOR)(above, "above"),
@@ -173,6 +244,6 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
   };
 }
 
-function nodesOf(nodes: unknown): readonly NodeAddress[] {
-  return typeof nodes === "string" ? readText(nodeSettings.nodes, nodes, "nodes") : nodeSettings.nodes(nodes, "nodes");
+function nodesOf(nodes: unknown, field: string): readonly NodeAddress[] {
+  return typeof nodes === "string" ? readText(nodeSettings.nodes, nodes, field) : nodeSettings.nodes(nodes, field);
 }

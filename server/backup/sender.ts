@@ -8,12 +8,13 @@ import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.
 import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { StateMachineError } from "../../service/internal.js";
+import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { BusyError, type Access } from "../access.js";
 import { USERS_GROUP } from "../settings.js";
 import type { GroupStatus } from "../status.js";
 import { Capture, PIECE_BYTES, type Capturable } from "./capture.js";
 import { BackupError } from "./errors.js";
-import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan } from "./protocol.js";
+import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type ShardRole } from "./protocol.js";
 
 export const MAX_CAPTURES = 4;
 /** A capture that is not pulled for this long is released, because its client may be gone. */
@@ -27,6 +28,7 @@ const WHAT = "take a backup";
 /** The members of a `Group` that a backup uses. */
 export interface SendingGroup {
   readonly leader: number | null;
+  readonly kv?: object | null;
   readonly raft: { getState(): { readonly term: number } };
   readonly service: {
     readonly state: Capturable;
@@ -106,7 +108,7 @@ export class BackupSender {
     const { config, groups } = this.#options;
     const list = Array.from(groups, ([name, group]): Plan["groups"][number] => {
       const { store, snapshotBytes } = group.status();
-      if (store !== null) return { name, kind: "kv", bytes: store.bytes };
+      if (store !== null) return { name, kind: "kv", bytes: store.bytes, ...roleOf(group.kv) };
       return { name, kind: name === USERS_GROUP ? "system" : "custom", bytes: snapshotBytes };
     });
     return { clusterId: config.clusterId, engine: config.engine, groups: list };
@@ -126,13 +128,13 @@ export class BackupSender {
     );
   }
 
-  #capture(key: string, name: string, { service, raft }: SendingGroup): Transfer {
+  #capture(key: string, name: string, { service, raft, kv }: SendingGroup): Transfer {
     const { clock, config, maxFrameBytes } = this.#options;
     if (this.#isClosed) throw new KvraftError("STOPPED", `node ${config.myid} is closing`);
     this.#makeRoom();
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
     const capture = ofMachine(name, () => new Capture(service.state, clock, pieceBytes));
-    const opened = { index: service.lastApplied, term: raft.getState().term };
+    const opened = { index: service.lastApplied, term: raft.getState().term, ...roleOf(kv) };
     const transfer: Transfer = { group: name, opened, capture, piece: null, number: -1, usedAtMs: 0, timer: null };
     this.#transfers.set(key, transfer);
     this.#touch(key, transfer);
@@ -189,6 +191,18 @@ export class BackupSender {
     }
     return null;
   }
+}
+
+function roleOf(server: SendingGroup["kv"]): { role?: ShardRole } {
+  if (!(server instanceof NodeShardServer)) return {};
+  const { enrollment, mapOf, slots } = server.group;
+  // A map without a configuration has no shards yet.
+  if (enrollment === null && !mapOf) return {};
+  const serving = [...slots]
+    .filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving")
+    .map(([shard, { epoch }]) => [shard, epoch] as const);
+  const { member = null, mapAddress = "" } = enrollment ?? {};
+  return { role: { hasMap: Boolean(mapOf), member, mapAddress, serving } };
 }
 
 function keyOf(token: unknown, caller: Caller | undefined): string {

@@ -316,7 +316,13 @@ export class Router implements CallRouter {
   #openTarget(group: ShardGroup): Target {
     const target = new Target(new GroupLink(group, this.#options));
     const ownerOf = (key: string) => this.#directory.view?.placements[this.shardOf(key) as number]?.owner;
-    target.link.onRestored = () => this.#options.onRestored?.((key) => ownerOf(key)?.name === group.name);
+    target.link.onRestored = () => {
+      this.#options.onRestored?.((key) => (ownerOf(key)?.name ?? group.name) === group.name);
+      // A restore makes a new store. The cached placements may lead to groups of the old one that are still running.
+      this.#directory.stop();
+      this.#directory.view = null;
+      this.#directory.refresh();
+    };
     this.#targets.set(group.name, target);
     return target;
   }

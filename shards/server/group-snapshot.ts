@@ -15,6 +15,9 @@ const STATES: readonly ShardState[] = ["arriving", "serving", "frozen", "gone"];
 type Row = readonly [shard: number, epoch: number, state: number, attempt?: number, source?: string];
 type Table = readonly [enrollment: [store: string, name: string, count: number, mapAddress: string] | null, ...Row[]];
 
+/** The part of a slot that a snapshot needs. */
+export type SavedSlot = Omit<Slot, "store"> & { readonly store?: Pick<KvStore, "snapshot"> };
+
 /**
  * Captures all shards at the time of the call, and encodes them lazily. It must not be a generator, which would capture each store
  * only when its turn came, after later writes.
@@ -22,7 +25,7 @@ type Table = readonly [enrollment: [store: string, name: string, count: number, 
 export function groupSnapshot(
   plain: Iterable<Uint8Array>,
   enrollment: Enrollment | null,
-  slots: Iterable<readonly [shard: number, slot: Slot]>,
+  slots: Iterable<readonly [shard: number, slot: SavedSlot]>,
 ): Iterable<Uint8Array> {
   const rows: Row[] = [];
   const sections: Iterable<Uint8Array>[] = [];

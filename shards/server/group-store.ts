@@ -16,7 +16,7 @@ import { Arrival, emptySnapshot } from "./transfer.js";
 import { Usage } from "./usage.js";
 
 /** The map has only a short history, and no other limit: an operator must be able to move shards out of a full group. */
-const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
+export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
 
 export class GroupStore extends KvStore {
   enrollment: Enrollment | null = null;

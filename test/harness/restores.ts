@@ -57,6 +57,21 @@ export async function backupOfDisk(
   return collect(writeBackup(parts));
 }
 
+/** Copies the directories that a restore wrote on `disk` to the machines of their nodes. */
+export async function copyToMachines(cluster: NodeCluster, disk: Disk, nodes: RestoreReport["nodes"]): Promise<void> {
+  for (const { id, directory } of nodes) {
+    const target = cluster.machine(id).disk.mount();
+    for (const path of await filesOf(disk, directory)) {
+      await target.makeDirectory(dirname(path));
+      const file = await target.open(path, "create");
+      await file.write(await disk.read(path), 0);
+      await file.sync();
+      await file.close();
+      await target.syncDirectory(dirname(path));
+    }
+  }
+}
+
 export interface Restored extends RestoreReport {
   /** The settings with which a restored node starts. */
   readonly settings: NodeSettings;
@@ -75,17 +90,7 @@ export async function restoreInto(
   const [disk, dataDir] = [new SimDisk(runtime).mount(), `/restored-${restores}`];
   const nodes = ids.map((id) => cluster.addressOf(id));
   const report = await restore(backup, { dataDir, nodes, runtime, disk, ...options });
-  for (const { id, directory } of report.nodes) {
-    const target = cluster.machine(id).disk.mount();
-    for (const path of await filesOf(disk, directory)) {
-      await target.makeDirectory(dirname(path));
-      const file = await target.open(path, "create");
-      await file.write(await disk.read(path), 0);
-      await file.sync();
-      await file.close();
-      await target.syncDirectory(dirname(path));
-    }
-  }
+  await copyToMachines(cluster, disk, report.nodes);
   const settings = { dataDir, nodes, engine: report.engine };
   await Promise.all(ids.map((id) => cluster.start(id, { ...settings, ...more() })));
   return { ...report, settings };

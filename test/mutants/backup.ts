@@ -1,9 +1,11 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-// Bugs in taking a backup and in reading its file.
+// Bugs in taking a backup and in reading its file, and in the restore of a sharded store.
 
 const FORMAT = "server/backup/format.ts";
 const SENDER = "server/backup/sender.ts";
+const SHARDED = "server/backup/sharded.ts";
+const REBASE = "shards/server/rebase.ts";
 const DIRECTORY = "server/backup/directory.ts";
 
 const caughtBy =
@@ -17,6 +19,7 @@ const caughtBy =
 const ofFormat = caughtBy("format");
 const ofOnline = caughtBy("online");
 const ofCommands = caughtBy("commands");
+const ofShards = caughtBy("sharded");
 
 export const backupMutants: readonly Mutant[] = [
   ofFormat("parts-not-chained", "a part of another backup passes its checksum", [
@@ -65,5 +68,30 @@ export const backupMutants: readonly Mutant[] = [
     "tools/cli/backup-files.ts",
     '"wx", PRIVATE_FILE',
     '"wx"',
+  ]),
+  ofShards("mover-not-paused", "the mover is not paused during a backup", [
+    SHARDED,
+    "this.#controller.whilePaused(work, this.#limits)",
+    "this.#controller.state(this.#limits).then(work)",
+  ]),
+  ofShards("without-lost-shards", "a group that has lost its shards is backed up as it is", [
+    SHARDED,
+    "if (this.has(group)) return;",
+    "if (group) return;",
+  ]),
+  ofShards("shard-floor-not-raised", "a restore does not raise the floor of a shard's store", [
+    REBASE,
+    "rebasedSnapshot(store, floor, next.droppedFrom(store))",
+    "rebasedSnapshot(store, highestNumberOf(store), next.droppedFrom(store))",
+  ]),
+  ofShards("new-shards-begin-low", "shards that are created after a restore begin at the old floor", [
+    REBASE,
+    "put(STORE_KEY, { id, floor, address });",
+    "put(STORE_KEY, { id, floor: this.state.store.floor, address });",
+  ]),
+  ofShards("old-placements-kept", "a client keeps its placements after the map was restored", [
+    "shards/client/router.ts",
+    "this.#directory.view = null;\n      this.#directory.refresh();",
+    "",
   ]),
 ];

@@ -110,25 +110,42 @@ function listed(names: readonly string[]): string {
   return names.length === 0 ? "none" : names.slice(0, MAX_LISTED).join(", ") + more;
 }
 
-function describeGroup({ name, store, snapshotBytes, entries }: InspectedGroup): string[] {
-  const content =
-    store === null
-      ? `a program's state machine: snapshot of ${bytes(snapshotBytes)}, log entries: ${entries}`
-      : `${counted(store.keys, "key")}, ${counted(store.leases, "lease")}, revision ${store.revision}`;
-  return [`group ${name}`, content];
+function describeGroup({ name, store, snapshotBytes, entries, sharding }: InspectedGroup): string[] {
+  if (store === null)
+    return [`group ${name}`, `a program's state machine: snapshot of ${bytes(snapshotBytes)}, log entries: ${entries}`];
+  const content = `${counted(store.keys, "key")}, ${counted(store.leases, "lease")}`;
+  if (sharding === undefined) return [`group ${name}`, `${content}, revision ${store.revision}`];
+  const parts = sharding.hasMap ? ["the shard map"] : [];
+  if (sharding.name !== null) parts.push(`shard group ${sharding.name}: ${describeShards(sharding.shards)}`);
+  if (!sharding.isCovered) parts.push("not restorable without the rest of its store");
+  else if (sharding.name !== null) parts.push(content);
+  return [`group ${name}`, parts.join("; ")];
+}
+
+/** Writes sorted shard numbers as ranges, such as "shards 0-3, 7". */
+export function describeShards(shards: readonly number[]): string {
+  const starts = shards.filter((shard, i) => shards[i - 1] !== shard - 1);
+  const ends = shards.filter((shard, i) => shards[i + 1] !== shard + 1);
+  const ranges = starts.map((start, i) => (start === ends[i] ? `${start}` : `${start}-${ends[i]}`));
+  return shards.length === 0 ? "no shards" : `${shards.length === 1 ? "shard" : "shards"} ${ranges.join(", ")}`;
 }
 
 export function describeBackup(backup: BackupInspection, nowMs: number): string {
-  const { createdAtMs, source, clusterId, engine, release, sha256, groups, users } = backup;
-  const jobs = groups.flatMap(({ store }) => store?.jobs ?? []);
+  const { createdAtMs, source, release, sha256, users, shards, problem } = backup;
+  const clusters = [backup, ...(shards?.clusters ?? [])];
+  const jobs = clusters.flatMap(({ groups }) => groups).flatMap(({ store }) => store?.jobs ?? []);
   return table([
     ["backup", `intact, ${bytes(backup.bytes)}, written by kvraft ${release}`],
     ["sha256", sha256],
     ["taken", `${timeOf(createdAtMs)}, ${ageOf(nowMs - createdAtMs)}`],
-    ["cluster", `${clusterId}, engine ${engine}`],
-    ...groups.filter(({ kind }) => kind !== "system").map(describeGroup),
+    ...(shards ? [["store", `${counted(shards.count, "shard")}, configuration ${shards.config}`]] : []),
+    ...clusters.flatMap(({ clusterId, engine, groups }) => [
+      ["cluster", `${clusterId}, engine ${engine}`],
+      ...groups.filter(({ kind }) => kind !== "system").map(describeGroup),
+    ]),
     ["users", listed(users)],
     ["jobs", listed(jobs.map(({ name, lastRunMs }) => `${name} (last run ${timeOf(lastRunMs)})`))],
     ...(source === "directory" ? [["warning", MAY_LACK_WRITES]] : []),
+    ...(problem === undefined ? [] : [["incomplete", problem]]),
   ]);
 }

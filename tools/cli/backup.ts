@@ -19,26 +19,35 @@ const ownFlags = {
   fromDir: setting(nonEmpty, undefined, "<dir>", "read a stopped node's directory; acknowledged writes may be missing"),
   groups: setting(names, undefined, "<names>", "with --from-dir: the key/value groups (default: kv)"),
   customGroups: setting(names, undefined, "<names>", "with --from-dir: the groups with a program's own state machine"),
+  shardDirs: setting(
+    listOf(nonEmpty, "directories"),
+    undefined,
+    "<dirs>",
+    "with --from-dir of a shard map's node: a stopped node of each further cluster",
+  ),
 };
 
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
   // A backup always covers all groups.
   const { group: _, ...connection } = clientFlags;
-  const description = 'save all groups to a file while the cluster runs; "-" writes to a pipe';
+  const description =
+    'save all groups, or a whole sharded store, to a file while the cluster runs; "-" writes to a pipe';
   const spec = { usage: "backup <file>", description, flags: { ...ownFlags, ...connection } };
   addCommand(program, outside, spec, async (texts, [file = ""]) => {
-    const { fromDir, groups, customGroups } = readFlags(ownFlags, texts);
+    const { fromDir, ...stored } = readFlags(ownFlags, texts);
     checkTarget(file, texts, outside);
     if (fromDir !== undefined) {
       if (texts["nodes"] !== undefined) throw new InvalidArgumentError("give either --from-dir or --nodes, not both");
-      await save(file, texts, outside, (options) => backupFromDirectory(fromDir, { ...options, groups, customGroups }));
+      await save(file, texts, outside, (options) => backupFromDirectory(fromDir, { ...options, ...stored }));
       warn(outside, MAY_LACK_WRITES);
       return Exit.ok;
     }
-    if (groups !== undefined || customGroups !== undefined) {
+    if (stored.groups !== undefined || stored.customGroups !== undefined) {
       throw new InvalidArgumentError("--groups and --custom-groups need --from-dir; a backup always covers all groups");
     }
+    if (stored.shardDirs !== undefined)
+      throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
     return withClient(texts, outside, async ({ client, limits }) => {
       await save(file, texts, outside, (options) => client.backup({ ...options, requestTimeoutMs: limits.timeoutMs }));
       return Exit.ok;

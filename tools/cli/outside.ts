@@ -142,6 +142,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   BACKUP_TRUNCATED: Exit.node,
   BACKUP_DAMAGED: Exit.node,
   BACKUP_TOO_NEW: Exit.node,
+  BACKUP_INCOMPLETE: Exit.node,
   BACKUP_UNSUPPORTED: Exit.refused,
   BACKUP_INTERRUPTED: Exit.unavailable,
   OUTPUT_FAILED: Exit.output,

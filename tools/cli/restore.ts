@@ -4,11 +4,11 @@ import { addAbortSignal, Readable } from "node:stream";
 import type { Command } from "commander";
 
 import { boolean, integer, nonEmpty, setting } from "../../runtime/index.js";
-import { restore, type RestoreReport } from "../../server/backup/restore.js";
+import { restore, type RestoredCluster, type RestoreReport } from "../../server/backup/restore.js";
 import { ConfigError } from "../../server/config-error.js";
 import { combine, readConfigFile } from "../../server/config-sources.js";
 import { nodeSettings } from "../../server/settings.js";
-import { counted } from "./backup-files.js";
+import { counted, describeShards } from "./backup-files.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { interruptible } from "./interruption.js";
 import { Exit, type Outside } from "./outside.js";
@@ -26,6 +26,12 @@ const ownFlags = {
   dataDir: setting(nonEmpty, undefined, "<dir>", "where to write node-ID for each node"),
   engine: setting(nodeSettings.engine, undefined, "<name>", "raft or paxos (default: as in the backup)"),
   clusterId: setting(nonEmpty, undefined, "<name>", "name of the new cluster (default: as in the backup)"),
+  shardGroups: setting(
+    nonEmpty,
+    undefined,
+    "<groups>",
+    'for a sharded store, the new nodes of each group: "east=1=host:port,...;west=..."',
+  ),
   above: setting(
     integer(0, Number.MAX_SAFE_INTEGER),
     undefined,
@@ -49,6 +55,7 @@ export function restoreCommand(program: Command, outside: Outside): void {
 async function run(file: string, texts: Texts, outside: Outside): Promise<number> {
   const { environment } = outside;
   const { config = environment["KVRAFT_CONFIG"] || undefined, above, skipMissedJobs } = readFlags(ownFlags, texts);
+  const shardGroups = texts["shardGroups"] === undefined ? undefined : parseGroups(texts["shardGroups"]);
   const { nodes, dataDir, engine, clusterId } = nodeSettings;
   const shared = { nodes, dataDir, engine, clusterId };
   // The nodes will start with this file, so what it leaves out must get their defaults and not the backup's values.
@@ -61,10 +68,26 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
   const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
   const report = await interruptible((signal) =>
-    restore(read(file, outside, bar, signal), { ...options, above, skipMissedJobs, signal }),
+    restore(read(file, outside, bar, signal), { ...options, shardGroups, above, skipMissedJobs, signal }),
   ).finally(() => bar.clear());
   outside.out(visible(`${texts["json"] === undefined ? describe(report) : JSON.stringify(report)}\n`));
   return Exit.ok;
+}
+
+/** Splits "east=LIST;west=LIST". `restore` checks the lists. */
+function parseGroups(text: string): Record<string, string> {
+  const groups = new Map<string, string>();
+  for (const part of text.split(";").filter((each) => each.trim() !== "")) {
+    const [, name, nodes] = /^\s*([^=,\s]+)\s*=(.*=.*)$/s.exec(part) ?? [];
+    if (name === undefined || nodes === undefined)
+      throw new ConfigError(
+        "shardGroups",
+        `--shard-groups: ${JSON.stringify(part)} is not NAME=1=host:port,2=host:port,...`,
+      );
+    if (groups.has(name)) throw new ConfigError("shardGroups", `--shard-groups names ${name} twice; remove one`);
+    groups.set(name, nodes);
+  }
+  return Object.fromEntries(groups);
 }
 
 function defaultsOf(settings: Readonly<Record<string, { readonly defaultValue: unknown }>>): Record<string, unknown> {
@@ -99,13 +122,10 @@ async function inputOf(outside: Outside): Promise<AsyncIterable<Uint8Array> | Ui
 }
 
 function describe(report: RestoreReport): string {
-  const { backup, nodes, jobs, users, revision } = report;
+  const { backup, jobs, users, revision, shardClusters = [] } = report;
   const lines = [
     `restored the backup of ${timeOf(backup.createdAtMs)} as cluster "${report.clusterId}", engine ${report.engine}`,
-    ...report.stores.map(
-      ({ group, keys, leases }) => `group ${group}: ${counted(keys, "key")}, ${counted(leases, "lease")}`,
-    ),
-    ...report.customGroups.map((group) => `group ${group}: a program's own state, unchanged`),
+    ...[report, ...shardClusters].flatMap(describeGroups),
     `revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`,
   ];
   if (revision > Date.now() * 1000) {
@@ -124,12 +144,33 @@ function describe(report: RestoreReport): string {
       "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
     lines.push("", `${what}:`, ...listed(users));
   }
-  const settings = `engine ${report.engine} and cluster id "${report.clusterId}"`;
+  const settingsOf = ({ engine, clusterId }: RestoredCluster): string =>
+    `engine ${engine} and cluster id "${clusterId}"`;
+  const directoriesOf = ({ nodes }: RestoredCluster): string[] => nodes.map(({ directory }) => `  ${directory}`);
+  const old = report.shardClusters === undefined ? "all old nodes" : "all old nodes, of the map and of every group";
   lines.push(
     "",
-    `stop all old nodes, then copy each directory to its machine and start the node there, with ${settings}:`,
+    `stop ${old}, then copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
+    ...directoriesOf(report),
   );
-  return [...lines, ...nodes.map(({ directory }) => `  ${directory}`)].join("\n");
+  for (const cluster of shardClusters) {
+    const names = cluster.shardGroups?.map(({ name }) => name).join(" and ");
+    lines.push(`the cluster of ${names}, with ${settingsOf(cluster)}:`, ...directoriesOf(cluster));
+  }
+  return lines.join("\n");
+}
+
+function describeGroups({ stores, customGroups, shardGroups, emptiedGroups }: RestoredCluster): string[] {
+  const lines = stores.map(({ group, keys, leases }) => {
+    if (emptiedGroups?.includes(group))
+      return `group ${group}: left empty, because the backup lacks the rest of its sharded store`;
+    const content = `${counted(keys, "key")}, ${counted(leases, "lease")}`;
+    const member = shardGroups?.find((each) => each.group === group);
+    return member
+      ? `shard group ${member.name}: ${content}, ${describeShards(member.shards)}`
+      : `group ${group}: ${content}`;
+  });
+  return [...lines, ...customGroups.map((group) => `group ${group}: a program's own state, unchanged`)];
 }
 
 function listed(items: readonly string[]): string[] {

@@ -85,7 +85,7 @@ test.each<[string, BackupPart[]]>([
 
 test("a later format, another kind of file and a file's name are told apart", async () => {
   const file = await collect(writeBackup(PARTS));
-  file.writeUInt32BE(2, 8);
+  file.writeUInt32BE(3, 8);
   file.writeUInt32BE(crc32(file.subarray(0, 12)), 12);
   expect(await codeOf([file])).toBe("BACKUP_TOO_NEW");
   expect(await codeOf([Buffer.from("{}")])).toBe("NOT_A_BACKUP");

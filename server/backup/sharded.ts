@@ -1,0 +1,124 @@
+// The part of an online backup that is particular to a sharded store: it pauses the mover, and finds the clusters to copy.
+//
+// The groups are captured one after another. If a shard moved meanwhile, it could be in none of the captures. So the pause begins before
+// the first capture, each capture is compared with the map, and the file gets its end mark only if no shard has moved by the end.
+
+import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
+import { MoveBlockedError } from "../../shards/internal.js";
+import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { DEFAULT_GROUP } from "../settings.js";
+import { BackupError } from "./errors.js";
+import type { ShardRole } from "./protocol.js";
+
+/** A connection that a backup has opened, and must close. */
+export interface Closable {
+  close(): Promise<void>;
+}
+
+/** The time for reading the map again, only to explain a failure. */
+const EXPLAIN_MS = 1000;
+
+const describe = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;
+
+/** Returns an error of a member's cluster that names the group. */
+export function inGroup(group: ShardGroup, error: unknown): unknown {
+  if (!(error instanceof KvraftError)) return error;
+  return new BackupError(error.code, `${describe(group)} cannot be backed up: ${error.message}`, { cause: error });
+}
+
+/** A sharded store whose mover is paused for a backup. */
+export class PausedStore {
+  /** The groups that have joined the store, with the size of their shards. */
+  readonly groups: { readonly group: ShardGroup; readonly bytes: number }[] = [];
+  readonly #controller: ShardController;
+  readonly #limits: Required<Pick<CallOptions, "signal" | "timeoutMs">>;
+  readonly #captured: { readonly name: string; readonly role: ShardRole }[] = [];
+  #state!: ShardMapState;
+  #paused: Promise<void> = Promise.resolve();
+  #resume = (): void => {};
+
+  /** `timeoutMs` limits each step. The pause ends as soon as `signal` is aborted. */
+  constructor(controller: ShardController, signal: AbortSignal, timeoutMs: number) {
+    this.#controller = controller;
+    this.#limits = { signal, timeoutMs };
+  }
+
+  /** Pauses the mover, waits for the moves in progress, and checks that every group replies. @throws BackupError */
+  async begin(): Promise<void> {
+    const resumed = new Promise<void>((resolve) => (this.#resume = resolve));
+    const release = onAbort(this.#limits.signal, this.#resume);
+    try {
+      this.#state = await new Promise<ShardMapState>((resolve, reject) => {
+        const work = (state: ShardMapState): Promise<void> => (resolve(state), resumed);
+        this.#paused = this.#controller.whilePaused(work, this.#limits);
+        void this.#paused.catch(reject).finally(release);
+      });
+    } catch (error) {
+      throw (error as KvraftError).code === "TIMEOUT" ? await this.#whyNotPaused() : error;
+    }
+    for (const { group, report, error } of await this.#controller.reports(this.#state, this.#limits)) {
+      if (report === null) {
+        const advice = "a backup needs every group; start a majority of its nodes, and see `kvraft shards`";
+        throw new BackupError("UNAVAILABLE", `${describe(group)} does not reply (${error}); ${advice}`);
+      }
+      // A group that is about to join has nothing to back up.
+      if (report.member === null && this.#placementsOf(group).length === 0) continue;
+      this.groups.push({ group, bytes: report.shards.reduce((sum, { bytes }) => sum + bytes, 0) });
+    }
+  }
+
+  /** Notes that a cluster's group `name` is in the backup. */
+  onCaptured(name: string, role: ShardRole): void {
+    this.#captured.push({ name, role });
+  }
+
+  /** Returns whether the backup has a group, with all shards that the map gives it. One cluster may run several groups. */
+  has(group: ShardGroup): boolean {
+    return this.#captured.some(({ name, role: { member, serving } }) => {
+      if (name !== (group.group ?? DEFAULT_GROUP)) return false;
+      if (member?.[0] !== this.#state.store.id || member[1] !== group.name) return false;
+      const epochs = new Map(serving);
+      return this.#placementsOf(group).every(({ shard, epoch }) => epochs.get(shard) === epoch);
+    });
+  }
+
+  /** Checks a group after its cluster has been copied. @throws BackupError */
+  async check(group: ShardGroup): Promise<void> {
+    if (this.has(group)) return;
+    // A lost pause is the likelier cause.
+    await this.finish();
+    const advice = "check its addresses and its data directories";
+    throw new BackupError("UNAVAILABLE", `${describe(group)} lacks shards that the map gives it; ${advice}`);
+  }
+
+  /** Ends the pause. @throws BackupError if a shard has moved in spite of it. */
+  async finish(): Promise<void> {
+    this.#resume();
+    await this.#paused.catch((error: unknown) => {
+      throw error instanceof MoveBlockedError ? new BackupError("BACKUP_INTERRUPTED", error.message) : error;
+    });
+  }
+
+  /** Ends the pause, whatever has happened. */
+  async close(): Promise<void> {
+    await this.finish().catch(() => {});
+  }
+
+  #placementsOf({ name }: ShardGroup): ShardMapState["placements"] {
+    return this.#state.placements.filter(({ owner }) => owner?.name === name);
+  }
+
+  async #whyNotPaused(): Promise<BackupError> {
+    const within = `within ${this.#limits.timeoutMs} ms`;
+    const state = await this.#controller.state({ timeoutMs: EXPLAIN_MS }).catch(() => null);
+    if (state === null)
+      return new BackupError("UNAVAILABLE", `the shard map has not replied ${within}; check \`kvraft status\``);
+    const moving = state.placements.find(({ to }) => to !== null);
+    if (moving === undefined)
+      return new BackupError("BUSY", `another backup of this store has not ended ${within}; try again later`);
+    const { shard, to, problem } = moving;
+    const what = `the move of shard ${shard} to group ${to?.name} has not finished ${within}`;
+    const advice = "see `kvraft shards`, or wait longer with requestTimeoutMs (--timeout)";
+    return new BackupError("UNAVAILABLE", `${what}${problem === null ? "" : ` (${problem})`}; ${advice}`);
+  }
+}

@@ -1,0 +1,149 @@
+// Turns the groups of a backup into those of a new sharded store, which shares nothing with the old one but its keys.
+//
+// Each shard goes to the group with its newest whole copy, so no move is in progress and no leftover remains. The new store has another
+// id, so the groups of either store refuse the other's mover. Every epoch becomes the floor, which is above all epochs of the old store,
+// so the groups of either store also refuse the other's placements. The map is written anew, without any old address.
+
+import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
+import { leaveGroups, type ShardConfig, type ShardGroup } from "../config.js";
+import { CONFIG_KEY, CONFIGS, CURRENT_KEY, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
+import type { ShardMapState, StoreIdentity } from "../map.js";
+import { MAP_EPOCH, MAP_SHARD } from "../protocol.js";
+import { groupSnapshot, type SavedSlot } from "./group-snapshot.js";
+import { MAP_LIMITS, type GroupStore } from "./group-store.js";
+import { emptySnapshot, SHARDS_VERSION } from "./transfer.js";
+
+/** The identity of the new store, and the new addresses of every group in the backup. */
+export interface NewStore extends StoreIdentity {
+  readonly groups: ReadonlyMap<string, ShardGroup>;
+  /** Returns the keys that a shard's store loses. */
+  readonly droppedFrom: (store: KvStore) => ReadonlySet<string>;
+}
+
+interface Copy {
+  readonly owner: string;
+  readonly epoch: number;
+  readonly store: KvStore;
+}
+
+/** Returns the highest revision, version or epoch that a group has given out, in its plain store, its map or its shards. */
+export function highestNumberIn(group: GroupStore): number {
+  let highest = highestNumberOf(group);
+  for (const { epoch, store } of group.slots.values())
+    highest = Math.max(highest, epoch, store === undefined ? 0 : highestNumberOf(store));
+  return highest;
+}
+
+const servingIn = ({ slots }: GroupStore): number => [...slots.values()].filter((s) => s.state === "serving").length;
+
+/** A sharded store as the groups of a backup have it. */
+export class SavedStore {
+  readonly state: ShardMapState;
+  /** The groups of the backup that have joined the store, by their names in it. */
+  readonly members = new Map<string, GroupStore>();
+  /** The newest whole copy of each shard. */
+  readonly copies = new Map<number, Copy>();
+  /** The shards that exist, but whose current copy is in none of the groups. */
+  readonly missing: number[] = [];
+  readonly mapGroup: GroupStore;
+
+  /** Returns the store of the first group that holds a map with a configuration, or null if there is none. */
+  static find(groups: readonly GroupStore[]): SavedStore | null {
+    for (const group of groups) {
+      const map = group.slots.get(MAP_SHARD)?.store;
+      const state = map && stateOf([...map.entries()], map.revision);
+      if (state) return new SavedStore(state, group, groups);
+    }
+    return null;
+  }
+
+  private constructor(state: ShardMapState, mapGroup: GroupStore, groups: readonly GroupStore[]) {
+    this.state = state;
+    this.mapGroup = mapGroup;
+    for (const group of groups) {
+      const [id, name = ""] = group.enrollment?.member ?? [];
+      // A group that has left keeps its name, which another group may have taken since.
+      const namesake = this.members.get(name);
+      if (id === state.store.id && (namesake === undefined || servingIn(namesake) <= servingIn(group)))
+        this.members.set(name, group);
+    }
+    for (const { shard, owner, epoch } of state.placements) {
+      let [newest, needed]: [Copy | undefined, number] = [undefined, owner === null ? 0 : epoch];
+      for (const [name, { slots }] of this.members) {
+        const slot = slots.get(shard);
+        // A group drops a shard only after the next epoch has been published.
+        if (slot?.state === "gone" && slot.epoch >= epoch) needed = Math.max(needed, slot.epoch + 1);
+        if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0))
+          newest = { owner: name, epoch: slot.epoch, store: slot.store };
+      }
+      if ((newest?.epoch ?? 0) < needed) this.missing.push(shard);
+      else if (newest !== undefined) this.copies.set(shard, newest);
+    }
+  }
+
+  /** Returns a group's name in the store, or undefined if it has not joined. */
+  nameOf(group: GroupStore): string | undefined {
+    const name = group.enrollment?.member[1];
+    return name !== undefined && this.members.get(name) === group ? name : undefined;
+  }
+
+  /** Returns the shards that a restore gives to a group. */
+  shardsOf(group: GroupStore): [shard: number, store: KvStore][] {
+    const name = this.nameOf(group);
+    return [...this.copies].filter(([, { owner }]) => owner === name).map(([shard, { store }]) => [shard, store]);
+  }
+
+  /** Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its shards. */
+  snapshotOf(group: GroupStore, next: NewStore): Iterable<Uint8Array> {
+    const { id, floor, address } = next;
+    const plain = rebasedSnapshot(group, floor, next.droppedFrom(group));
+    const name = this.nameOf(group);
+    if (name === undefined && group !== this.mapGroup) return plain;
+    const slots = new Map<number, SavedSlot>();
+    if (group === this.mapGroup) slots.set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store: this.#map(next) });
+    if (name === undefined) return groupSnapshot(plain, null, slots);
+    // With these slots the group refuses an old placement at once, instead of waiting for the shard to arrive.
+    for (const { shard } of this.state.placements) slots.set(shard, { epoch: floor - 1, state: "gone" });
+    for (const [shard, store] of this.shardsOf(group)) {
+      const snapshot = (): Iterable<Uint8Array> => rebasedSnapshot(store, floor, next.droppedFrom(store));
+      slots.set(shard, { epoch: floor, state: "serving", store: { snapshot } });
+    }
+    return groupSnapshot(
+      plain,
+      { member: [id, name], count: this.state.placements.length, mapAddress: address },
+      slots,
+    );
+  }
+
+  /** Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the newest. */
+  #map({ id, floor, address, groups }: NewStore): KvStore {
+    const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
+    const map = new KvStore();
+    void map.restore(emptySnapshot(floor));
+    const context = { rules: SHARDS_VERSION, limits: MAP_LIMITS };
+    const put = (key: string, value: unknown): unknown => map.apply([OpKind.put, key, JSON.stringify(value)], context);
+    for (const { key, value, lease } of old.entries()) {
+      if (!key.startsWith(STATE) && !key.startsWith(CONFIGS) && !lease) map.apply([OpKind.put, key, value], context);
+    }
+    const relocated = (config: ShardConfig): ShardConfig => ({
+      number: config.number,
+      shards: config.shards.map((name) => (name !== null && groups.has(name) ? name : null)),
+      groups: config.groups.flatMap(({ name }) => groups.get(name) ?? []),
+    });
+    const { config, current, placements } = this.state;
+    const [reached] = old.query(CONFIGS + current) ?? [];
+    if (reached !== undefined) put(CONFIGS + current, relocated(JSON.parse(String(reached)) as ShardConfig));
+    // A group that was joining, and is not in the backup, has no new address. So it leaves.
+    const absent = config.groups.map(({ name }) => name).filter((name) => !groups.has(name));
+    const newest = relocated(absent.length === 0 ? config : leaveGroups(config, absent));
+    put(CONFIGS + newest.number, newest);
+    put(CONFIG_KEY, newest);
+    put(CURRENT_KEY, current);
+    put(STORE_KEY, { id, floor, address });
+    for (const { shard } of placements) {
+      const copy = this.copies.get(shard);
+      put(PLACEMENTS + shard, { owner: copy === undefined ? null : groups.get(copy.owner), epoch: floor, to: null });
+    }
+    return map;
+  }
+}
