@@ -36,6 +36,7 @@ const FULL_SOAK_ONLY = [
   "test/paxos/registers-sweep.test.ts",
   "test/server/simulated/load.test.ts",
   "test/server/simulated/lost-files.test.ts",
+  "test/server/simulated/shard-trouble.test.ts",
   "test/server/simulated/trouble.test.ts",
   "test/sim/long-histories.test.ts",
   "test/tools/sweep/scale-loads.test.ts",

@@ -53,6 +53,15 @@ export function etcdError(name: keyof typeof ERRORS): EtcdError {
   return new EtcdError(status, `etcdserver: ${text}`);
 }
 
+export const SHARDED_REASON =
+  "this store is sharded, and etcd's API needs one sequence of revisions for all keys, while each shard has its own; " +
+  "use kvraft's client, or a store that is not sharded";
+
+/** Returns the error of every call to a group of a sharded store. etcd's clients do not retry its status. */
+export function shardedError(): EtcdError {
+  return new EtcdError(Status.failedPrecondition, `kvraft: ${SHARDED_REASON}`);
+}
+
 const FAILURES = {
   [Failure.keyNotFound]: "keyNotFound",
   [Failure.leaseNotFound]: "leaseNotFound",

@@ -7,7 +7,7 @@ import { authService, type AuthHost } from "./auth.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
 import { CommitNotices } from "./commit-notices.js";
 import { concurrencyService } from "./concurrency.js";
-import { etcdError, Status } from "./errors.js";
+import { etcdError, SHARDED_REASON, shardedError, Status } from "./errors.js";
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { Replica } from "./replica.js";
@@ -44,6 +44,8 @@ export interface Front {
   readonly watches: number;
   /** Returns the number of finished calls and streams, by method and then by the name of the gRPC status. */
   calls(): Record<string, Record<string, number>>;
+  /** Reports that the group is part of a sharded store. The open streams end, and every later call fails with the reason. */
+  refuseSharded(): void;
   /** Refuses new calls, ends the streams, and gives unary calls `timeoutMs` to finish. */
   close(timeoutMs: number): Promise<void>;
 }
@@ -73,11 +75,13 @@ export async function openFront(options: FrontOptions): Promise<Front> {
   const { health, ...cluster } = clusterService(replica, options.cluster);
   const { leaseKeepAlive, ...leases } = leaseService(replica);
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
+  let isSharded = false;
   const services: Services = {
     ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, MAX_CALLS_IN_FLIGHT),
     ...{ health, leaseKeepAlive, lock, campaign, observe, watch: watches.watch, authenticate: auth.authenticate },
     identify: (credentials) => {
       const rights = auth.identify(credentials);
+      if (isSharded) throw shardedError();
       notices.onCall();
       return rights;
     },
@@ -111,6 +115,14 @@ export async function openFront(options: FrontOptions): Promise<Front> {
       return watches.size;
     },
     calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [capitalized(method), named(byStatus)])),
+    refuseSharded: () => {
+      if (isSharded) return;
+      isSharded = true;
+      notices.close();
+      logger.warn({}, `the etcd port refuses all calls: ${SHARDED_REASON}`);
+      // The caller may be applying a log entry, during which no watch may change.
+      queueMicrotask(() => listener.endStreams(shardedError()));
+    },
     close: (timeoutMs) => (closing ??= listener.close(timeoutMs).finally(stop)),
   };
 }

@@ -6,10 +6,19 @@
 // has applied it, so other reads wait for the highest revision that this node has answered.
 
 import { KvraftError, Queue, type Runtime, type TimerHandle } from "../runtime/index.js";
-import { isFailed, MAX_TXN_WORK, OpKind, QueryKind, readTxn, SLICE_WORK, StepKind } from "../kvraft/internal.js";
+import {
+  isFailed,
+  MAX_TXN_WORK,
+  OpKind,
+  QueryKind,
+  readTxn,
+  Refused,
+  SLICE_WORK,
+  StepKind,
+} from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
 import { CHEAP_WORK, estimateWork, Semaphore } from "./admission.js";
-import { errorOfFailure, etcdError, EtcdError, Status } from "./errors.js";
+import { errorOfFailure, etcdError, EtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
 
 export interface ReplicaOptions {
@@ -91,6 +100,10 @@ export class Replica {
     const submitted = work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
+    // The store has become sharded between the leader's check of the command and its log entry. The result of a transaction
+    // also begins with a number, its revision, but does not end with one.
+    if (Array.isArray(result) && result[0] === Refused.sharded && typeof result.at(-1) === "number")
+      throw shardedError();
     this.#knowsAnswered = true;
     this.#answered = Math.max(this.#answered, typeof result === "number" ? result : (result as EtcdTxnResult)[0]);
     return result as T;
@@ -268,6 +281,7 @@ function rethrowAsEtcd(error: unknown): never {
   if (!(error instanceof KvraftError)) throw error;
   if (error.code === "TIMEOUT") throw etcdError("timeout");
   if (error.code === "CLOSED" || error.code === "STOPPED") throw etcdError("stopped");
+  if (error.code === "SHARDED") throw shardedError();
   if (error.code === "ENCODE") throw etcdError("requestTooLarge");
   throw new EtcdError(Status.unavailable, `kvraft: ${error.message}`);
 }

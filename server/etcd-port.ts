@@ -60,6 +60,11 @@ export async function loadEtcdPort(
       others.close();
       throw error;
     });
+    const refuseIfSharded = (): void => {
+      if (group.kv?.group.isSharded === true) front.refuseSharded();
+    };
+    group.onShards(refuseIfSharded);
+    refuseIfSharded();
     const url = urlOf(front);
     return {
       address: front.address,

@@ -1,11 +1,12 @@
 import { getHeapStatistics } from "node:v8";
 
 import type { Services } from "../labrpc/internal.js";
+import type { ShardState } from "../shards/internal.js";
 import type { GroupObserver } from "./observer.js";
 import { RELEASE } from "./release.js";
 import { ERROR_REASONS, reportingErrors } from "./request-errors.js";
 import { fullness, NEARLY_FULL, notReady } from "./status.js";
-import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus } from "./status.js";
+import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "./status.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "./vendor/prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
@@ -18,8 +19,15 @@ type Gauges<S> = Readonly<
   Record<string, readonly [help: string, read: (status: S, node: NodeStatus) => number | null]>
 >;
 
+type GaugeSample = [labels: LabelValues<string>, value: number | null];
+
 function idsOf({ members }: GroupStatus, role: "voter" | "learner"): number[] {
   return members?.members.filter(({ isVoter }) => isVoter === (role === "voter")).map(({ id }) => id) ?? [];
+}
+
+/** Returns null for a group that is not part of a sharded store. */
+function countShards({ sharding }: GroupStatus, wanted: ShardState): number | null {
+  return sharding?.shards.filter(({ state }) => state === wanted).length ?? null;
 }
 
 const GROUP_GAUGES: Gauges<GroupStatus> = {
@@ -62,6 +70,17 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     (group) => group.store && (fullness(group.store) >= NEARLY_FULL ? 1 : 0),
   ],
   kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
+  kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],
+  kvraft_shards: ["shards that the group serves", (group) => countShards(group, "serving")],
+  kvraft_shards_arriving: ["shards that the group is receiving", (group) => countShards(group, "arriving")],
+  kvraft_shards_frozen: ["shards that are frozen and not deleted yet", (group) => countShards(group, "frozen")],
+};
+
+/** A group has samples of these gauges only for the shards that it serves, so that a sum counts each shard once. */
+const SHARD_GAUGES: Gauges<ShardingStatus["shards"][number]> = {
+  kvraft_shard_keys: ["keys in the shard", (shard) => shard.keys],
+  kvraft_shard_bytes: ["size of the shard's keys and values", (shard) => shard.bytes],
+  kvraft_shard_revision: ["revision of the shard, which rises with each write", (shard) => shard.revision],
 };
 
 const PEER_GAUGES: Gauges<PeerStatus> = {
@@ -123,6 +142,14 @@ export class NodeMetrics {
     for (const [name, [help, read]] of Object.entries(GROUP_GAUGES)) {
       this.#gauge(name, help, ["group"], () =>
         Object.entries(status().groups).map(([group, each]) => [{ group }, read(each, status())]),
+      );
+    }
+    for (const [name, [help, read]] of Object.entries(SHARD_GAUGES)) {
+      this.#gauge(name, help, ["group", "shard"], () =>
+        Object.entries(status().groups).flatMap(([group, { sharding }]) => {
+          const serving = sharding?.shards.filter(({ state }) => state === "serving") ?? [];
+          return serving.map((each): GaugeSample => [{ group, shard: String(each.shard) }, read(each, status())]);
+        }),
       );
     }
     for (const [name, [help, read]] of Object.entries(PEER_GAUGES)) {
@@ -214,7 +241,7 @@ export class NodeMetrics {
   }
 
   /** Registers a gauge. At each scrape, `read` returns the current values with their labels. */
-  #gauge(name: string, help: string, labelNames: string[], read: () => [LabelValues<string>, number | null][]): void {
+  #gauge(name: string, help: string, labelNames: string[], read: () => GaugeSample[]): void {
     const gauge: Gauge = new Gauge({
       name,
       help,

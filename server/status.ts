@@ -120,6 +120,11 @@ export interface EtcdStatus {
   readonly peerUrls: Readonly<Record<number, string>>;
 }
 
+/** Whether one of a node's groups holds the shard map of the store with this id. */
+export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): boolean {
+  return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
+}
+
 /** The status of a node, as plain data. */
 export interface NodeStatus {
   readonly id: number;

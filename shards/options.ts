@@ -9,6 +9,8 @@ export type GroupEnds = readonly ClientEnd[] & {
   close?(): Promise<void>;
   /** @internal Registers a function to call after the group was restored from a backup, and so has lost its sessions. */
   onRestored?(listener: () => void): void;
+  /** @internal Registers a function to call when the last connection to the group is lost. */
+  onDisconnected?(listener: () => void): void;
 };
 
 /** The options of `makeShardClerk` and `ShardController`. */

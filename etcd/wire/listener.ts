@@ -43,6 +43,8 @@ export interface WireServer {
   readonly address: { readonly host: string; readonly port: number };
   /** The number of open connections. */
   readonly connections: number;
+  /** Ends all open streams with an error. */
+  endStreams(error: Error): void;
   /** Ends streams with status 14, gives unary calls up to `timeoutMs` to finish, and closes all connections. */
   close(timeoutMs?: number): Promise<void>;
 }
@@ -230,6 +232,10 @@ class Listener implements WireServer {
     for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
     if (budget.isExceeded) budget.shed();
   };
+
+  endStreams(error: Error): void {
+    for (const call of this.#calls()) if (call.method.isStream) call.end(error);
+  }
 
   close(timeoutMs = this.#host.limits.closeGraceMs): Promise<void> {
     return (this.#closing ??= this.#close(timeoutMs));

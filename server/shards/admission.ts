@@ -8,6 +8,7 @@ import { GroupInUseError, type GroupReport, type ShardGroup, type ShardMapState 
 import { DEFAULT_USER, RefusedError } from "../../transport/index.js";
 import type { KvClient } from "../connect.js";
 import { DEFAULT_GROUP } from "../settings.js";
+import { holdsMapOf } from "../status.js";
 import { UnavailableError } from "../unavailable.js";
 import { isSameUser, removeUser, setUser, type UserRecord } from "../users.js";
 import { refusalBy } from "./group-connection.js";
@@ -22,6 +23,12 @@ export interface AdmissionContext {
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
   readonly users: (() => Promise<readonly UserRecord[]>) | null;
   readonly signal: AbortSignal;
+}
+
+/** The users of the map's cluster, and of the one that joins. */
+interface Users {
+  readonly own: readonly UserRecord[];
+  readonly theirs: readonly UserRecord[];
 }
 
 const SHARDS_VERSION = 2;
@@ -43,12 +50,12 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     await checkNodes(client, given, context.clock);
     const report = await controller.admit(given, { ...limits, dryRun: true });
     checkShards(state, given, report);
-    const [own, theirs] = await Promise.all([context.users?.() ?? [], context.users ? client.users.list() : []]);
-    if (report.member === null && report.mapOf === null) checkUsers(given, own, theirs);
+    const users = await readUsers(context, client, state.store.id);
+    if (report.member === null) checkUsers(given, users);
     const group = { ...given, servers: connection.currentServers() };
-    if (dryRun) return { group, missingUsers: 0 };
+    if (dryRun) return { group, isComplete: true };
     await controller.admit(given, limits);
-    return { group, missingUsers: report.mapOf === null ? await copyUsers(client, own, theirs, context.clock) : 0 };
+    return { group, isComplete: !(await copyUsers(client, users, context.clock)) };
   } catch (error) {
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
     if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;
@@ -102,8 +109,15 @@ function checkShards({ placements }: ShardMapState, given: ShardGroup, { member,
   throw new GroupInUseError(`${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name`);
 }
 
+/** Returns no users if there is nothing to copy: without authentication, and for a group in the map's own cluster. */
+async function readUsers({ users }: AdmissionContext, client: KvClient, store: string): Promise<Users> {
+  if (users === null) return { own: [], theirs: [] };
+  const { users: theirs, status } = await client.users.read(STEP_MS);
+  return holdsMapOf(status, store) ? { own: [], theirs: [] } : { own: await users(), theirs };
+}
+
 /** A new cluster's own users would gain access to the store's keys if they stayed, and lose their access if they were replaced. */
-function checkUsers(given: ShardGroup, own: readonly UserRecord[], theirs: readonly UserRecord[]): void {
+function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
   const byName = new Map(own.map((user) => [user.name, user]));
   const other = theirs.find((user) => user.name !== DEFAULT_USER && !isSameUser(user, byName.get(user.name)));
   if (other === undefined) return;
@@ -111,19 +125,13 @@ function checkUsers(given: ShardGroup, own: readonly UserRecord[], theirs: reado
   throw new GroupInUseError(`${what}, and all clusters of a store share their users; remove that user there`);
 }
 
-/** Makes a cluster's users equal to the store's. Returns the number of changes that are left for the next request. */
-async function copyUsers(
-  client: KvClient,
-  own: readonly UserRecord[],
-  theirs: readonly UserRecord[],
-  clock: Clock,
-): Promise<number> {
+/** Makes a cluster's users equal to the store's, as far as time allows. Returns whether they differed. */
+async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
   const surplus = new Map(theirs.map((user) => [user.name, user]));
   const changed = own.filter((user) => !isSameUser(user, surplus.get(user.name)));
   for (const { name } of own) surplus.delete(name);
   const commands = [...Array.from(surplus.keys(), removeUser), ...changed.map(setUser)];
   const deadline = clock.now() + COPY_MS;
-  while (commands.length > 0 && clock.now() < deadline)
-    await client.users.apply(commands.shift() as (typeof commands)[number], STEP_MS);
-  return commands.length;
+  for (const command of commands) if (clock.now() < deadline) await client.users.apply(command, STEP_MS);
+  return commands.length > 0;
 }

@@ -10,6 +10,7 @@ import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "..
 import { addressText } from "../address-text.js";
 import { resolveSeeds } from "../seeds.js";
 import { DEFAULT_GROUP } from "../settings.js";
+import { UnavailableError } from "../unavailable.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
 import type { StoreRoutes } from "./store-routes.js";
@@ -57,6 +58,9 @@ const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
 const POLL_MS = 50;
 const DEFAULT_SAMPLE_MS = 1000;
 const ADMIT_TIMEOUT_MS = 20_000;
+const MAX_LOST_REQUESTS = 3;
+const RETRY_MS = 250;
+const NODE_CLOSING = ["ABORTED", "CLOSED", "STOPPED"];
 
 /**
  * Manages a sharded store through the cluster that holds its map. All users may call `status` and `where`; the other methods are for
@@ -92,7 +96,7 @@ export class ClusterShards<Client = unknown> {
   /**
    * Adds a key/value group of any cluster, and moves an even share of the shards to it. The group must be empty. Its cluster gets the
    * users of the store. For a name that has joined, the call updates the addresses and the users, and waits for unfinished moves.
-   * @throws GroupInUseError or VersionError; UNAVAILABLE or REFUSED if the nodes of this cluster cannot connect to the group.
+   * @throws KvraftError: GROUP_IN_USE, VERSION_TOO_LOW, or UNAVAILABLE or REFUSED if this cluster's nodes cannot connect to the group.
    */
   async join(name: string, servers: string | readonly string[], options: ShardJoinOptions = {}): Promise<ShardPlan> {
     checkOptions("shards.join", options, [...CHANGE_OPTIONS, "group", "clusterId"]);
@@ -270,10 +274,17 @@ export class ClusterShards<Client = unknown> {
 
   async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<ShardGroup> {
     const { admit, clock, group: mapGroup } = this.#access;
-    for (;;) {
-      const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
-      const { group, missingUsers } = await withDeadline(clock, "shards.join", call, reply);
-      if (missingUsers === 0) return group;
+    for (let lost = 0; ;) {
+      try {
+        const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
+        const { group, isComplete } = await withDeadline(clock, "shards.join", call, reply);
+        if (isComplete) return group;
+      } catch (error) {
+        // If the node that ran the checks has died or closed, another one repeats them. A verdict is a RequestRefusedError.
+        const isClosing = error instanceof KvraftError && NODE_CLOSING.includes(error.code) && !call.signal?.aborted;
+        if (!(error instanceof UnavailableError || isClosing) || ++lost > MAX_LOST_REQUESTS) throw error;
+        await this.#sleep(RETRY_MS, call);
+      }
     }
   }
 

@@ -15,22 +15,28 @@ import { DEFAULT_GROUP } from "../settings.js";
  */
 const REFUSAL_GRACE_MS = 1000;
 
+interface ConnectionOwner {
+  /** Whether calls without a reply should fail instead of being retried. */
+  readonly isClosed: () => boolean;
+  readonly onClose: () => void;
+}
+
 /** The connections to the cluster of one group of a sharded store. They follow its members, and never give up on a group that is down. */
 export class GroupConnection {
   readonly group: ShardGroup;
   readonly discovery: Discovery;
   readonly #options: LinkOptions;
-  readonly #onClose: () => void;
+  readonly #owner: ConnectionOwner;
   readonly #restoreListeners: (() => void)[] = [];
   #refusedSinceMs: number | undefined;
   #closing: Promise<void> | undefined;
 
   /** `options` has the credentials, and the `clusterId` for a group that names none. @throws ConfigError for a malformed address. */
-  constructor(group: ShardGroup, options: LinkOptions, onClose: () => void) {
+  constructor(group: ShardGroup, options: LinkOptions, owner: ConnectionOwner) {
     const { clusterId = options.clusterId } = group;
     this.group = group;
     this.#options = options;
-    this.#onClose = onClose;
+    this.#owner = owner;
     this.discovery = new Discovery(resolveSeeds(group.servers), { ...options, clusterId });
     this.discovery.onRestored(() => this.onRestored());
   }
@@ -40,7 +46,15 @@ export class GroupConnection {
     const router = new Router(this.discovery, this.#options.runtime.clock);
     const servers = router.servers(this.group.group ?? DEFAULT_GROUP, this.#fatalError);
     const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);
-    return Object.assign(servers, { onRestored, close: () => this.close() });
+    const onDisconnected = (listener: () => void): void => {
+      let wasConnected = false;
+      this.discovery.onChange(() => {
+        const isConnected = this.discovery.links.some(({ isUsable }) => isUsable);
+        if (wasConnected && !isConnected && this.#closing === undefined) listener();
+        wasConnected = isConnected;
+      });
+    };
+    return Object.assign(servers, { onRestored, onDisconnected, close: () => this.close() });
   }
 
   /** Tells the users of the endpoints that the group has lost their sessions and leases. */
@@ -68,14 +82,15 @@ export class GroupConnection {
     return members.length === 0 ? servers : [...new Set([...kept, ...members])];
   }
 
+  /** Closes the connections. A call in flight gets no reply, so that its client retries it at the group's new addresses. */
   close(): Promise<void> {
-    this.#onClose();
+    this.#owner.onClose();
     return (this.#closing ??= this.discovery.close());
   }
 
   readonly #fatalError = (): Error | null => {
-    if (this.#closing !== undefined)
-      return new StoppedError(`the connection to group ${this.group.name} was closed before this call completed`);
+    if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
+    if (this.#closing !== undefined) return null;
     const refusal = refusalOf(this.discovery.trustedEnds);
     const nowMs = this.#options.runtime.clock.now();
     this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);

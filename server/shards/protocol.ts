@@ -6,6 +6,9 @@ export type AdmitRequest = readonly [mapGroup: string, group: ShardGroup, dryRun
 export interface Admission {
   /** The group as the map should name it. It may have the addresses of further members. */
   readonly group: ShardGroup;
-  /** The number of users that the group's cluster still lacks. The caller repeats the request until it is 0. */
-  readonly missingUsers: number;
+  /**
+   * Whether the group's cluster already had the store's users. The caller repeats the request until it has, because copying may take
+   * several requests, and a user may change while it is being copied.
+   */
+  readonly isComplete: boolean;
 }

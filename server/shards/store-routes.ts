@@ -31,7 +31,8 @@ export class StoreRoutes {
   open(group: ShardGroup): GroupConnection {
     if (this.#isClosed) throw new ClosedError();
     const onClose = (): void => void this.#connections.delete(connection);
-    const connection: GroupConnection = new GroupConnection(group, this.#options.link, onClose);
+    const owner = { onClose, isClosed: () => this.#isClosed };
+    const connection: GroupConnection = new GroupConnection(group, this.#options.link, owner);
     this.#connections.add(connection);
     return connection;
   }

@@ -1,6 +1,6 @@
 import { KvraftError } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
-import type { NodeStatus } from "../status.js";
+import { holdsMapOf, type NodeStatus } from "../status.js";
 import { isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users.js";
 import type { ClusterShards } from "./cluster-shards.js";
 
@@ -59,8 +59,7 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
     const needsChange = async ({ client }: (typeof clusters)[number]): Promise<boolean> => {
       const { users, status } = await client.users.read(timeoutMs);
       // The caller changes the map's cluster itself, even if that cluster also holds shards.
-      if (Object.values(status.groups).some(({ sharding }) => sharding?.hasMap && sharding.store === store))
-        return false;
+      if (holdsMapOf(status, store)) return false;
       const known = users.find((user) => user.name === name);
       return record === null ? known !== undefined : !isSameUser(record, known);
     };

@@ -17,6 +17,8 @@ export class GroupLink {
   readonly pool: BatcherPool;
   /** Called after the group was restored from a backup. */
   onRestored: (() => void) | undefined;
+  /** Called when the last connection to the group is lost. */
+  onDisconnected: (() => void) | undefined;
   #group: ShardGroup;
   #ends: GroupEnds;
   readonly #options: LinkOptions;
@@ -62,6 +64,7 @@ export class GroupLink {
     (ends as Partial<ChangingServers>).onChange?.((changed) => {
       if (this.#ends === ends) this.pool.servers = changed;
     });
+    ends.onDisconnected?.(() => this.onDisconnected?.());
     ends.onRestored?.(() => {
       this.pool.retireSessions();
       this.onRestored?.();

@@ -323,6 +323,10 @@ export class Router implements CallRouter {
       this.#directory.view = null;
       this.#directory.refresh();
     };
+    // The group may have left and been switched off. An idle client would otherwise keep dialling it.
+    target.link.onDisconnected = () => {
+      if (this.#targets.get(group.name) === target) this.#directory.refresh();
+    };
     this.#targets.set(group.name, target);
     return target;
   }

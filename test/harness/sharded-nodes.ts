@@ -1,3 +1,5 @@
+import { expect } from "vitest";
+
 import type { ClientOptions, KvClient } from "../../server/index.js";
 import { shardOf } from "../../shards/index.js";
 import { simulate } from "../../sim/index.js";
@@ -5,6 +7,10 @@ import { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../tools/sweep/nodes/machine.js";
 
 export const SHARDS = 4;
+export const ALL_SHARDS = Array.from({ length: SHARDS }, (_, shard) => shard);
+
+/** Returns a matcher for an error with this code and message. */
+export const failure = (code: string, message: RegExp) => ({ code, message: expect.stringMatching(message) });
 
 /** Several clusters of whole nodes on one simulated network. Node ids are unique across the clusters. */
 export class ShardedNodes {
