@@ -45,6 +45,7 @@ const FULL_SOAK_ONLY = [
   "test/tools/labs/hand-in.test.ts",
   "test/tools/labs/project-2025.test.ts",
   "test/tools/labs/whole-parts.test.ts",
+  "test/tools/labs/shard-project.test.ts",
   "test/tools/sweep/nodes.test.ts",
   "test/tools/sweep/stress.test.ts",
 ];
