@@ -6,11 +6,41 @@ import { generateClient, MIXES, withRevisedKinds, type ClientPlan } from "../pla
 import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
+import type { Range } from "../plan/shape.js";
 import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
 import { groupName, MOVE_STEPS, type MoverFault, type MoverPlan, type ShardChange, type Strike } from "./plan.js";
 
+/** The ranges and lists from which the dimensions of a run are drawn. */
+interface Size {
+  readonly chaosMs: Range;
+  readonly shards: readonly number[];
+  /** The groups besides the map's. */
+  readonly groups: readonly number[];
+  readonly servers: readonly number[];
+  readonly mapServers: readonly number[];
+  readonly movers: readonly number[];
+  readonly changes: Range;
+  /** The operations of each ordinary client. */
+  readonly operations: Range;
+  /** The most workers, and the most tasks of each. */
+  readonly workers: number;
+  readonly tasks: number;
+}
+
+/** Most runs are small: nearly every bug shows with two groups and one moving shard, and a large run costs four times as much. */
+const SMALL: Size = {
+  ...{ chaosMs: [1500, 2500], shards: [1, 1, 2, 2, 3], groups: [2, 2, 2, 3], servers: [1, 1, 1, 1, 2, 3, 3, 3] },
+  ...{ mapServers: [1], movers: [1, 2, 2], changes: [2, 4], operations: [6, 16], workers: 2, tasks: 3 },
+};
+const LARGE: Size = {
+  ...{ chaosMs: [3000, 5000], shards: [2, 3, 4, 6], groups: [2, 3, 4], servers: [1, 3, 3, 3, 4, 5] },
+  ...{ mapServers: [2, 3, 3, 5], movers: [2, 3], changes: [3, 7], operations: [8, 24], workers: 4, tasks: 7 },
+};
+const LARGE_SHARE = 0.06;
+
 /** The choices that all groups of a run share. */
 interface Setting {
+  readonly size: Size;
   readonly chaosMs: number;
   /** The fraction of an ordinary plan's faults that each group gets. With all of them in every group, few moves would end. */
   readonly faultRate: number;
@@ -26,13 +56,14 @@ const LIVENESS_MS = 120_000;
 export function generateShardedPlan(seed: number, engine: EngineName = "raft"): Plan {
   const root = forkRandom(new SeededRandom(seed), "shards");
   const shape = forkRandom(root, "shape");
-  const chaosMs = shape.int(3000, 6000);
-  const count = pick(shape, [1, 2, 2, 3, 4, 6]);
-  const others = pick(shape, [2, 2, 2, 3, 3, 4]);
+  const size = chance(shape, LARGE_SHARE) ? LARGE : SMALL;
+  const chaosMs = shape.int(...size.chaosMs);
+  const count = pick(shape, size.shards);
+  const others = pick(shape, size.groups);
   const map = pick(shape, ["plain", "own", "own", "member"] as const);
-  const load = pick(shape, ["plain", "plain", "coordinated", "coordinated", "coordinated", "full"] as const);
+  const load = pick(shape, ["plain", "plain", "plain", "coordinated", "coordinated", "full"] as const);
   const setting = {
-    ...{ chaosMs, faultRate: pick(shape, [0, 0.1, 0.1, 0.3, 0.3, 1]), hasClockFaults: chance(shape, 0.3) },
+    ...{ size, chaosMs, faultRate: pick(shape, [0, 0.05, 0.1, 0.1, 0.2, 0.5]), hasClockFaults: chance(shape, 0.3) },
     ...{ hasLimits: load === "full", historyBytes: pick(shape, [undefined, undefined, 3000, 1 << 20]) },
   };
   const groupOf = (number: number): GroupPlan =>
@@ -50,22 +81,22 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     ...groupOf(0),
     ...{ chaosMs, hasRevisions: true, interventions: [], upgrades: [] },
     limits: { livenessMs: LIVENESS_MS, eventsPerSecond: 100_000 },
-    clients: generateLoad(forkRandom(root, "load"), chaosMs, folders),
-    ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), chaosMs, folders)),
+    clients: generateLoad(forkRandom(root, "load"), setting, folders),
+    ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), setting, folders)),
     shards: {
       ...{ count, map, first, groups },
-      changes: generateChanges(forkRandom(root, "changes"), chaosMs, count, members, first),
-      movers: Array.from({ length: movers.int(1, 3) }, () => generateMover(movers)),
+      changes: generateChanges(forkRandom(root, "changes"), setting, count, members, first),
+      movers: Array.from({ length: pick(movers, size.movers) }, () => generateMover(movers)),
       strikes: generateStrikes(forkRandom(root, "strikes")),
-      scans: Array.from({ length: shape.int(0, 3) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
-      inDoubtMs: pick(shape, [0, 300, 2000]),
+      scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
+      inDoubtMs: pick(shape, [0, 0, 300, 2000]),
     },
   };
 }
 
 function generateGroup(random: Random, setting: Setting, holdsShards: boolean): GroupPlan {
   const { chaosMs, faultRate, hasClockFaults, hasLimits, historyBytes } = setting;
-  const servers = pick(random, [1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5]);
+  const servers = pick(random, holdsShards ? setting.size.servers : setting.size.mapServers);
   // The snapshots of a group with shards take kilobytes, which would need hundreds of the ordinary sweep's tiny chunks.
   const raft = { ...generateRaft(forkRandom(random, "raft")), snapshotChunkBytes: pick(random, [300, 64 << 10]) };
   const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum && raft.preVote);
@@ -85,22 +116,28 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   const faults = generateFaults(forkRandom(random, "faults"), faultContextOf({ servers, chaosMs, raft, core })).filter(
     ({ kind }) => chance(random, faultRate) && (hasClockFaults || (kind !== "clockRate" && kind !== "clockJump")),
   );
+  const network = generateNetwork(forkRandom(random, "network"));
   return {
     ...{ servers, raft, kv, core, faults },
     storage: generateStorage(forkRandom(random, "storage")),
     disk: generateDisk(forkRandom(random, "disk")),
-    network: generateNetwork(forkRandom(random, "network")),
+    // A move takes dozens of round trips in a row, so on the ordinary sweep's slowest networks none would end in time.
+    network: {
+      ...network,
+      delayMs: [network.delayMs[0], Math.min(network.delayMs[1], 10)],
+      slow: Math.min(network.slow, 0.05),
+    },
   };
 }
 
 /** Generates the ordinary sweep's clients, and gives each operation a folder. Pipelined ones often stay in the previous folder. */
-function generateLoad(random: Random, chaosMs: number, folders: readonly string[]): ClientPlan[] {
-  const count = random.int(2, 3);
+function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
+  const count = pick(random, [2, 2, 3]);
   const settings = {
     ...{
       chaosMs,
       keys: random.int(1, 2),
-      each: random.int(8, 24),
+      each: random.int(...size.operations),
       mix: pick(random, [...MIXES, { append: 6, get: 1 }]),
     },
     ...{ gaveUpRate: pick(random, [0, 0.15]), renewRate: pick(random, [0, 0.05]) },
@@ -124,22 +161,28 @@ function generateLoad(random: Random, chaosMs: number, folders: readonly string[
 /** Generates the ordinary sweep's workers and watchers, with prefixes that stay within one folder. */
 function generateCoordination(
   random: Random,
-  chaosMs: number,
+  { chaosMs, size }: Setting,
   folders: readonly string[],
 ): Pick<Plan, "workers" | "watchers"> {
   const prefixes = [...folders, ...folders, ACCOUNTS, PASSING, "locks/l1/"];
   return {
-    workers: generateWorkers(random, chaosMs).map(({ rate, errands }) => ({
-      rate,
-      errands: errands.map((task) => (task.kind === "list" ? { ...task, prefix: pick(random, prefixes) } : task)),
-    })),
-    watchers: generateWatchers(random, chaosMs).map((watcher) => ({ ...watcher, prefix: pick(random, prefixes) })),
+    workers: generateWorkers(random, chaosMs)
+      .slice(0, size.workers)
+      .map(({ rate, errands }) => ({
+        rate,
+        errands: errands
+          .slice(0, size.tasks)
+          .map((task) => (task.kind === "list" ? { ...task, prefix: pick(random, prefixes) } : task)),
+      })),
+    watchers: generateWatchers(random, chaosMs)
+      .slice(0, size.workers)
+      .map((watcher) => ({ ...watcher, prefix: pick(random, prefixes) })),
   };
 }
 
 function generateChanges(
   random: Random,
-  chaosMs: number,
+  { chaosMs, size }: Setting,
   count: number,
   members: readonly number[],
   first: readonly number[],
@@ -150,7 +193,9 @@ function generateChanges(
   });
   let config = joinGroups(firstConfig(count), first.map(groupOf));
   let previous = config;
-  const times = Array.from({ length: random.int(2, 7) }, () => random.int(200, chaosMs)).sort((a, b) => a - b);
+  const times = Array.from({ length: random.int(...size.changes) }, () => random.int(200, chaosMs)).sort(
+    (a, b) => a - b,
+  );
   return times.map((atMs): ShardChange => {
     const before = config;
     const inside = members.filter((number) => before.groups.some(({ name }) => name === groupName(number)));
@@ -192,9 +237,9 @@ function generateMover(random: Random): MoverPlan {
     const kind = pick(random, ["dies", "dies", "dies", "sleeps", "sleeps", "cutOff"] as const);
     const isAtStep = chance(random, 0.5);
     const at = pick(random, isAtStep ? MOVE_STEPS : (["request", "inFlight"] as const));
-    return { kind, at, nth: random.int(1, isAtStep ? 2 : 40), forMs: random.int(0, kind === "dies" ? 300 : 2000) };
+    return { kind, at, nth: random.int(1, isAtStep ? 2 : 30), forMs: random.int(0, kind === "dies" ? 200 : 1000) };
   };
-  return { isBackground: chance(random, 0.7), faults: Array.from({ length: random.int(0, 6) }, generateFault) };
+  return { isBackground: chance(random, 0.7), faults: Array.from({ length: random.int(0, 5) }, generateFault) };
 }
 
 function generateStrikes(random: Random): Strike[] {

@@ -6,7 +6,7 @@ import { describeShardChange } from "./generate.js";
 import { groupName, type ShardChange } from "./plan.js";
 import type { ShardedStore } from "./store.js";
 
-const POLL_MS = 100;
+const POLL_MS = 150;
 
 const groupOf = (number: number): ShardGroup => ({ name: groupName(number), servers: [groupName(number)] });
 

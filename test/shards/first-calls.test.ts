@@ -1,0 +1,59 @@
+import { describe, expect, test } from "vitest";
+
+import { Clerks } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/index.js";
+import { createMap, firstConfig, joinGroups, makeMapClerk, makeRouter } from "../../shards/internal.js";
+import { ShardController } from "../../shards/index.js";
+import { shardStory } from "../harness/shard-story.js";
+
+describe("the first call of a clerk", () => {
+  test(
+    "may be a scan of all shards",
+    shardStory(async (scene) => {
+      const [writer, keys] = [scene.clerk(), ["a/1", "b/1", "c/1", "d/1"]];
+      for (const key of keys) await writer.put(key, "v");
+      const found = [];
+      for await (const { key } of scene.clerk().scan("")) found.push(key);
+      expect(found).toEqual(keys);
+    }),
+  );
+
+  test(
+    "is redirected by a leader that takes it before it has applied the creation of the map",
+    shardStory(async (scene) => {
+      const { runtime } = scene;
+      const [holder, owner] = [scene.groups["b"]!, scene.groups["c"]!];
+      const endsOf = ({ name }: { name: string }) => (name === "b" ? holder : owner).clientEnds();
+      const options = { runtime, endsOf, map: makeMapClerk(holder.clientEnds(), { runtime }) };
+      // Each write is held back until the leader has proposed the map, but has not applied it.
+      const { raft } = await scene.leaderOf("b");
+      const requests: (() => void)[] = [];
+      const held = (ends: ClientEnd[]) =>
+        ends.map((end): ClientEnd => ({
+          call: async (method, args) => {
+            if (method.endsWith(".Request") && requests.length < 2) {
+              await new Promise<void>((resolve) => requests.push(resolve));
+            }
+            return end.call(method, args);
+          },
+        }));
+      const clerk = new Clerks(held(holder.clientEnds()), { runtime }, () => makeRouter(options)).make();
+      const writing = clerk.put("acme/a", "1");
+      while (requests.length < 1) await runtime.clock.sleep(10);
+      const creating = createMap(
+        { name: "b", servers: ["b"] },
+        { runtime, endsOf: () => held(holder.clientEnds()) },
+        {},
+      );
+      while (requests.length < 2) await runtime.clock.sleep(10);
+      const { lastIndex } = raft.status();
+      for (const release of requests.toReversed()) release();
+      await creating;
+      expect(raft.status().lastIndex).toBeGreaterThan(lastIndex + 1);
+      const controller = new ShardController(options);
+      await controller.init(joinGroups(firstConfig(2), [{ name: "c", servers: ["c"] }]));
+      await Promise.all([writing, controller.resume()]);
+      expect(await clerk.get("acme/a")).toBe("1");
+    }),
+  );
+});
