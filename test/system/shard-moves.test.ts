@@ -110,11 +110,9 @@ class FolderLoad {
   }
 }
 
-async function startCluster(): Promise<ProcessCluster> {
+async function makeCluster(): Promise<ProcessCluster> {
   const nodes = await addresses(3);
-  const cluster = new ProcessCluster({ links: { nodes, addressesFor: () => nodes } });
-  await cluster.startAll();
-  return cluster;
+  return new ProcessCluster({ links: { nodes, addressesFor: () => nodes } });
 }
 
 const serversOf = (cluster: ProcessCluster): string => cluster.ids.map((id) => cluster.addressOf(id)).join(",");
@@ -168,9 +166,10 @@ test(
   { timeout: LIMIT_MS + STEP_MS },
   async () => {
     expect(new Set(FOLDERS.map((folder) => shardOf(folder, SHARDS))).size).toBe(SHARDS);
-    const clusters = await Promise.all([startCluster(), startCluster(), startCluster()]);
+    const clusters = await Promise.all([makeCluster(), makeCluster(), makeCluster()]);
     const [map, east, west] = clusters;
     try {
+      await Promise.all(clusters.map((cluster) => cluster.startAll()));
       const broken = clusters.map((cluster) => cluster.broken);
       await within(LIMIT_MS, "the whole story", Promise.race([story(map, { east, west }), ...broken]));
       await Promise.all(clusters.map((cluster) => cluster.stop()));
