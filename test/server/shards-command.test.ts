@@ -70,7 +70,7 @@ describe("kvraft shards", () => {
     expect(JSON.parse(await ok("list --limit 5 --json"))).toMatchObject({ entries: { length: 5 }, more: false });
     expect(JSON.parse(await ok("list a/ --json")).revision).toBeGreaterThan(0);
     await ok(["txn", "if value a/1 = v", "then put a/3 w"]);
-    await fails(["txn", "put a/1 x", "put b/1 x"], Exit.usage, "[CROSS_FOLDER]");
+    await fails(["txn", "put a/1 x", "put b/1 x"], Exit.usage, "txn: the store is sharded by folder");
     await fails("watch", Exit.usage, "[CROSS_FOLDER]");
     await fails("del a --prefix", Exit.usage, "[CROSS_FOLDER]");
     expect(await ok("del a/ --prefix")).toBe("deleted 3 keys\n");
@@ -162,8 +162,12 @@ test("kvraft cluster --shard-groups starts a sharded store, resumes it, and refu
   await whileUp(["--shard-groups", "2"], async () => {
     expect(await run("put b/1 v")).toMatchObject({ code: 0 });
     expect((await run("shards where b/1")).out).toContain("group g2");
+    expect(await run("user add ada --all")).toMatchObject({ code: 0, err: expect.not.stringContaining("warning") });
+    const partly = await kvraft(["user", "remove", "ada", "--config", join(dataDir, "g2", "cluster.json")]);
+    expect(partly).toMatchObject({ code: 0, err: expect.stringContaining("this changes only group g2") });
     expect(await run(`shards move ${shardOf("b/1", 64)} g1`)).toMatchObject({ code: 0 });
   });
+  expect((await kvraft(["inspect", dataDir])).out).toContain(join("g2", "node-1", "kv"));
   expect(await refusal("--shard-groups", "3")).toContain("holds a store with --shard-groups 2");
   await whileUp([], async () => {
     expect(await run("get b/1")).toMatchObject({ code: 0, out: "v\n" });

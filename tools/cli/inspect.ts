@@ -47,6 +47,8 @@ function logDirectories(dir: string): string[] {
   };
   try {
     visit(dir, 2);
+    // A sharded store has one more level, for its clusters.
+    if (found.length === 0) visit(dir, 3);
   } catch (error) {
     throw new ConfigError("dir", `${dir} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }

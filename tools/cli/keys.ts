@@ -82,7 +82,9 @@ export function keyCommands(program: Command, outside: Outside): void {
     { client, limits }: ClientContext,
     { comparisons, steps, otherwise }: Parsed,
   ): Promise<CommandResult> => {
-    const { ok, revision, results } = await client.clerk.compare(comparisons, steps, otherwise, limits);
+    const { ok, revision, results } = await client.clerk
+      .compare(comparisons, steps, otherwise, limits)
+      .catch(blame("txn"));
     const done = ok ? steps : otherwise;
     const json = results.map((result) => (typeof result === "object" && result !== null ? jsonOf(result) : result));
     const read = results.flatMap((result, i) => {

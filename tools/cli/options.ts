@@ -4,7 +4,7 @@ import { nonEmpty, setting, integer, TimeoutError, type Check, type Settings } f
 import { connect, type KvClient } from "../../server/connect.js";
 import { CLUSTER_FILE, findCluster } from "../../server/find-cluster.js";
 import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/settings.js";
-import type { Waiting } from "../../kvraft/internal.js";
+import { CrossFolderError, type Waiting } from "../../kvraft/internal.js";
 import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
@@ -70,10 +70,11 @@ export async function withClient(
   }
 }
 
-/** Returns a rejection handler that makes a timeout name the command that was typed, not the call behind it. */
+/** Returns a rejection handler that makes an error name the command that was typed, not the call behind it. */
 export function blame(command: string): (error: unknown) => never {
   return (error) => {
     if (error instanceof TimeoutError) error.message = error.message.replace(/^\w+(?= did not finish)/, command);
+    if (error instanceof CrossFolderError) error.message = error.message.replace(/^\w+(?=:)/, command);
     throw error;
   };
 }

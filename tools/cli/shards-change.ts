@@ -122,7 +122,7 @@ function follow(request: Request, outside: Outside): Promise<ShardPlan> {
 }
 
 /** Formats one row for each pair of groups between which shards move. */
-export function describeMoves(moves: readonly Move[]): string {
+function describeMoves(moves: readonly Move[]): string {
   if (moves.length === 0) return "no shard needs to move";
   const pairs = new Map<string, Move[]>();
   for (const move of moves) {
@@ -138,5 +138,7 @@ export function describeMoves(moves: readonly Move[]): string {
     const size = total("bytes", bytes);
     return [...pair.split(" "), String(own.length), total("keys", numberText), size, size === "?" ? "?" : largest];
   });
-  return table([["from", "to", "shards", "keys", "size", "largest"], ...rows]);
+  const silent = new Set(moves.flatMap(({ from, bytes: size }) => (size === null ? (from ?? []) : [])));
+  const notes = Array.from(silent, (name) => `group ${name} did not reply; its shards can move only while it does`);
+  return [table([["from", "to", "shards", "keys", "size", "largest"], ...rows]), ...notes].join("\n");
 }

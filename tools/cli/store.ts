@@ -77,7 +77,7 @@ export function storeCommands(program: Command, outside: Outside): void {
     texts: Texts,
   ): Promise<CommandResult> => {
     if (readFlags(deleteFlags, texts).prefix) {
-      const deleted = await client.clerk.deleteRange(key, limits);
+      const deleted = await client.clerk.deleteRange(key, limits).catch(blame("del"));
       const text = deleted === 0 ? `no key begins with "${key}"` : `deleted ${deleted} key${deleted === 1 ? "" : "s"}`;
       return { json: { prefix: key, deleted }, text, isNo: deleted === 0 };
     }

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { InvalidArgumentError, listOf, nonEmpty, oneOf, setting, boolean, type Setting } from "../../runtime/index.js";
 import type { UserSettings } from "../../server/cluster-users.js";
 import type { UserRecord } from "../../server/users.js";
-import { readFlags, type Texts } from "./command.js";
+import { readFlags, warn, type Texts } from "./command.js";
 import { addActions, type CommandResult, type ClientContext } from "./options.js";
 import type { Outside } from "./outside.js";
 import { table } from "./table.js";
@@ -36,7 +36,10 @@ export function userCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.err)(
     "user <add|list|remove> [name]",
     "manage the cluster's users; add prints the secret of a new user",
-    (context, [action = "", name = ""], texts) => (actions[action] as Action)(context, name, texts, outside),
+    async (context, [action = "", name = ""], texts) => {
+      if (action !== "list") await warnIfOneGroup(context, outside);
+      return (actions[action] as Action)(context, name, texts, outside);
+    },
     userFlags,
     async ([typed = "", name]) => {
       const action = typed.toLowerCase();
@@ -47,6 +50,15 @@ export function userCommand(program: Command, outside: Outside): void {
       return [action, name ?? ""];
     },
   );
+}
+
+/** Only the cluster with the shard map passes a change on to the others. Elsewhere a removed user would keep most of its access. */
+async function warnIfOneGroup({ client, limits }: ClientContext, outside: Outside): Promise<void> {
+  const { status } = await client.users.read(limits.timeoutMs);
+  const parts = Object.values(status.groups).flatMap(({ sharding }) => sharding ?? []);
+  if (parts.length === 0 || parts.some(({ hasMap }) => hasMap)) return;
+  const advice = "to change all groups, connect to the cluster with the shard map";
+  warn(outside, `this changes only group ${parts[0]?.name} of a sharded store; ${advice}`);
 }
 
 async function add(
