@@ -1,7 +1,8 @@
 // `kvraft shards join`, `leave` and `move`. The cluster's mover does the work, so these commands only request it and watch.
 
 import { boolean, KvraftError, nonEmpty, setting } from "../../runtime/index.js";
-import type { ShardChangeOptions, ShardPlan, ShardProgress } from "../../server/index.js";
+import type { ShardChangeOptions } from "../../server/shards/cluster-shards.js";
+import type { ShardPlan, ShardProgress } from "../../server/shards/plan.js";
 import { groupsOf, LEAVE_GRACE_MS } from "../../shards/internal.js";
 import { readFlags, warn, type Texts } from "./command.js";
 import { interruptible } from "./interruption.js";

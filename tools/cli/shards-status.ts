@@ -1,7 +1,7 @@
 // The output of `kvraft shards`: a table of the groups, one of the busiest shards, and notes on whatever needs attention.
 
 import { KvraftError } from "../../runtime/index.js";
-import type { ShardsStatus } from "../../server/index.js";
+import type { ShardsStatus } from "../../server/shards/store-status.js";
 import { folderOf, shardOf } from "../../shards/internal.js";
 import { blame, type ClientContext, type CommandResult } from "./options.js";
 import { bytes, table } from "./table.js";
