@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
@@ -41,6 +41,8 @@ test("the commands back up a sharded store, online or from directories, describe
   const restore = (file: string, ...more: string[]) =>
     kvraft(["restore", at(file), "--data-dir", at("new"), "--nodes", `1=${c}`, ...more]);
   await kvraft(["backup", at("part"), "--from-dir", at("east")]);
+  // Earlier releases read only format 1, so they refuse a sharded store instead of restoring its first cluster.
+  expect(["part", "online", "offline"].map((file) => readFileSync(at(file)).readUInt32BE(8))).toEqual([1, 2, 2]);
   expect((await kvraft(["inspect", at("part")])).out).toMatch(/incomplete +the backup lacks 2 of 4 shards.* to west/);
   expect(await restore("part")).toMatchObject({ code: 5, err: expect.stringContaining("[BACKUP_INCOMPLETE]") });
   expect((await restore("offline")).err).toContain('--shard-groups "west=1=host:port,..."');

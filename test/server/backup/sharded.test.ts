@@ -172,6 +172,24 @@ describe("a restored sharded store", () => {
   );
 
   test(
+    "keeps a map outside the client's group, a group's own cluster id and engine, and the jobs of its shards",
+    restoreStory(async (nodes) => {
+      const [home, far] = [{ groups: ["kv", "maps"] }, { clusterId: "far", engine: "paxos" }] as const;
+      await Promise.all([nodes.start([1], home), nodes.start([2], far)]);
+      const { clerk, shards } = nodes.connect([1], { group: "maps" });
+      await shards.init({ count: 2 });
+      await shards.join("east", nodes.addresses([2]), { clusterId: "far" });
+      await Promise.all([fill(clerk), clerk.put("every/report/.last", "0")]);
+      const backup = await collect(nodes.connect([1]).backup());
+      const { report, start } = await nodes.restore(backup, { map: [5], east: [6] }, { skipMissedJobs: true });
+      expect(report).toMatchObject({ shardClusters: [far], jobs: [{ name: "report" }] });
+      await Promise.all([start("map", home), start("east", far)]);
+      const restored = nodes.connect([5], { group: "maps" }).clerk;
+      expect([await valuesOf(restored), await restored.entry("every/report/.last")]).toEqual([["saved"], null]);
+    }),
+  );
+
+  test(
     "keeps groups that share a cluster, with the map or with each other, and the plain groups beside them",
     restoreStory(async (nodes) => {
       const two = { groups: ["kv", "second", "plain"] };
@@ -274,6 +292,16 @@ describe("the backup of a sharded store fails, and ends its pause,", () => {
       await map.delete(PAUSE_KEY);
       await client.shards.leave("west");
       await expect(reading.rest()).rejects.toMatchObject(failure("BACKUP_INTERRUPTED", "has moved"));
+    }),
+  );
+
+  test(
+    "if its client is closed",
+    story(async (_, nodes) => {
+      const other = nodes.connect([1]);
+      const reading = await begin(other.backup(), 8);
+      await other.close();
+      await expect(reading.rest()).rejects.toMatchObject({ code: "STOPPED" });
     }),
   );
 
