@@ -34,6 +34,7 @@ const FULL_SOAK_ONLY = [
   "test/kvraft/scale.test.ts",
   "test/mutants/search.test.ts",
   "test/paxos/registers-sweep.test.ts",
+  "test/server/backup/sharded-commands.test.ts",
   "test/server/simulated/load.test.ts",
   "test/server/simulated/lost-files.test.ts",
   "test/server/simulated/shard-trouble.test.ts",

@@ -315,6 +315,7 @@ describe("the backup of a sharded store fails, and ends its pause,", () => {
       await (await begin(client.backup({ requestTimeoutMs: 500 }), 3)).leave();
       await expect(aborted.rest()).rejects.toMatchObject({ code: "ABORTED" });
       const stalled = await begin(client.backup({ requestTimeoutMs: 500 }), 3);
+      await nodes.stop(2, 3);
       await nodes.sleep(IDLE_MS + 1000);
       expect((await stateOf(client)).isPaused).toBe(false);
       await expect(stalled.rest()).rejects.toMatchObject(failure("BACKUP_INTERRUPTED", "the reader"));
