@@ -101,7 +101,7 @@ export const restoreMutants: readonly Mutant[] = [
   {
     name: "restore-hides-users",
     bug: "the report omits the users",
-    edits: [[RESTORE, "users.push(...system.users);", ""]],
+    edits: [[RESTORE, "users: replayed.users,", "users: [],"]],
     scripts: stories,
     note,
   },
