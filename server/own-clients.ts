@@ -88,7 +88,7 @@ export class OwnClients {
     const clients = [...this.#clerks.values(), ...this.#groupClients.values(), ...this.#pooled.values()];
     await Promise.all(clients.map((client) => closeWithin(client, timeoutMs)));
     this.#owner.isClosed = true;
-    await Promise.all(Array.from(this.#routes.values(), (routes) => routes.close(0)));
+    await Promise.all(Array.from(this.#routes.values(), (routes) => routes.close()));
   }
 
   /** Returns the options that all these clients share. They have the same request size limit as remote clients. */

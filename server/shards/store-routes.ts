@@ -13,7 +13,8 @@ export interface StoreRoutesOptions extends Pick<ShardOptions, "maxBytes" | "onW
   readonly servers: () => GroupEnds;
 }
 
-const MAP_CLOSE_MS = 500;
+/** The time in which the clerk of the map may end its session. */
+const MAP_CLOSE_MS = 100;
 
 /** The routes of a client or a node to a shard map and to the groups in it. Nothing is opened before it is needed. */
 export class StoreRoutes {
@@ -59,10 +60,10 @@ export class StoreRoutes {
   }
 
   /** Closes all connections. Calls that still use them fail with STOPPED. */
-  async close(timeoutMs = MAP_CLOSE_MS): Promise<void> {
+  async close(): Promise<void> {
     this.#isClosed = true;
     const closing = Array.from(this.#connections, (connection) => connection.close());
-    if (this.#map !== undefined) closing.push(closeWithin(this.#map, timeoutMs));
+    if (this.#map !== undefined) closing.push(closeWithin(this.#map, MAP_CLOSE_MS));
     await Promise.all(closing);
   }
 

@@ -209,6 +209,8 @@ export const TABLE: Record<string, Row> = {
     move: [0, "east"],
     status: [],
     where: ["key"],
+    isSharded: [],
+    groups: [],
   }),
   ...methods("ClusterUsers", (runtime) => client(runtime).users, { list: [], set: ["ada"], remove: ["ada"] }),
   "ClusterUsers.set 2": (runtime) => (options) => client(runtime).users.set("ada", {}, options),
@@ -232,6 +234,7 @@ export const TABLE: Record<string, Row> = {
 export const EXEMPT: readonly string[] = [
   // The parameter is data, or a runtime.
   ...["SortedList.add", "SortedList.replace", "SortedList.replace 2", "SortedList.delete", "new SnapshotParts"],
+  "CallOwner.moveTo",
   // The user implements this method, and kvraft calls it.
   "Listener.listen",
   // These are base classes and parts, which receive all options of the object that owns and has checked them.

@@ -2,9 +2,13 @@ import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
+import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { connect, formatInspection, inspect } from "../../server/index.js";
 import { EtcdClient } from "../harness/etcd-client.js";
 import { EtcdNodes } from "../harness/etcd-nodes.js";
+import { TestNodes } from "../harness/nodes.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
+import { until } from "../harness/waiting.js";
 
 const REFUSAL = { status: 9, message: expect.stringMatching(/^kvraft: this store is sharded, and etcd's API needs/) };
 
@@ -47,5 +51,38 @@ describe("a node of a sharded store", () => {
     await cluster.start(1);
     expect(await cluster.post(1, "kv/range", { key: "YQ==" })).toMatchObject({ code: 9, message: REFUSAL.message });
     expect(await cluster.node(1).clerk.get("a/k")).toBe("v");
+  });
+
+  test("and its client leave no long timer behind when they close, so that the process exits", async () => {
+    const real = stallFreeRuntime();
+    const pending = new Set<TimerHandle>();
+    let fired = 0;
+    const clock: Clock = {
+      now: () => real.clock.now(),
+      sleep: (ms) => new Promise((resolve) => void clock.setTimeout(resolve, ms)),
+      setTimeout: (callback, ms) => {
+        const timer: TimerHandle = real.clock.setTimeout(() => {
+          if (pending.delete(timer)) fired++;
+          callback();
+        }, ms);
+        if (ms > 1000) pending.add(timer);
+        return timer;
+      },
+      clearTimeout: (timer) => {
+        pending.delete(timer);
+        real.clock.clearTimeout(timer);
+      },
+    };
+    const runtime = { ...real, clock };
+    const nodes = await TestNodes.start(1, { runtime });
+    const client = connect({ nodes: nodes.addresses, runtime });
+    await client.shards.init({ count: 2 });
+    await client.shards.join("self", nodes.node(1).status().address);
+    for (const { clerk } of [client, nodes.node(1)]) await clerk.put("a/k", "v");
+    await client.close();
+    await nodes.stop(1);
+    fired = 0;
+    await until(30_000, "no timer is left", () => pending.size === 0);
+    expect(fired).toBe(0);
   });
 });
