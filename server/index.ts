@@ -89,6 +89,7 @@ export {
   ClockSkewError,
   ClosedError,
   CompactedError,
+  CrossFolderError,
   LeaseEndedError,
   LockLostError,
   NotIntegerError,
@@ -103,5 +104,6 @@ export {
   TooManyWatchesError,
   ValueTooLargeError,
 } from "../kvraft/internal.js";
+export { AlreadyShardedError, GroupInUseError, GroupLeftError, NotShardedError } from "../shards/internal.js";
 export { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type CallOptions } from "../runtime/index.js";
 export * from "./deprecated.js";
