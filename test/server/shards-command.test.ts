@@ -11,6 +11,7 @@ import { kvraft } from "../harness/command-line.js";
 import { scratch, TestNodes } from "../harness/nodes.js";
 import { needs } from "../harness/platform.js";
 import { Program } from "../harness/processes.js";
+import { isFullSoak } from "../harness/soak.js";
 
 const SHARDS = 4;
 
@@ -169,6 +170,8 @@ test("kvraft cluster --shard-groups starts a sharded store, resumes it, and refu
   });
   expect((await kvraft(["inspect", dataDir])).out).toContain(join("g2", "node-1", "kv"));
   expect(await refusal("--shard-groups", "3")).toContain("holds a store with --shard-groups 2");
+  // A second start takes three more processes.
+  if (!isFullSoak) return;
   await whileUp([], async () => {
     expect(await run("get b/1")).toMatchObject({ code: 0, out: "v\n" });
     expect((await run("shards where b/1")).out).toContain("group g1");
