@@ -66,6 +66,7 @@ export interface ShardMapState {
 }
 
 type StoredPlacement = Pick<Placement, "owner" | "epoch" | "to">;
+type StoredLeftover = Leftover & { readonly isDormant?: true };
 const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
 
 /** Returns the group that a shard is moving to or should move to, or null if it is where it belongs. */
@@ -103,12 +104,14 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
     const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
     return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem };
   });
-  const leftovers = entries.flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<Leftover>(entry) ?? []) : []));
+  const leftovers = entries
+    .flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<StoredLeftover>(entry) ?? []) : []))
+    .filter(({ group, isDormant }) => isDormant !== true || newest.has(group.name));
   return {
     ...{ revision, config, placements, isPaused: byKey.has(PAUSE_KEY) },
     store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
     current: parse(byKey.get(CURRENT_KEY)) as number,
-    leftovers: leftovers.map((leftover) => ({ ...leftover, group: resolve(leftover.group) })),
+    leftovers: leftovers.map(({ shard, epoch, group }) => ({ shard, epoch, group: resolve(group) })),
   };
 }
 
@@ -182,6 +185,12 @@ export class ShardMap {
     const ops: TxnOp[] = [put(key, { owner: to, epoch: epoch + 1, to: null }), ["delete", PROBLEMS + shard]];
     if (owner !== null) ops.push(put(`${LEFTOVERS}${shard}/${epoch}`, { shard, epoch, group: owner }));
     return this.#write([[key, "version", "=", entry.version]], ops, options);
+  }
+
+  /** Hides the leftover of a group that has left and does not reply, until the group joins again. It may still hold the copy then. */
+  async shelve(leftover: Leftover, options: CallOptions): Promise<void> {
+    const key = `${LEFTOVERS}${leftover.shard}/${leftover.epoch}`;
+    await this.#write([[key, "version", ">", 0]], [put(key, { ...leftover, isDormant: true })], options);
   }
 
   async forget({ shard, epoch }: Leftover, options: CallOptions): Promise<void> {

@@ -30,7 +30,7 @@ const SILENCE_MS = 1500;
 /** New shards are empty, so a group can create many at once. */
 const CREATIONS_PER_GROUP = 16;
 const DROP_TIMEOUT_MS = 2000;
-/** A background mover forgets the leftover of a group that has left after this many failures: it has been switched off. */
+/** A background mover shelves the leftover of a group that has left after this many failures: it has been switched off. */
 const MAX_DROP_FAILURES = 30;
 const INITIAL_BACKOFF_MS = 10;
 const MAX_BACKOFF_MS = 2000;
@@ -222,6 +222,7 @@ export class Mover {
     } catch (error) {
       const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
       if (!isHopeless || groupsOf(state).has(group.name) || !(error instanceof KvraftError)) throw error;
+      return map.shelve(leftover, { signal });
     }
     await map.forget(leftover, { signal });
   }

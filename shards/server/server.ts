@@ -3,7 +3,7 @@
 
 import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { CLUSTER_VERSION, randomToken, type Denial } from "../../service/internal.js";
+import { CLUSTER_VERSION, NO_LIMITS, randomToken, type Denial } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, OpKind, QueryKind } from "../../kvraft/internal.js";
 import { savedHistoryOf, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus, KvStore, Query, QueryResult } from "../../kvraft/internal.js";
@@ -225,11 +225,13 @@ export class ShardServer extends KVServerBase {
   #report(): GroupReport {
     const { enrollment, mapOf, hasPlainData, usage } = this.group;
     usage.refresh();
+    // The log learns this leader's limits only with the next write, which a group that waits for a shard may never get.
+    const { limits = NO_LIMITS } = this.#options;
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
     return {
       ...{ member: enrollment?.member ?? null, mapOf, hasPlainData, partBytes: this.#partBytes, shards: this.shards() },
-      freeBytes: free(this.limits.stateBytes, usage.bytes),
-      freeKeys: free(this.limits.keys, usage.keys),
+      freeBytes: free(limits.stateBytes, usage.bytes),
+      freeKeys: free(limits.keys, usage.keys),
     };
   }
 
