@@ -2,7 +2,7 @@ import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js
 import { firstConfig, joinGroups, leaveGroups, moveShard } from "../../../shards/internal.js";
 import { generateFaults, type Fault } from "../plan/faults.js";
 import { generateCore, generateDisk, generateNetwork, generateRaft, generateStorage } from "../plan/generate.js";
-import { generateClient, MIXES, withRevisedKinds, type ClientPlan } from "../plan/load.js";
+import { generateClient, MARK, MIXES, withRevisedKinds, type ClientPlan, type Operation } from "../plan/load.js";
 import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
@@ -37,6 +37,8 @@ const LARGE: Size = {
   ...{ mapServers: [2, 3, 3, 5], movers: [2, 3], changes: [3, 7], operations: [8, 24], workers: 4, tasks: 7 },
 };
 const LARGE_SHARE = 0.06;
+/** The appends that follow each change of the configuration. */
+const BURST = 5;
 
 /** The choices that all groups of a run share. */
 interface Setting {
@@ -64,7 +66,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const load = pick(shape, ["plain", "plain", "plain", "coordinated", "coordinated", "full"] as const);
   const setting = {
     ...{ size, chaosMs, faultRate: pick(shape, [0, 0.05, 0.1, 0.1, 0.2, 0.5]), hasClockFaults: chance(shape, 0.3) },
-    ...{ hasLimits: load === "full", historyBytes: pick(shape, [undefined, undefined, 3000, 1 << 20]) },
+    ...{ hasLimits: load === "full", historyBytes: pick(shape, [undefined, undefined, undefined, 3000, 1 << 20]) },
   };
   const groupOf = (number: number): GroupPlan =>
     generateGroup(forkRandom(root, groupName(number)), setting, number > 0 || map === "member");
@@ -75,17 +77,18 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     .map((i) => members[i] as number);
   const folders = Array.from({ length: shape.int(1, 4) }, (_, i) => `f${i}/`);
   const movers = forkRandom(root, "movers");
+  const changes = generateChanges(forkRandom(root, "changes"), setting, count, members, first);
+  const clients = generateLoad(forkRandom(root, "load"), setting, folders);
   return {
     seed,
     ...(engine !== "raft" && { engine }),
     ...groupOf(0),
     ...{ chaosMs, hasRevisions: true, interventions: [], upgrades: [] },
     limits: { livenessMs: LIVENESS_MS, eventsPerSecond: 100_000 },
-    clients: generateLoad(forkRandom(root, "load"), setting, folders),
+    clients: [...clients, generateBursts(forkRandom(root, "bursts"), clients.length, changes, folders)],
     ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), setting, folders)),
     shards: {
-      ...{ count, map, first, groups },
-      changes: generateChanges(forkRandom(root, "changes"), setting, count, members, first),
+      ...{ count, map, first, groups, changes },
       movers: Array.from({ length: pick(movers, size.movers) }, () => generateMover(movers)),
       strikes: generateStrikes(forkRandom(root, "strikes")),
       scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
@@ -101,10 +104,10 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   const raft = { ...generateRaft(forkRandom(random, "raft")), snapshotChunkBytes: pick(random, [300, 64 << 10]) };
   const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum && raft.preVote);
   const limits = Array.from({ length: servers }, () => ({
-    ...{ valueBytes: random.int(20, 200), stateBytes: random.int(400, 1500), keys: random.int(2, 6) },
+    ...{ valueBytes: random.int(20, 200), stateBytes: random.int(300, 1000), keys: random.int(1, 4) },
   }));
   const kv: GroupPlan["kv"] = {
-    maxRaftState: pick(random, [-1, 300, 800, 2000, 5000]),
+    maxRaftState: pick(random, [-1, 200, 400, 2000, 5000]),
     maxSessions: 10_000,
     readMode: chance(random, 0.15) ? "log" : "barrier",
     ...(chance(random, 0.2) && { snapshotPartMs: pick(random, [1, 10]) }),
@@ -132,7 +135,7 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
 
 /** Generates the ordinary sweep's clients, and gives each operation a folder. Pipelined ones often stay in the previous folder. */
 function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
-  const count = pick(random, [2, 2, 3]);
+  const count = pick(random, [1, 2, 2]);
   const settings = {
     ...{
       chaosMs,
@@ -156,6 +159,29 @@ function generateLoad(random: Random, { chaosMs, size }: Setting, folders: reado
       }),
     };
   });
+}
+
+/** Generates a client that pipelines appends just after each change of the configuration, so that some are in flight at the freeze. */
+function generateBursts(
+  random: Random,
+  client: number,
+  changes: readonly ShardChange[],
+  folders: readonly string[],
+): ClientPlan {
+  const operations: Operation[] = [];
+  let nowMs = 0;
+  for (const atMs of new Set(changes.map((change) => change.atMs))) {
+    const [paceMs, key] = [pick(random, [5, 20, 50]), `${pick(random, folders)}k0`];
+    for (let i = 0; i < BURST; i++) {
+      const thinkMs = Math.max(0, atMs - nowMs) + random.int(0, paceMs);
+      nowMs += thinkMs;
+      operations.push({
+        ...{ kind: "append", key: chance(random, 0.7) ? key : `${pick(random, folders)}k0` },
+        ...{ value: `${client}.${operations.length}${MARK}`, thinkMs, timeoutMs: 0, byAbort: false, pipelined: true },
+      });
+    }
+  }
+  return { operations };
 }
 
 /** Generates the ordinary sweep's workers and watchers, with prefixes that stay within one folder. */
@@ -196,7 +222,7 @@ function generateChanges(
   const times = Array.from({ length: random.int(...size.changes) }, () => random.int(200, chaosMs)).sort(
     (a, b) => a - b,
   );
-  return times.map((atMs): ShardChange => {
+  const generateChange = (atMs: number): ShardChange => {
     const before = config;
     const inside = members.filter((number) => before.groups.some(({ name }) => name === groupName(number)));
     const outside = members.filter((number) => !inside.includes(number));
@@ -229,6 +255,12 @@ function generateChanges(
     }
     previous = before;
     return change;
+  };
+  // A join or a leave that moves no shard is followed at once by a further change.
+  return times.flatMap((atMs) => {
+    const changes = [generateChange(atMs)];
+    while (changes.length < 3 && config.shards.join() === previous.shards.join()) changes.push(generateChange(atMs));
+    return changes;
   });
 }
 
@@ -243,8 +275,8 @@ function generateMover(random: Random): MoverPlan {
 }
 
 function generateStrikes(random: Random): Strike[] {
-  return Array.from({ length: random.int(0, 4) }, () => {
-    const at = pick(random, ["frozen", "part", "part", "installed"] as const);
+  return Array.from({ length: random.int(0, 4) }, (): Strike => {
+    const at = pick(random, ["recorded", "recorded", "frozen", "part", "part", "part", "installed"] as const);
     const times = { atMs: pick(random, [0, 0, 5, 30]), forMs: random.int(0, 600) };
     const power = chance(random, 0.5);
     const fault = pick<Fault>(random, [
@@ -255,8 +287,12 @@ function generateStrikes(random: Random): Strike[] {
       { kind: "transfer", ...times, forMs: 0, server: null },
       { kind: "loss", ...times, rate: 0.5 },
     ]);
+    // Late replies before the freeze leave writes in doubt at the old owner.
+    const late = { kind: "late", atMs: 0, forMs: 100, rate: 0.3, ms: [200, 1000] } as const;
+    if (at === "recorded")
+      return { at, nth: random.int(1, 3), side: "source", snapshots: false, fault: pick(random, [late, late, fault]) };
     const side = pick(random, ["source", "target"] as const);
-    return { at, nth: random.int(1, at === "part" ? 10 : 3), side, snapshots: chance(random, 0.5), fault };
+    return { at, nth: random.int(1, at === "part" ? 5 : 2), side, snapshots: chance(random, 0.5), fault };
   });
 }
 

@@ -39,11 +39,11 @@ const mover = allOf({ isBackground: boolean, faults: listOf(moverFault, "faults"
 export type MoverPlan = Of<typeof mover>;
 
 /**
- * A fault that is aimed at a move. It hits the source or the target when the `nth` part of any copy is committed, or the `nth` freeze
- * or install. `fault.atMs` is the delay after that. Servers that the group does not have are left out.
+ * A fault that is aimed at a move. It hits the source or the target when the `nth` part of any copy is committed, or the `nth` record,
+ * freeze or install. `fault.atMs` is the delay after that. Servers that the group does not have are left out.
  */
 const strike = allOf({
-  at: oneOf(["frozen", "part", "installed"]),
+  at: oneOf(["recorded", "frozen", "part", "installed"]),
   nth: integer(1),
   side: oneOf(["source", "target"]),
   /** If true, the group's servers take a snapshot first. */

@@ -53,7 +53,7 @@ export class ShardedStore {
   /** Whether the operator has begun to remove a group. */
   hasLeft = false;
   #isCalm = false;
-  readonly #steps = { frozen: 0, part: 0, installed: 0 };
+  readonly #steps = { recorded: 0, frozen: 0, part: 0, installed: 0 };
 
   constructor(whole: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
     this.plan = plan;
@@ -66,7 +66,7 @@ export class ShardedStore {
       ...{ values: this.values, now: () => runtime.clock.now(), mark: this.mark, note: this.note },
       fail: (rule, message) => void (options.oracles !== false && this.home.fail(rule, message)),
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
-      onStep: (step, source, target) => this.#strike(step, source, target),
+      onStep: (step, source, target) => this.strike(step, source, target),
     });
   }
 
@@ -247,7 +247,7 @@ export class ShardedStore {
   }
 
   /** Injects the faults that wait for this step of a move. At a freeze the target is not known yet, so the source is hit. */
-  #strike(step: Strike["at"], source: number, target = source): void {
+  strike(step: Strike["at"], source: number, target = source): void {
     const nth = ++this.#steps[step];
     for (const { fault, side, snapshots, ...when } of this.plan.strikes) {
       const group = this.groups[side === "source" ? source : target];
