@@ -136,7 +136,6 @@ const isText = (value: unknown): boolean => typeof value === "string" && value.l
 const isMember = (value: unknown): boolean => Array.isArray(value) && value.length === 2 && value.every(isText);
 const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
 const isFlag = (value: unknown): boolean => typeof value === "boolean";
-const isShardOrMap = (value: unknown): boolean => isShard(value) || value === MAP_SHARD;
 /** A shard takes neither etcd's commands nor its ReadIndex, because etcd's API has one revision for all keys. */
 const isInnerCommand = (op: unknown): boolean => isWriteOp(op) && (op as WriteOp)[0] <= OpKind.increment;
 const isInnerQuery = (query: unknown): boolean =>
@@ -145,7 +144,6 @@ const isInnerQuery = (query: unknown): boolean =>
 type Fields = ReadonlyMap<unknown, readonly ((value: unknown) => boolean)[]>;
 
 const COMMAND_FIELDS: Fields = new Map([
-  [ShardKind.routed, [isShardOrMap, isEpoch, isInnerCommand]],
   [ShardKind.createMap, []],
   [ShardKind.enroll, [isMember, (count: unknown) => isEpoch(count) && (count as number) <= MAX_SHARDS, isText]],
   [ShardKind.freeze, [isMember, isShard, isEpoch]],
@@ -154,7 +152,6 @@ const COMMAND_FIELDS: Fields = new Map([
 ]);
 
 const QUERY_FIELDS: Fields = new Map([
-  [ShardKind.routed, [isShardOrMap, isEpoch, isInnerQuery]],
   [ShardKind.report, []],
   [ShardKind.export, [isShard, isEpoch, isCount, isEpoch]],
 ]);
@@ -165,6 +162,16 @@ function hasFields(what: unknown, kinds: Fields): boolean {
   return fields?.length === what.length - 1 && fields.every((isValid, i) => isValid(what[i + 1]));
 }
 
-export const isShardCommand = (command: unknown): boolean => hasFields(command, COMMAND_FIELDS);
+/** Checks all but the inner call. Routed calls bypass the tables, whose indirect calls would take longer than the checks. */
+function isRouted(what: unknown): what is Routed<unknown> {
+  if (!Array.isArray(what) || what[0] !== ShardKind.routed || what.length !== 4) return false;
+  return (isShard(what[1]) || what[1] === MAP_SHARD) && isEpoch(what[2]);
+}
 
-export const isShardQuery = (query: unknown): boolean => hasFields(query, QUERY_FIELDS);
+export function isShardCommand(command: unknown): boolean {
+  return isRouted(command) ? isInnerCommand(command[3]) : hasFields(command, COMMAND_FIELDS);
+}
+
+export function isShardQuery(query: unknown): boolean {
+  return isRouted(query) ? isInnerQuery(query[3]) : hasFields(query, QUERY_FIELDS);
+}

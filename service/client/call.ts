@@ -92,8 +92,8 @@ export interface Call {
   /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
   ticket: object | undefined;
   /** Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. */
-  resolve: (result: never) => void;
-  reject: (error: Error) => void;
+  resolve: (result: never, call: Call) => void;
+  reject: (error: Error, call: Call) => void;
   /** Stops watching the call's deadline and abort signal. */
   release: (() => void) | undefined;
   /** Whether a server may receive the call, now or later. The network can deliver a duplicate even after a refusal. */
@@ -107,12 +107,12 @@ export const bytesOf = (calls: readonly Call[]): number => calls.reduce((bytes, 
 
 export function settle(call: Call, result: unknown): void {
   const { resolve } = call;
-  if (end(call)) resolve(result as never);
+  if (end(call)) resolve(result as never, call);
 }
 
 export function fail(call: Call, error: Error): void {
   const { reject } = call;
-  if (end(call, error)) reject(error);
+  if (end(call, error)) reject(error, call);
 }
 
 /** Cancels a pending call with the error that `errorOf` returns, and notifies its batcher. */

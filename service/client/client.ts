@@ -8,7 +8,16 @@ import {
   type Clock,
   type LastReply,
 } from "../../runtime/index.js";
-import { endEarly, type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./call.js";
+import {
+  endEarly,
+  type Call,
+  type CallOwner,
+  type CallQueue,
+  type CallRouter,
+  type Claim,
+  type RoutingOptions,
+  type Span,
+} from "./call.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
 import { OrderBarrier, KeyOrder } from "./key-order.js";
@@ -244,25 +253,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
           `${name} takes ${bytes} bytes, but the limit is ${this.#maxBytes}; send less data per call`,
         );
       }
-      const call: Call = {
-        owner: this.#owner,
-        isCommand,
-        carrier: this.#batcherFor(isCommand, bytes, options),
-        number: this.#newest,
-        what: copy === null ? what : decode(copy),
-        bytes,
-        key: options.key,
-        span: options.span,
-        options,
-        sequence: options.claim?.sequence ?? ++this.#sequence,
-        ticket: undefined,
-        resolve,
-        reject,
-        release: undefined,
-        wasSent: false,
-        isHeld: false,
-        isOver: false,
-      };
+      const call = this.#newCall(isCommand, copy === null ? what : decode(copy), bytes, options, resolve, reject);
       if (options.signal !== undefined || options.timeoutMs !== undefined) this.#watchDeadline(call, name, options);
       options.onBegin?.(call);
       this.#pending++;
@@ -270,6 +261,52 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       if (options.goesFirst === true) (this.#barrier ??= new OrderBarrier()).close(call);
       if (this.#barrier?.enter(call) !== false) this.begin(call);
     });
+  }
+
+  /**
+   * @internal Sends a call for a `CallRouter`, whose client has validated and ordered it. It has no promise, because a second one for
+   * each routed call is costly: `ends` is called synchronously when the call ends.
+   */
+  relay(
+    isCommand: boolean,
+    what: unknown,
+    bytes: number,
+    options: RoutingOptions,
+    ends: Pick<Call, "resolve" | "reject">,
+  ): Call {
+    const call = this.#newCall(isCommand, what, bytes, options, ends.resolve, ends.reject);
+    this.#pending++;
+    call.carrier.add(call);
+    return call;
+  }
+
+  #newCall(
+    isCommand: boolean,
+    what: unknown,
+    bytes: number,
+    options: ServiceCallOptions,
+    resolve: Call["resolve"],
+    reject: Call["reject"],
+  ): Call {
+    return {
+      owner: this.#owner,
+      isCommand,
+      carrier: this.#batcherFor(isCommand, bytes, options),
+      number: this.#newest,
+      what,
+      bytes,
+      key: options.key,
+      span: options.span,
+      options,
+      sequence: options.claim?.sequence ?? ++this.#sequence,
+      ticket: undefined,
+      resolve,
+      reject,
+      release: undefined,
+      wasSent: false,
+      isHeld: false,
+      isOver: false,
+    };
   }
 
   #watchDeadline(call: Call, name: string, options: CallOptions): void {

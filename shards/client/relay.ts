@@ -10,10 +10,15 @@ interface RelayOwner {
   describe(relay: Relay): readonly LastReply[];
 }
 
-/** One routed call. It is the carrier of that call, so that it learns when the call is cancelled. */
+/**
+ * One routed call. It is the carrier of that call, so that it learns when the call is cancelled, and the options of the
+ * inner call, so that a reply leads back to it.
+ */
 export class Relay implements CallQueue {
   readonly isRouted = true;
   readonly call: Call;
+  readonly longPoll: boolean;
+  readonly isUrgent: boolean;
   /** The call's folder, or its shard if it names that. */
   readonly place: string | number;
   shard = -1;
@@ -28,6 +33,8 @@ export class Relay implements CallQueue {
   constructor(router: RelayOwner, call: Call, place: string | number) {
     this.#router = router;
     this.call = call;
+    this.longPoll = call.options.longPoll === true;
+    this.isUrgent = call.options.isUrgent === true;
     this.place = place;
   }
 

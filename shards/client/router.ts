@@ -10,7 +10,7 @@
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
 import type { LastReply, TimerHandle } from "../../runtime/index.js";
 import { ClosedError, endEarly, fail, settle, WAITING_MS } from "../../service/internal.js";
-import type { Call, CallOwner, CallRouter, ServiceCallOptions } from "../../service/internal.js";
+import type { Call, CallOwner, CallRouter } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { GroupLeftError, NotShardedError } from "../errors.js";
 import { folderOf, hashFolder } from "../folders.js";
@@ -57,11 +57,10 @@ export class Router implements CallRouter {
   readonly #closing = new Set<Promise<void>>();
   #waitingTicks = 0;
   #timer: TimerHandle | undefined;
-  /** The inner call that was begun last. One callback for all calls saves a closure for each. */
-  #begun: Call | undefined;
-  readonly #plain: ServiceCallOptions = { onBegin: (call) => void (this.#begun = call) };
-  readonly #longPoll: ServiceCallOptions = { ...this.#plain, longPoll: true };
-  readonly #urgent: ServiceCallOptions = { ...this.#plain, isUrgent: true };
+  readonly #ends: Pick<Call, "resolve" | "reject"> = {
+    resolve: (result, inner) => this.#onResult(inner.options as Relay, result),
+    reject: (error, inner) => this.#onError(inner.options as Relay, error),
+  };
 
   constructor(options: RouterOptions) {
     this.#options = options;
@@ -106,7 +105,7 @@ export class Router implements CallRouter {
 
   cancel(relay: Relay): void {
     if (relay.inner === undefined) this.#finish(relay);
-    else if (!relay.inner.isOver) endEarly(relay.inner, () => RECALLED);
+    else endEarly(relay.inner, () => RECALLED);
   }
 
   /** Says what a call is waiting for. */
@@ -194,24 +193,16 @@ export class Router implements CallRouter {
     let client = target.clients.get(call.owner);
     if (client === undefined) target.clients.set(call.owner, (client = target.link.newClient()));
     const routed = [ShardKind.routed, this.#options.isMap === true ? MAP_SHARD : relay.shard, epoch, call.what];
-    const { longPoll, isUrgent } = call.options;
-    const options = longPoll === true ? this.#longPoll : isUrgent === true ? this.#urgent : this.#plain;
-    const result = call.isCommand ? client.submit(routed, options) : client.query(routed, options);
-    relay.inner = this.#begun;
+    relay.inner = client.relay(call.isCommand, routed, call.bytes, relay, this.#ends);
     relay.target = target;
     relay.epoch = epoch;
-    this.#begun = undefined;
     if (target.relays.size === 0) target.silentTicks = 0;
     target.relays.add(relay);
-    if (longPoll === true) target.longPolls++;
+    if (relay.longPoll) target.longPolls++;
     if (call.isCommand && queue !== undefined) {
       queue.inFlight++;
       queue.epoch = epoch;
     }
-    result.then(
-      (value) => this.#onResult(relay, value),
-      (error: Error) => this.#onError(relay, error),
-    );
   }
 
   // ---- replies ------------------------------------------------------------------------------------------------------------
@@ -238,7 +229,7 @@ export class Router implements CallRouter {
     const target = relay.target as Target;
     relay.target = relay.inner = undefined;
     target.relays.delete(relay);
-    if (relay.call.options.longPoll === true) target.longPolls--;
+    if (relay.longPoll) target.longPolls--;
     if (relay.call.isCommand) (relay.queue as ShardQueue).inFlight--;
     if (target.leftAt !== undefined && target.relays.size === 0) this.#closeTarget(target);
     return target;
@@ -299,7 +290,7 @@ export class Router implements CallRouter {
     const { runtime, inDoubtMs = LEAVE_GRACE_MS } = this.#options;
     const isOverdue = runtime.clock.now() - (target.leftAt ?? Infinity) >= inDoubtMs;
     for (const { call, inner, shard, epoch } of target.relays) {
-      if (inner === undefined || inner.isOver || placements[shard]?.epoch === epoch) continue;
+      if (inner === undefined || placements[shard]?.epoch === epoch) continue;
       if (!call.isCommand || !inner.wasSent) endEarly(inner, () => RECALLED);
       else if (isOverdue) endEarly(inner, () => new GroupLeftError(call.options.name ?? "the call", target.link.name));
     }

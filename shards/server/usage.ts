@@ -16,15 +16,19 @@ interface Counts {
   historyBytes: number;
 }
 
+interface Share extends Counts {
+  readonly store: KvStore;
+}
+
 export class Usage implements Counts {
   bytes = 0;
   keys = 0;
   historyBytes = 0;
   /** The part of the totals that each store has contributed. */
-  readonly #counted = new Map<KvStore, Counts>();
+  readonly #counted = new Map<KvStore, Share>();
 
   add(store: KvStore): void {
-    const counts = { bytes: 0, keys: 0, historyBytes: 0 };
+    const counts = { store, bytes: 0, keys: 0, historyBytes: 0 };
     this.#counted.set(store, counts);
     this.#recount(store, counts);
   }
@@ -59,11 +63,17 @@ export class Usage implements Counts {
   /** Compacts the longest histories until all fit into `maxBytes`. A busy shard thus cannot push a quiet one's changes out. */
   trimHistory(maxBytes: number): void {
     for (let left = this.#counted.size; this.historyBytes > maxBytes && left > 0; left--) {
-      const [store, counts] = [...this.#counted].reduce((a, b) => (b[1].historyBytes > a[1].historyBytes ? b : a));
+      const counts = this.#longestHistory();
       const wanted = counts.historyBytes - (this.historyBytes - maxBytes) - maxBytes * TRIM_FRACTION;
-      store.history.trim(Math.max(wanted, (maxBytes * (1 - TRIM_FRACTION)) / this.#counted.size));
-      this.#recount(store, counts);
+      counts.store.history.trim(Math.max(wanted, (maxBytes * (1 - TRIM_FRACTION)) / this.#counted.size));
+      this.#recount(counts.store, counts);
     }
+  }
+
+  #longestHistory(): Share {
+    let longest: Share | undefined;
+    for (const each of this.#counted.values()) if (each.historyBytes > (longest?.historyBytes ?? -1)) longest = each;
+    return longest as Share;
   }
 
   #applyWithin(store: KvStore, own: Counts, op: WriteOp, { rules, limits }: WriteContext): WriteResult {
