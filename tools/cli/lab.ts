@@ -160,7 +160,7 @@ function verdictLine(passed: number, { part, tests }: Chosen, file: string): str
     `${part} is done: all ${count} tests passed.`,
     `Rarer bugs need more seeds:      ${again}`,
     ...next.map(
-      (each, i) => `${(i === 0 ? "The next part:" : "Or, as in the course of 2025:").padEnd(33)}npx kvraft lab ${each}`,
+      (each, i) => `${(i === 0 ? "The next part:" : "Or, as in the course of 2023:").padEnd(33)}npx kvraft lab ${each}`,
     ),
   ].join("\n");
 }

@@ -3,7 +3,7 @@ import { electionHint } from "./election-hints.js";
 import { nameOf, ofType, pathOf } from "./facts.js";
 import type { Journal } from "./journal.js";
 import { LabError } from "./lab-error.js";
-import { logHint } from "./log-hints.js";
+import { logHint, staleRequestHint } from "./log-hints.js";
 
 /** A handler that has not replied for this long is stuck. The labs' network delays calls by up to 7 s, but handlers not at all. */
 const STUCK_MS = 1000;
@@ -11,7 +11,8 @@ const STUCK_MS = 1000;
 /** Returns the likely causes of a failed run. It names at most one mistake in Raft, because one causes many symptoms. */
 export function hintsOf(journal: Journal, error?: unknown): string[] {
   const { hint, broken } = error instanceof LabError ? error : { hint: undefined, broken: undefined };
-  if (hint !== undefined) return [hint];
+  const known = staleRequestHint(journal, broken) ?? hint;
+  if (known !== undefined) return [known];
   const ofRaft = noMessages(journal) ?? logHint(journal, broken) ?? electionHint(journal, broken);
   return [ofRaft, stuckHandler(journal), repeatedWrite(journal), readFromMemory(journal)].filter(
     (text) => text !== null,

@@ -37,6 +37,7 @@ export class Journal implements CallObserver {
   onFact: (fact: Fact) => void = () => {};
   readonly #clock: Clock;
   readonly #cluster: Watched;
+  #isClosed = false;
 
   constructor(clock: Clock, cluster: Watched, size: number) {
     this.#clock = clock;
@@ -52,6 +53,7 @@ export class Journal implements CallObserver {
 
   #note(seen: Seen): Fact {
     const fact = { ...seen, at: this.#clock.now() };
+    if (this.#isClosed) return fact;
     this.facts.push(fact);
     this.onFact(fact);
     return fact;
@@ -59,11 +61,18 @@ export class Journal implements CallObserver {
 
   /** Notes what has changed since the last look. */
   look(): void {
+    if (this.#isClosed) return;
     for (const [server, sight] of this.servers.entries()) this.#lookAt(server, sight);
     const sides = this.servers.map((_, server) => this.#cluster.side(server));
     if (sides.every((side, server) => side === this.servers[server]!.side)) return;
     for (const [server, side] of sides.entries()) this.servers[server]!.side = side;
     this.#note({ type: "sides", sides });
+  }
+
+  /** Takes a last look and stops recording, so that a report does not show the test's own shutdown of the servers. */
+  close(): void {
+    this.look();
+    this.#isClosed = true;
   }
 
   #lookAt(server: number, sight: Sight): void {
@@ -104,6 +113,7 @@ export class Journal implements CallObserver {
   }
 
   applied(server: number, msg: ApplyMsg): void {
+    if (this.#isClosed) return;
     this.look();
     this.servers[server]!.applied = msg.index;
     this.#note({ type: "applied", server, msg });

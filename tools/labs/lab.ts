@@ -93,9 +93,9 @@ export class Lab {
 
   /**
    * If the run keeps a journal, records what the cluster does and checks Raft's safety rules after each event. Returns the
-   * cluster's journal, or null.
+   * cluster's journal, or null. If a test has several clusters, `name` tells which one has violated a rule.
    */
-  watch(cluster: Watched & { readonly network: Network }, size: number): Journal | null {
+  watch(cluster: Watched & { readonly network: Network }, size: number, name?: string): Journal | null {
     if (!this.#keepsJournal) return null;
     const journal = new Journal(this.clock, cluster, size);
     const monitor = new SafetyMonitor([...journal.servers.keys()]);
@@ -104,6 +104,7 @@ export class Lab {
       if (violation === null) return;
       // The report must show this cluster, even if the test has started another since.
       this.journal = journal;
+      if (name !== undefined) violation.message = `${name}: ${violation.message}`;
       this.fail(violation);
     };
     this.journal = journal;
@@ -148,7 +149,7 @@ export class Lab {
   }
 
   async finish(): Promise<void> {
-    this.journal?.look();
+    this.journal?.close();
     this.#over = true;
     for (const meter of this.#meters) await meter.shutdown();
   }

@@ -1,6 +1,7 @@
 // Finds the likely reason why a group's log is wrong or makes no progress, from the violated guarantee and the final state.
+import { decode } from "../../runtime/index.js";
 import { reachesMajority } from "./election-hints.js";
-import { ofType, pathOf } from "./facts.js";
+import { nameOf, ofType, pathOf } from "./facts.js";
 import type { Journal } from "./journal.js";
 import type { Promised } from "./promises.js";
 import { PERSIST_LOG, UP_TO_DATE } from "./safety.js";
@@ -29,6 +30,30 @@ export function logHint(journal: Journal, broken: Promised | undefined): string 
   if (broken === "sameLogs") return divergence(journal);
   if (broken === "agrees") return noProgress(journal);
   return (broken && CAUSES[broken]) ?? null;
+}
+
+/**
+ * Returns a hint if a server has accepted a request from an older term, or null. That mistake overwrites committed entries,
+ * and later looks like a wrong election. Only messages with the fields of Figure 2 reveal it.
+ */
+export function staleRequestHint(journal: Journal, broken: Promised | undefined): string | null {
+  if (broken !== "keepsCommitted" && broken !== "sameLogs" && broken !== "upToDate") return null;
+  const terms = journal.servers.map(() => 0);
+  /** The receiver's term when each call arrived. The term in a reply may be a later one. */
+  const arrivals = new Map<unknown, number>();
+  for (const fact of ofType(journal, "state", "arrived", "replied")) {
+    if (fact.type === "state") terms[fact.server] = fact.term;
+    else if (fact.type === "arrived") arrivals.set(fact.call, terms[pathOf(fact.call).to]!);
+    else if (fact.reply instanceof Uint8Array) {
+      const { from, to, isClient } = pathOf(fact.call);
+      const term = (decode(fact.call.request) as { term?: unknown } | null)?.term;
+      const own = arrivals.get(fact.call) ?? 0;
+      if (isClient || typeof term !== "number" || term >= own) continue;
+      if ((decode(fact.reply) as { success?: unknown } | null)?.success !== true) continue;
+      return `S${to} was in term ${own}, and accepted the ${nameOf(fact.call)} that S${from} sent in term ${term}. Reject a request whose term is lower than currentTerm, before you touch the log (Figure 2, step 1).`;
+    }
+  }
+  return null;
 }
 
 function wrongIndex(journal: Journal): string {

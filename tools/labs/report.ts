@@ -7,7 +7,7 @@ import { hintsOf } from "./hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
 import { LabError } from "./lab.js";
 import type { Place } from "./own/evaluate.js";
-import { PROMISES } from "./promises.js";
+import { PROMISES, type Promised } from "./promises.js";
 import { replyOf } from "./recording.js";
 
 /** Messages that a report lists: the last ones that differ. */
@@ -16,6 +16,15 @@ const MOST_MESSAGES = 8;
 const RECENT_CALLS = 200;
 const LONGEST_ARGS = 70;
 const LONGEST_REPLY = 40;
+/** The messages between the servers explain a violation of these guarantees, and the clerks' requests do not. */
+const RAFT_SAFETY: ReadonlySet<Promised | undefined> = new Set([
+  "oneLeader",
+  "oneVote",
+  "termsGrow",
+  "needsMajority",
+  "keepsCommitted",
+  "sameLogs",
+] as const);
 
 /** What went wrong, in one sentence. */
 export function messageOf(error: unknown): string {
@@ -40,7 +49,7 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   if (hints.length > 0) lines.push("", "  Look here first:", ...hints.map((hint) => `    - ${hint}`));
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);
   lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));
-  const messages = lastMessages(journal.facts);
+  const messages = lastMessages(journal.facts, !RAFT_SAFETY.has(broken));
   if (messages.length > 0)
     lines.push("", "  The last messages, and their answers:", ...messages.map((line) => `    ${line}`));
   return lines;
@@ -83,7 +92,7 @@ interface Line {
 }
 
 /** The latest calls with what became of them; those that say the same are one line. */
-function lastMessages(facts: readonly Fact[]): string[] {
+function lastMessages(facts: readonly Fact[], showsClients: boolean): string[] {
   const ends = new Map<ObservedCall, string>();
   const sent: { readonly call: ObservedCall; readonly at: number }[] = [];
   for (let i = facts.length - 1; i >= 0 && sent.length < RECENT_CALLS; i--) {
@@ -91,7 +100,7 @@ function lastMessages(facts: readonly Fact[]): string[] {
     if (fact.type === "replied" && !ends.has(fact.call)) {
       ends.set(fact.call, describeData(replyOf(fact.reply), LONGEST_REPLY));
     } else if (fact.type === "lost") ends.set(fact.call, `lost: ${fact.why}`);
-    else if (fact.type === "sent") sent.push(fact);
+    else if (fact.type === "sent" && (showsClients || !pathOf(fact.call).isClient)) sent.push(fact);
   }
   const lines = new Map<string, Line>();
   // A store fails in front of its clerks, whose few requests would drown in the servers' messages.

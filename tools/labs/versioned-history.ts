@@ -134,7 +134,6 @@ function checkGetResult(key: string, result: Partial<GetResult> | undefined): vo
   throw new LabError(
     `get(${key}) returned ${show(result)}, expected { err: "OK", value, version } with a version of at least 1, ` +
       `or { err: "ErrNoKey", value: "", version: 0 }`,
-    "versions",
   );
 }
 

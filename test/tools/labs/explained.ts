@@ -29,7 +29,8 @@ export async function firstFailure(
     try {
       await runTest(test, subject, { seed, time: "virtual", realLimitMs: 60_000, onLab: (its) => (lab = its) });
     } catch (error) {
-      return { test: test.title, message: messageOf(error), hints: hintsOf(lab!.journal!, error) };
+      const hints = lab!.journal === null ? [] : hintsOf(lab!.journal, error);
+      return { test: test.title, message: messageOf(error), hints };
     }
   }
   return null;

@@ -30,6 +30,7 @@ describe.each([
     ["the vote not restored", "a voter restarts", "has two leaders", "Persist votedFor"],
     ["3 of 7 as a majority", "a bare majority", "votes", "A majority of"],
     ["the log always truncated", "out of order", "a committed entry is lost", "truncated its log"],
+    ["matchIndex set from the current log", "after the log has grown", "no follower has received", "matchIndex"],
     ["up-to-date by length alone", "longer but older log", "lacks the committed entry", "compare the terms"],
   ])("%s", async (name, title, message, hint) => {
     expect(await firstFailure(titled(title), studentOf(build(sourceOf(name))))).toMatchObject({

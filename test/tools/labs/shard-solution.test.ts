@@ -1,12 +1,15 @@
 import { expect, test } from "vitest";
 
+import type { Lab } from "../../../tools/labs/lab.js";
 import { subjectOf } from "../../../tools/labs/own/subject.js";
+import { recordOf } from "../../../tools/labs/recording.js";
 import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { Suite, type LabTest } from "../../../tools/labs/test.js";
 import { runSuite } from "../../harness/runner.js";
 import { isFullSoak } from "../../harness/soak.js";
+import { firstFailure } from "./explained.js";
 import { planted, type Mistake } from "./shard-solution/mistakes.js";
 import * as solution from "./shard-solution/shardkv.js";
 
@@ -45,7 +48,10 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
   "the next configuration is written without comparing versions": ["Concurrent ctrlers reliable", /^shard \d+: /],
   "a new controller does not finish the change": ["recover controller", /^initController\(\) did not finish the/],
   "a resent put reports ErrVersion": ["one concurrent clerk unreliable", /^shard \d+: .* so return ErrMaybe/],
-  "the clerk keeps calling a group that has left": ["basic groups", /get\(k\d+\) on shard \d+ has been waiting since/],
+  "the clerk keeps calling a group that has left": [
+    "basic groups",
+    /get\(k\d+\) on shard \d+ has been waiting since .*\n.*last requests:\n +group 1 {2}Get {2}⇒ no reply\n/,
+  ],
 };
 
 // Without a mistake the solution passes these same tests, and in the full soak all the others too.
@@ -60,4 +66,37 @@ test.each(Object.entries(CAUGHT))("the shard labs catch that %s", async (mistake
   const report = await reportOf(mistake as Mistake, title);
   expect(report).toMatch(expected);
   expect(report).toMatch(/The owners of shard \d+:\n +from configuration \d+: group \d+\n/);
+});
+
+const titled = (start: string) => SUITES["5A"].tests.filter(({ title }) => title.startsWith(start));
+
+test("a Raft violation in a sharded run is reported for its group, as the group was at that moment", async () => {
+  const startShardGroup: typeof solution.startShardGroup = (options) => {
+    const server = solution.startShardGroup(options);
+    if (options.group !== "2") return server;
+    // The first leader of group 2 claims a second term, in which it has no votes.
+    let claims = 0;
+    const getState = () => {
+      const { term, isLeader } = server.raft.getState();
+      return { term: isLeader && ++claims > 20 ? term + 1 : term, isLeader };
+    };
+    return { ...server, raft: { ...server.raft, applyCh: server.raft.applyCh, getState } };
+  };
+  let lab: Lab | undefined;
+  const subject = subjectOf({ ...solution, startShardGroup }, "shardkv.ts", "5A");
+  const options = { seed: 1, time: "virtual", realLimitMs: 60_000, onLab: (its: Lab) => (lab = its) } as const;
+  const error = await runTest(titled("a group joins")[0]!, subject, options).catch((thrown: unknown) => thrown);
+  const journal = lab!.journal!;
+  const report = explain(error, [], journal).join("\n");
+  expect(messageOf(error)).toMatch(/^group 2: S\d leads term \d/);
+  expect(report).toMatch(/S\d → S\d/);
+  expect(report).not.toMatch(/is down|The owners of shard|c\d+ → S/);
+  expect(journal.facts.filter(({ type }) => type === "crashed")).toEqual([]);
+  expect(recordOf(journal, { title: "", seed: 1, replay: "", text: "lost" }).outcome.ok).toBe(false);
+});
+
+test("a query that returns no configuration is told what to return", async () => {
+  const makeShardCtrler = () => ({ initConfig: async () => {}, query: async () => '{"number":1}' });
+  const subject = subjectOf({ ...solution, makeShardCtrler }, "shardkv.ts", "5A");
+  expect((await firstFailure(titled("Init and Query"), subject))?.message).toMatch(/^query\(\) returned .*JSON\.parse/);
 });

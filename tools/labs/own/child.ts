@@ -133,9 +133,8 @@ function tellFailure(test: LabTest, seed: number, error: unknown, job: Job, isBr
     return;
   }
   const journal = lab?.journal ?? null;
-  print(explain(error, placesOf(error), journal));
   const page = join(job.folder, `${test.title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
-  print([""]);
+  print([...explain(error, placesOf(error), journal), ""]);
   if (journal !== null) print([writePage(page, recordOf(journal, { title: test.title, seed, replay, text }))]);
   print([`  Run this test alone: ${replay}`, ""]);
 }

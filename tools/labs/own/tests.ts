@@ -33,7 +33,7 @@ export function chooseTests(what: string): Chosen {
 }
 
 /** The two paths through the course, of 2023 and 2025, fork after 2D. Other parts lead to the next one in OWN_SUITES. */
-const NEXT: Readonly<Partial<Record<Part, readonly Part[]>>> = { lock: ["2A"], "2D": ["3A", "rsm"], "3B": [] };
+const NEXT: Readonly<Partial<Record<Part, readonly Part[]>>> = { lock: ["2A"], "2D": ["rsm", "3A"], "3B": [] };
 
 /** Returns the parts that a student can begin after `part`. */
 export function partsAfter(part: Part): readonly Part[] {

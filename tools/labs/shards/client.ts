@@ -6,6 +6,9 @@ import type { Lab } from "../lab.js";
 /** A reply reaches a client after 1 ms up to this. Without the delay, a move would take no time and overlap with no request. */
 const MAX_LATENCY_MS = 4;
 
+/** Enough requests to cover a round through a group and a read of the configuration. */
+const KEPT_REQUESTS = 8;
+
 /** The name under which clients reach the servers that store the configurations. */
 export const CONFIG_STORE = "configuration store";
 
@@ -27,6 +30,8 @@ export class ShardClient {
   readonly number: number;
   /** Called with each request when it is sent. */
   readonly listeners: ((request: Request) => void)[] = [];
+  /** The latest requests that have ended, for the report of an operation that never returns. */
+  readonly recent: Request[] = [];
   readonly #lab: Lab;
   readonly #random: Random;
   readonly #networkOf: (group: string) => Network;
@@ -57,6 +62,7 @@ export class ShardClient {
       const calling = this.#networkEnd(this.#networkOf(group), server).call(method, args);
       for (const listener of this.listeners) listener(request);
       request.reply = await calling;
+      if (this.recent.push(request) > KEPT_REQUESTS) this.recent.shift();
       await clock.sleep(this.#random.int(1, MAX_LATENCY_MS));
       return this.signal.aborted ? never() : request.reply;
     };

@@ -1,7 +1,7 @@
 import type { ShardConfig } from "../../../shards/internal.js";
 import { describeData } from "../../../sim/internal.js";
 import { LabError } from "../lab.js";
-import type { ShardClient } from "./client.js";
+import { CONFIG_STORE, type Request, type ShardClient } from "./client.js";
 import type { ShardCtrler } from "./contract.js";
 import type { ShardHistory } from "./history.js";
 
@@ -16,6 +16,15 @@ export function noteSteps(client: ShardClient, sender: string, history: ShardHis
       outcome: () => (request.reply ? summarize(request.reply, method) : "no reply"),
     });
   });
+}
+
+/** Returns a line for each distinct request and outcome. */
+export function describeRequests(requests: readonly Request[]): string[] {
+  const lines = requests.map(({ group, method, reply }) => {
+    const receiver = group === CONFIG_STORE ? group : `group ${group}`;
+    return `${receiver}  ${method.slice(method.indexOf(".") + 1)}  ⇒ ${reply ? summarize(reply, method) : "no reply"}`;
+  });
+  return [...new Set(lines)];
 }
 
 /** Formats a message on one line. It shows only the length of a list, and omits a field that repeats the method's name. */
@@ -47,6 +56,10 @@ export class LabController implements ShardCtrler {
   async query(): Promise<ShardConfig> {
     const { newest } = this.#history;
     const config = await this.client.whileAlive(this.#controller.query());
+    if (!Array.isArray((config as Partial<ShardConfig> | undefined)?.shards)) {
+      const found = describeData(config, 60);
+      throw new LabError(`query() returned ${found}, expected a ShardConfig; pass the stored value to JSON.parse`);
+    }
     if (config.number < newest) {
       throw new LabError(`the current configuration went back from number ${newest} to ${config.number}`, "oneConfig");
     }

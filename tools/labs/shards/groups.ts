@@ -11,6 +11,7 @@ import { ServiceCluster } from "../service-cluster.js";
 import { LAB_SIZES, type Extras } from "../subjects.js";
 import { ShardClient } from "./client.js";
 import type { ShardGroupOptions } from "./contract.js";
+import { describeRequests } from "./controller.js";
 import { ShardHistory } from "./history.js";
 
 export const GROUP_SIZE = 3;
@@ -43,7 +44,10 @@ export class Groups {
     this.history = new ShardHistory(lab.clock, shardOf);
     // A second set of groups is only a prop of its test, so the report describes the first.
     if (lab.describers.length > 0) return;
-    lab.describers.push((error) => [...(this.#lastTrouble ?? []), ...this.history.describe(error)]);
+    lab.describers.push((error) => {
+      // The run has a journal only if a group's Raft has violated a safety rule, which no shard explains.
+      return lab.journal === null ? [...(this.#lastTrouble ?? []), ...this.history.describe(error)] : [];
+    });
   }
 
   /** Makes the servers of `net` reachable as the group `name`. `stop` ends them after the test. */
@@ -93,7 +97,7 @@ export class Groups {
     this.#clusters.set(group, cluster);
     // Raft's safety rules are checked in every group. A report shows a group's journal only if that group has violated one.
     const shown = lab.journal;
-    watched.journal = lab.watch(cluster, GROUP_SIZE);
+    watched.journal = lab.watch(cluster, GROUP_SIZE, `group ${group}`);
     lab.journal = shown;
     this.addNetwork(group, cluster.network, GROUP_SIZE, () => cluster.shutdownAll());
   }
@@ -129,7 +133,9 @@ export class Groups {
   /** Counts an operation of a clerk, and tracks it until it returns. */
   operation<T>(client: ShardClient, name: string, key: string, result: Promise<T>): Promise<T> {
     this.#operations++;
-    return this.history.during(this.#shardOf(key), `${name}(${key})`, client.whileAlive(result));
+    return this.history.during(this.#shardOf(key), `${name}(${key})`, client.whileAlive(result), () =>
+      describeRequests(client.recent),
+    );
   }
 
   /** Returns the size in bytes of the largest snapshot among a group's servers. */

@@ -29,6 +29,8 @@ interface Waiting {
   readonly shard: number;
   readonly call: string;
   readonly since: number;
+  /** Describes the last requests of the operation's clerk. */
+  readonly requests: () => string[];
 }
 
 export class ShardHistory {
@@ -68,8 +70,8 @@ export class ShardHistory {
   }
 
   /** Tracks a client operation, so that a failure names its shard, also if the operation never returns. */
-  async during<T>(shard: number, call: string, result: Promise<T>): Promise<T> {
-    const waiting = { shard, call, since: this.#clock.now() };
+  async during<T>(shard: number, call: string, result: Promise<T>, requests: () => string[]): Promise<T> {
+    const waiting = { shard, call, requests, since: this.#clock.now() };
     this.#waiting.add(waiting);
     try {
       return await result;
@@ -92,7 +94,9 @@ export class ShardHistory {
     const [oldest] = this.#waiting;
     if (oldest && this.#clock.now() - oldest.since >= 1000) {
       const waits = `${oldest.call} on shard ${oldest.shard} has been waiting since ${seconds(oldest.since)} s.`;
-      return [waits, ...this.#describeShard(oldest.shard)];
+      const requests = oldest.requests().map((line) => `  ${line}`);
+      if (requests.length > 0) requests.unshift("Its clerk's last requests:");
+      return [waits, ...requests, ...this.#describeShard(oldest.shard)];
     }
     return this.#lastMoved === undefined ? [] : this.#describeShard(this.#lastMoved);
   }

@@ -3,7 +3,7 @@ import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 import { Suite } from "../test.js";
 import { randomCommand, randomText } from "../values.js";
-import { lateAppends, outdatedCandidate } from "./directed-logs.js";
+import { lateAppends, lateReplies, outdatedCandidate } from "./directed-logs.js";
 
 export const suite2B = new Suite("2B");
 
@@ -262,3 +262,4 @@ suite2B.test("RPC counts aren't too high (2B)", async (lab) => {
 // These tests are kvraft's own. The official ones above rarely or never provoke the mistakes that they catch.
 suite2B.test("extra: a candidate with a longer but older log (2B)", outdatedCandidate, { isRaftOnly: true });
 suite2B.test("extra: appends that arrive out of order (2B)", lateAppends, { isRaftOnly: true });
+suite2B.test("extra: a reply that arrives after the log has grown (2B)", lateReplies, { isRaftOnly: true });

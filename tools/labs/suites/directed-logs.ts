@@ -64,3 +64,26 @@ export async function lateAppends(lab: Lab): Promise<void> {
   }
   await cluster.one(106, 2, true);
 }
+
+/** The leader gets the replies for one entry after it has appended a second, which reaches no follower. */
+export async function lateReplies(lab: Lab): Promise<void> {
+  const { cluster, interceptor } = new DirectedCluster(lab);
+  await cluster.one(101, 3, true);
+  const leader = await cluster.checkOneLeader();
+  // If messages are one-way, a follower's reply is a request of its own.
+  interceptor.route = (from) => (from === leader ? "holdReply" : "holdRequest");
+  cluster.start(leader, 102);
+  await lab.sleep(ELECTION_MS / 8);
+
+  interceptor.route = () => "holdRequest";
+  const { index, isLeader } = cluster.start(leader, 103);
+  interceptor.release((from, _, isReply) => isReply || from !== leader);
+  await lab.sleep(ELECTION_MS / 8);
+  if (isLeader && cluster.nCommitted(index).command === 103) {
+    throw new LabError(`S${leader} applied index ${index}, which no follower has received`, "byMajority", {
+      hint: "The log can grow while a call is in flight. After a successful reply, set matchIndex to the request's prevLogIndex + entries.length, not to the end of the current log.",
+    });
+  }
+  interceptor.restore();
+  await cluster.one(104, 3, true);
+}
