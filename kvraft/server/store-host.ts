@@ -8,6 +8,7 @@ import type { ChangesResult, Compacted, LeaseTtlResult, ListResult, Query, Query
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
+import { list } from "../store/reads.js";
 import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
@@ -18,6 +19,8 @@ const IDLE_POLL_MS = 2000;
 
 /** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
 const PURGE_POLL_MS = 50;
+
+type ListQuery = Extract<Query, readonly [typeof QueryKind.list, ...unknown[]]>;
 
 /** The replicated log, as the host of a store needs it. */
 export type HostLog = Omit<LeaseExpiryOptions, "leases">;
@@ -72,6 +75,12 @@ export class StoreHost {
     if (this.#log.clusterVersion() < 2) return result;
     if (query[0] === QueryKind.list) return withOrder(result as ListResult | Compacted, query[2], query[3]);
     return isProbe(query) ? ([...(result as ChangesResult), HAS_STREAMS] as never) : result;
+  }
+
+  /** Answers a list with a page of about `maxPageBytes` at most. */
+  listPage([, prefix, from, to, limit, keysOnly, at]: ListQuery, maxPageBytes: number): QueryResult {
+    const page = list(this.store.view, [prefix, from, to], limit, keysOnly, at, maxPageBytes);
+    return withOrder(page as ListResult | Compacted, from, to);
   }
 
   isHistorical(query: Query | StreamQuery): boolean {

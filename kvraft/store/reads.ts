@@ -86,11 +86,18 @@ function storedBounds({ encodeKey }: StoreView, [prefix, from, to]: Span): [from
   return boundsOf([encodeKey(prefix), encodeKey(from), encodeKey(to)]);
 }
 
-/** Reads one page of the keys in a span. */
-export function list(view: StoreView, span: Span, limit: number, keysOnly: boolean, at: number): QueryResult {
+/** Reads one page of the keys in a span. `maxPageBytes` makes the page smaller than usual. */
+export function list(
+  view: StoreView,
+  span: Span,
+  limit: number,
+  keysOnly: boolean,
+  at: number,
+  maxPageBytes = Infinity,
+): QueryResult {
   const revision = Math.min(at || view.revision, view.revision);
   if (revision < view.history.oldest - 1) return [view.history.oldest];
-  const pageBytes = pageBytesOf(view.maxReplyBytes);
+  const pageBytes = Math.min(maxPageBytes, pageBytesOf(view.maxReplyBytes));
   const rows: KeyValue[] = [];
   let bytes = 0;
   const bounds = storedBounds(view, span);

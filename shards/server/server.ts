@@ -9,7 +9,7 @@ import { savedHistoryOf, StoreHost, StreamHub, StreamKind, withOwners } from "..
 import type { KVServerOptions, KVServerStatus, KvStore, Query, QueryResult } from "../../kvraft/internal.js";
 import type { StreamQuery, WriteOp } from "../../kvraft/internal.js";
 import { SHARDED } from "../errors.js";
-import type { ShardOf } from "../folders.js";
+import { isWithinFolder, type ShardOf } from "../folders.js";
 import { isShardCall, isShardCommand, isShardQuery, MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery, ShardReport } from "../protocol.js";
 import { GroupStore } from "./group-store.js";
@@ -25,6 +25,9 @@ export type ShardServerOptions = KVServerOptions & {
 
 /** A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait. */
 const PART_BYTES = 256 << 10;
+
+/** A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are. */
+const SCAN_BYTES = 16 << 20;
 
 type AnyQuery = Query | StreamQuery | ShardQuery;
 
@@ -219,6 +222,9 @@ export class ShardServer extends KVServerBase {
     const key = keyOf(query[3]);
     if (key !== undefined && !this.group.isInShard(key, query[1])) return Outcome.misplaced as never;
     if (key !== undefined || query[3][0] === QueryKind.list) hosted.reads++;
+    const [, , , inner] = query;
+    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[1]))
+      return hosted.host.listPage(inner, SCAN_BYTES / (this.group.enrollment?.count ?? 1));
     return hosted.host.answer(query[3], caller);
   }
 
