@@ -75,7 +75,11 @@ export class CallFolders {
   #checkPrefix(name: string, prefix: string): void {
     if (isWithinFolder(prefix)) return;
     const what = `the store is sharded by folder, and the prefix ${showKey(prefix)} matches keys of many folders`;
-    const example = folderOf(prefix) === "" ? `${prefix}acme/` : `${prefix}/`;
+    // A prefix such as "user:" is no folder's name, and "user:/" would silently match nothing.
+    const folder = folderOf(prefix);
+    const example = /[\p{L}\p{N}]$/u.test(folder)
+      ? `${prefix}/`
+      : `${prefix.slice(0, prefix.length - folder.length)}acme/`;
     const advice = `name one folder, as in ${showKey(example)}${name === "list" ? ", or use scan" : ""}`;
     throw new CrossFolderError(`${name}: ${what}; ${advice}`);
   }

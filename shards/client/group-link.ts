@@ -12,7 +12,7 @@ export type GroupClient = Client<unknown, unknown, unknown>;
 /** The number of request batchers per group. A process's calls are spread over all groups, so more would make batches too small. */
 const BATCHERS = 2;
 
-/** The connections and sessions of one process at one group. They survive a change of the group's addresses. */
+/** The connections and sessions of one process at one group. Its calls survive a change of the group's addresses. */
 export class GroupLink {
   readonly pool: BatcherPool;
   /** Called after the group was restored from a backup. */
@@ -51,6 +51,8 @@ export class GroupLink {
     this.#group = group;
     this.pool.servers = this.#ends = this.#options.endsOf(group);
     this.#follow(this.#ends);
+    // Another group may have taken the name. It would not know the sessions, and the next writes would fail as if in doubt.
+    this.pool.retireSessions();
     old.close?.().catch(ignoreExpected);
   }
 

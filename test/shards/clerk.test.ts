@@ -235,4 +235,28 @@ describe("the clerk of a sharded store", () => {
         await expect(call()).rejects.toThrow("same shardOf");
     }),
   );
+
+  test(
+    "opens a new session at another group that has taken the name of one that has left",
+    shardStory(async (scene) => {
+      const [clerk, controller] = [scene.clerk(), scene.controller()];
+      await scene.move("acme", "b");
+      await clerk.append("acme/x", "1");
+      await controller.changeTo(leaveGroups(await controller.query(), ["b"]));
+      await controller.changeTo(joinGroups(await controller.query(), [{ name: "b", servers: ["c"] }]));
+      await scene.move("acme", "b");
+      await clerk.append("acme/x", "2");
+      expect(await clerk.get("acme/x")).toBe("12");
+    }),
+  );
+
+  test(
+    "suggests no folder that would match none of the prefix's keys",
+    shardStory(async (scene) => {
+      const clerk = scene.clerk();
+      await expect(clerk.list("globex")).rejects.toThrow('as in "globex/", or use scan');
+      await expect(clerk.list("user:")).rejects.toThrow('as in "acme/", or use scan');
+      await expect(clerk.list("locks/")).rejects.toThrow('as in "locks/acme/", or use scan');
+    }),
+  );
 });
