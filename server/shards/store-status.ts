@@ -30,7 +30,7 @@ export interface ShardGroupStatus extends ShardFigures {
   readonly shards: readonly number[];
   /** Whether the group has left the newest configuration, but still owns or receives a shard. */
   readonly isLeaving: boolean;
-  /** The reason why the group has not replied, or null. */
+  /** The reason why the group has not replied or cannot serve its shards, or null. */
   readonly error: string | null;
 }
 
@@ -82,8 +82,9 @@ export function statusOf(
       isHot: load >= MIN_HOT_RATE && load * (loads.length - 1) > HOT_FACTOR * (total - load),
     };
   });
-  const groups = first.map(({ group: { name, servers }, error }): ShardGroupStatus => {
+  const groups = first.map(({ group: { name, servers }, report, error: silence }): ShardGroupStatus => {
     const owned = shards.filter(({ owner }) => owner === name);
+    const error = report === null ? silence : lossOf(owned, report.shards);
     const totals = FIGURES.map((field) => {
       const isKnown = error === null && (later !== null || field === "keys" || field === "bytes");
       return [field, isKnown ? sum(owned.map((each) => each[field] ?? 0)) : null] as const;
@@ -96,6 +97,15 @@ export function statusOf(
     };
   });
   return { number: state.config.number, current: state.current, isPaused: state.isPaused, groups, shards };
+}
+
+/** A group remembers the epoch of a shard that has moved on. So a shard that it does not know has been lost, or this is another group. */
+function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]): string | null {
+  const epochs = new Map(reports.map(({ shard, epoch }) => [shard, epoch]));
+  const lost = owned.filter(({ shard, epoch }) => (epochs.get(shard) ?? 0) < epoch);
+  if (lost.length === 0) return null;
+  const what = `it replies, but lacks ${lost.length} of its ${owned.length} shards`;
+  return `${what}; check its addresses and its data directories, or restore the store from a backup`;
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);

@@ -116,7 +116,9 @@ export class Router implements CallRouter {
     const asked = target ?? (to === null ? this.#targets.get(owner?.name ?? "") : undefined);
     const replies = asked?.link.pool.lastReplies.describe(this.#options.runtime.clock.now()) ?? [];
     if (this.#options.isMap === true) return replies;
-    const place = owner === null ? 'no group has it yet; see "kvraft shards"' : `it is in group ${owner.name}`;
+    const refusal = this.#usable(shard) === undefined ? ', which does not serve it; see "kvraft shards"' : "";
+    const place =
+      owner === null ? 'no group has it yet; see "kvraft shards"' : `it is in group ${owner.name}${refusal}`;
     const said = to === null ? place : `it is moving to group ${to.name}${problem === null ? "" : ` (${problem})`}`;
     return [{ server: `shard ${shard}`, said }, ...replies];
   }
