@@ -29,6 +29,17 @@ function decodeSnapshot(bytes: Uint8Array): { index: number; commands: Value[] }
   }
 }
 
+/** Returns the likely mistake if a `CommitRecord` has found this problem with a snapshot, and otherwise null. */
+export function snapshotHint(problem: string): string | null {
+  if (problem.includes("went back")) {
+    return "An InstallSnapshot can arrive late or twice. Ignore a snapshot unless its last index is above commitIndex.";
+  }
+  if (/cannot be decoded|was delivered as|came with term/.test(problem)) {
+    return "Keep a snapshot's bytes unchanged, together with the index and term of its last entry. Store it with persister.save(state, snapshot), and send what persister.readSnapshot() returns.";
+  }
+  return null;
+}
+
 /**
  * Everything that any server has ever reported as committed, over all incarnations: what one of them applied at an
  * index, nobody may ever contradict (State Machine Safety, figure 3). Since each server applies without gaps, what a

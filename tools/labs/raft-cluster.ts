@@ -1,6 +1,6 @@
 import type { Network } from "../../labrpc/internal.js";
 import type { ApplyMsg } from "../../consensus/index.js";
-import { CommitRecord, encodeSnapshot, type Value } from "./commit-record.js";
+import { CommitRecord, snapshotHint, encodeSnapshot, type Value } from "./commit-record.js";
 import type { Raft } from "./contract.js";
 import type { Interceptor } from "./interceptor.js";
 import type { Journal } from "./journal.js";
@@ -137,7 +137,10 @@ export class RaftCluster implements Meter {
   #check(wrong: string | null): void {
     if (!wrong) return;
     const isDifferent = /differs|holds/.test(wrong);
-    this.#lab.fail(new LabError(`apply error: ${wrong}`, isDifferent ? "sameLogs" : "inOrder"));
+    const hint = snapshotHint(wrong);
+    this.#lab.fail(
+      new LabError(`apply error: ${wrong}`, isDifferent ? "sameLogs" : "inOrder", hint === null ? {} : { hint }),
+    );
   }
 
   // ---- what the tests ask

@@ -194,7 +194,9 @@ function explainSecondVote(voter: number, first: Choice, second: Choice): string
   if (first.voters.get(voter) !== second.voters.get(voter)) {
     return `S${voter} restarted between its two votes. Persist votedFor before you grant a vote, and restore it in makeRaft.`;
   }
-  const rule =
-    "Grant a vote only if votedFor is null or that candidate. Set votedFor when you vote, and clear it only when the term rises.";
-  return first.candidate === 0 ? `${rule} The first vote was for S0, which \`!votedFor\` mistakes for no vote.` : rule;
+  return [
+    "Grant a vote only if votedFor is null or that candidate. Set votedFor when you vote, and clear it only when the term rises.",
+    ...(first.candidate === voter ? [`S${voter} was a candidate in that term, and must set votedFor to itself.`] : []),
+    ...(first.candidate === 0 ? ["The first vote was for S0, which `!votedFor` mistakes for no vote."] : []),
+  ].join(" ");
 }

@@ -36,6 +36,8 @@ export const MISTAKES: readonly Mistake[] = [
     ["this.votedFor === null ||", "!this.votedFor ||"]),
   mistake("a heartbeat clears votedFor", MULTIPLE, "clear it only when the term rises",
     ['if (this.role === "candidate") this.role = "follower";', 'this.role = "follower"; this.votedFor = null;']),
+  mistake("a candidate's own vote not recorded", MULTIPLE, "set votedFor to itself",
+    ["this.votedFor = this.me;", "this.votedFor = null;"]),
   mistake("refusals counted as votes", MULTIPLE, "Count only the replies that grant a vote",
     ["reply.voteGranted && ", ""]),
   mistake("stale votes counted", "extra: votes that arrive a term late (2A)", "stale vote",
@@ -118,6 +120,10 @@ export const MISTAKES: readonly Mistake[] = [
 
   mistake("the log not trimmed", "snapshots basic (2D)", "must discard the log entries",
     ["if (index > this.base) this.compact(index, this.termAt(index), snapshot);", ""]),
+  mistake("the snapshot not saved", "install snapshots (disconnect) (2D)", "persister.save(state, snapshot)",
+    ["this.persist(snapshot);", "this.persist();"]),
+  mistake("an old snapshot installed", "install snapshots (disconnect+unreliable) (2D)", "Ignore a snapshot",
+    [" && index > this.commitIndex) {", ") {"]),
   mistake("an installed snapshot not applied", "install snapshots (disconnect) (2D)", "send an installed snapshot to applyCh",
     ['this.applyCh.send({ type: "snapshot", index, term, snapshot: data });', ""]),
 ];
