@@ -149,7 +149,13 @@ export class ShardMap {
 
   /** Stores the configuration that follows the one in `state`. Returns false if another one was stored first. */
   propose(state: ShardMapState, config: ShardConfig, options: CallOptions): Promise<boolean> {
-    return this.#write([unchanged(CONFIG_KEY, state)], putConfig(config), options);
+    // The problem of a move that is called off would otherwise be shown for the shard's next move.
+    const obsolete = state.placements.flatMap(({ shard, to, problem }): TxnOp[] =>
+      problem !== null && to === null && config.shards[shard] !== state.config.shards[shard]
+        ? [["delete", PROBLEMS + shard]]
+        : [],
+    );
+    return this.#write([unchanged(CONFIG_KEY, state)], putConfig(config).concat(obsolete), options);
   }
 
   /** Records that all shards have reached the configuration in `state`, unless there is a newer one. */

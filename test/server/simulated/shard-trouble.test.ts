@@ -156,4 +156,18 @@ describe("a sharded store of whole nodes in trouble", () => {
       ]);
     }),
   );
+
+  test(
+    "the problem of a move ends with the configuration that called for it",
+    shardedStory(async (nodes) => {
+      const { clerk, shards } = await nodes.startStore();
+      for (const shard of ALL_SHARDS) for (const key of "ab") await clerk.put(`${folderIn(shard)}/${key}`, "v");
+      const small = await nodes.start([4], { maxKeys: 1 });
+      await expect(shards.join("small", small, { timeoutMs: 2000 })).rejects.toThrow("raise its maxKeys");
+      await shards.leave("small");
+      const problems = [];
+      await shards.leave("east", { onProgress: (progress) => problems.push(...progress.problems) });
+      expect(problems).toEqual([]);
+    }),
+  );
 });
