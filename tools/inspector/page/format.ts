@@ -255,7 +255,7 @@ export function eventText(run: Run, event: number): string {
     case EventKind.note:
       return `${(run.a[event] as number) < 0 ? "" : `${who}  `}${run.text(data as number)}`;
     case EventKind.step:
-      return `${who}  ${stepText(run.step(event), run)}`;
+      return `${who}  ${stepText(run.step(event), run, run.a[event] as number)}`;
     case EventKind.apply:
       return `${who}  applies ${run.b[event]}: ${run.text((data as number[])[1] as number)}`;
     case EventKind.snapshot:
@@ -283,14 +283,14 @@ function logEnd(step: StepData): number {
   return (step.s ?? 0) + (step.e?.length ?? 0);
 }
 
-function stepText(step: StepData, run: Run): string {
+function stepText(step: StepData, run: Run, server: number): string {
   const words: string[] = [];
   const { r, t, v, l, c, g, f, e = [], s, d, m, n = [], h } = step;
   if (r !== undefined) words.push(r === 3 ? "becomes LEADER" : `becomes ${roleName(r)}`);
   if (t !== undefined) words.push(`term ${termNumber(t)}`);
   if (v !== undefined && v >= 0) words.push(`votes for S${v}`);
   if (g !== undefined && g.length > 0) words.push(`has votes of ${g.map((id) => `S${id}`).join(" ")}`);
-  if (l !== undefined) words.push(l < 0 ? "knows no leader" : `follows S${l}`);
+  if (l !== undefined && l !== server) words.push(l < 0 ? "knows no leader" : `follows S${l}`);
   if (s !== undefined) words.push(`log begins after ${s}`);
   if (f !== undefined) words.push(appendText(run, f, e));
   if (m !== undefined) words.push(m.length === 0 ? "waits to be added" : `voters ${m.map((id) => `S${id}`).join(" ")}`);
