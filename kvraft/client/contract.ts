@@ -82,7 +82,7 @@ export interface Clerk {
    *
    * @example
    * ```ts
-   * console.log("visitor number", await clerk.increment("visits"));
+   * console.log("visit number", await clerk.increment("visits"));
    * ```
    */
   increment(key: string, by?: number, options?: KvCallOptions): Promise<number>;

@@ -1,4 +1,4 @@
-// Turns the groups of a backup into those of a new sharded store, which shares nothing with the old one but its keys.
+// Converts the groups of a backup into those of a new sharded store, which shares nothing with the old one but its keys.
 //
 // Each shard goes to the group with its newest whole copy, so no move is in progress and no leftover remains. The new store has another
 // id, so the groups of either store refuse the other's mover. Every epoch becomes the floor, which is above all epochs of the old store,

@@ -10,10 +10,10 @@ const FOOTER = `
   for (const [name, value] of Object.entries(exported)) {
     if (value !== undefined) Object.defineProperty(exported, name, { value, writable: true });
   }
-  function Heir() {}
-  Heir.prototype = exported;
-  const heir = new Heir();
-  for (let i = 0; i < 20; i++) heir.missing;
+  function Child() {}
+  Child.prototype = exported;
+  const child = new Child();
+  for (let i = 0; i < 20; i++) child.missing;
 }`;
 
 /**

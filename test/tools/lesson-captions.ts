@@ -9,7 +9,7 @@ const FOLLOWER = 0;
 const CANDIDATE = 2;
 const LEADER = 3;
 
-/** What is on the screen at one step. */
+/** The contents of the screen at one step. */
 export class Picture {
   readonly run: Run;
   readonly event: number;

@@ -9,7 +9,7 @@ import { ServiceCluster, type Node } from "./service-cluster.js";
 /** "null" only reads the counter. The tests submit "dec" only to a leader that cannot commit it. */
 export type CounterOp = "inc" | "null" | "dec";
 
-const PATIENCE_MS = 10_000;
+const SUBMIT_TIMEOUT_MS = 10_000;
 
 /** The state machine of the rsm tests. It fails the test itself, because the code that calls it might swallow an exception. */
 class Counter implements StateMachine<CounterOp, number> {
@@ -71,15 +71,15 @@ export class RsmCluster implements Meter {
   /** Submits `op` to each of `servers` in turn until one executes it, and returns the counter that it reports. */
   async submit(op: CounterOp, servers: readonly number[] = this.running): Promise<number> {
     const lab = this.#lab;
-    for (const end = lab.clock.now() + PATIENCE_MS; lab.clock.now() < end; await lab.sleep(50)) {
+    for (const end = lab.clock.now() + SUBMIT_TIMEOUT_MS; lab.clock.now() < end; await lab.sleep(50)) {
       for (const i of servers) {
-        const complain = (): string => `submit("${op}") on S${i} has not returned in ${PATIENCE_MS / 1000} s`;
-        const reply = await within(lab, PATIENCE_MS, this.#submitTo(i, op), complain, "submits");
+        const complain = (): string => `submit("${op}") on S${i} has not returned in ${SUBMIT_TIMEOUT_MS / 1000} s`;
+        const reply = await within(lab, SUBMIT_TIMEOUT_MS, this.#submitTo(i, op), complain, "submits");
         if (reply.err === "OK") return reply.result;
       }
     }
     const hasLeader = servers.some((i) => this.group.node(i).raft.getState().isLeader);
-    const problem = `submit("${op}") has returned ErrWrongLeader on every server for ${PATIENCE_MS / 1000} s`;
+    const problem = `submit("${op}") has returned ErrWrongLeader on every server for ${SUBMIT_TIMEOUT_MS / 1000} s`;
     if (hasLeader) throw new LabError(`${problem}, although there is a leader`, "submits");
     throw new LabError(
       `${problem}, and there is no leader. If your Raft is unfinished, import makeRaft from "kvraft/labs"`,
@@ -120,7 +120,7 @@ export class RsmCluster implements Meter {
   /** Waits until the counter of each of `servers` is `value`. */
   async checkCounter(value: number, servers: readonly number[] = this.running): Promise<void> {
     const counterOf = (i: number): number => this.group.node(i).counter.value;
-    const end = this.#lab.clock.now() + PATIENCE_MS;
+    const end = this.#lab.clock.now() + SUBMIT_TIMEOUT_MS;
     while (servers.some((i) => counterOf(i) !== value)) {
       if (this.#lab.clock.now() >= end || servers.some((i) => counterOf(i) > value)) {
         const counters = servers.map((i) => `${counterOf(i)} on S${i}`).join(", ");

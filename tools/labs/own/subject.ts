@@ -35,7 +35,7 @@ export const NEEDS: Readonly<Partial<Record<Part, Needs>>> = {
   "5C": SHARDS,
 };
 
-/** Turns the exports of a student's file into the subject of a part's tests. @throws SubjectError */
+/** Converts the exports of a student's file into the subject of a part's tests. @throws SubjectError */
 export function subjectOf(exports: Readonly<Record<string, unknown>>, file: string, part: Part): Subject {
   const missing = (NEEDS[part]?.exports ?? []).filter((name) => typeof exports[name] !== "function");
   if (missing.length > 0) {

@@ -35,7 +35,7 @@ export function onePartitionTest<C extends Reader>(
     `completion after heal (${part})`,
   ] as const;
   // On the unreliable network, each lost message may send a clerk around all servers again.
-  const patienceMs = unreliable ? 10_000 : 3000;
+  const timeoutMs = unreliable ? 10_000 : 3000;
   suite.test(stages.join(", "), async (lab) => {
     const { cluster, write } = workload.start(lab, { servers: 5, unreliable });
     const clerk = cluster.makeClerk();
@@ -69,7 +69,7 @@ export function onePartitionTest<C extends Reader>(
     cluster.connectClerks();
     await lab.sleep(ELECTION_MS);
     // The course's check of the get cannot fail, so it misses a get that never returns. This one waits for both.
-    for (let waited = 0; waited < patienceMs && pending.some(({ done }) => !done); waited += 100) await lab.sleep(100);
+    for (let waited = 0; waited < timeoutMs && pending.some(({ done }) => !done); waited += 100) await lab.sleep(100);
     for (const { name, done } of pending)
       if (!done) throw new LabError(`the ${name} did not complete after the heal`, "answers");
     await clerk.check("1", "15");
