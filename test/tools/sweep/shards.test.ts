@@ -55,10 +55,10 @@ function moving(shards: object = {}, more: object = {}): Plan {
 }
 
 /** Plants a bug in the command of this kind. `bug` gets the group, and a function that executes a command correctly. */
-function plantIn(kind: number, bug: (store: GroupStore, op: any, apply: (op: any) => any) => unknown): void {
+function plantIn(kind: number, bug: (store: GroupStore, op, apply) => unknown): void {
   const { apply } = GroupStore.prototype;
   vi.spyOn(GroupStore.prototype, "apply").mockImplementation(function (this: GroupStore, op, context) {
-    const correct = (one: any) => apply.call(this, one, context);
+    const correct = (one) => apply.call(this, one, context);
     return (op[0] === kind ? bug(this, op, correct) : correct(op)) as never;
   });
 }
