@@ -90,6 +90,8 @@ export class Watching {
         if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);
       }
     } catch (error) {
+      // The end of the faults also wakes the reader of a process that has died, which then finds its watch's last error.
+      if (this.#process.boot !== boot && error instanceof CompactedError) return;
       if (error instanceof CompactedError) return this.#onCompacted(error.oldest);
       if (!(error instanceof AbortError && signal.aborted)) this.#all.failBy(this.#name, error);
     }
