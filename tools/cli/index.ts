@@ -10,7 +10,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["check", async () => (await import("./check.js")).checkCommand],
   ["sweep", async () => (await import("./sweep.js")).sweepCommand],
   ["cluster", async () => (await import("./cluster.js")).clusterCommand],
-  ["serve", async () => (await import("./serve.js")).serveCommand],
+  ["serve", loadServe],
   ["get put set append del delete rm cas", async () => (await import("./store.js")).storeCommands],
   ["list watch txn", async () => (await import("./keys.js")).keyCommands],
   ["lock elect", async () => (await import("./lock.js")).lockCommands],
@@ -45,6 +45,13 @@ export function commandFirst(argv: readonly string[]): readonly string[] {
     if (word !== "--json" && !word.includes("=")) i++;
   }
   return argv;
+}
+
+/** Node opens all the modules of an import at once, which can exceed a low limit on open files. So the lower layers go first. */
+async function loadServe(): Promise<Add> {
+  await import("../../transport/index.js");
+  await import("../../kvraft/internal.js");
+  return (await import("./serve.js")).serveCommand;
 }
 
 async function loadCompletion(): Promise<Add> {
