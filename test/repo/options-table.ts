@@ -237,6 +237,8 @@ export const EXEMPT: readonly string[] = [
   "CallOwner.moveTo",
   // The user implements this method, and kvraft calls it.
   "Listener.listen",
+  // Only the router calls this method, with calls that their own client has checked.
+  "Client.relay",
   // These are base classes and parts, which receive all options of the object that owns and has checked them.
   ...["new Machine", "new KvNode", "new Lanes", "new Rsm", "new Sessions", "NodeBackups.backup"],
 ];
