@@ -28,8 +28,8 @@ interface Cluster {
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
-  /** Returns a new client of one of this cluster's key/value groups. */
-  readonly clientOf: (group: string) => UsersClient;
+  /** Returns a new client of one of this cluster's key/value groups. Without it, changes reach this cluster only. */
+  readonly clientOf?: (group: string) => UsersClient;
 }
 
 const DEFAULT_TIMEOUT_MS = 5000;
@@ -87,11 +87,12 @@ export class ClusterUsers {
     }
     const change = { name, record, timeoutMs, needsAll: false };
     // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call generates another.
-    if (generated !== null) await spreadUser({ ...change, needsAll: true }, [status], clientOf);
+    if (clientOf && generated !== null) await spreadUser({ ...change, needsAll: true }, [status], clientOf);
     const statuses = await this.apply(command, timeoutMs);
     // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An operator who
     // has replaced its own secret can no longer connect.
-    if (generated === null || parseUserSecret(own)?.name !== name) await spreadUser(change, statuses, clientOf);
+    if (clientOf && (generated === null || parseUserSecret(own)?.name !== name))
+      await spreadUser(change, statuses, clientOf);
     return generated?.secret ?? null;
   }
 
@@ -105,10 +106,10 @@ export class ClusterUsers {
     } catch (error) {
       // An earlier call may have missed another cluster of the store.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
-      if (isUnknown && (await spreadUser(change, await statuses(), clientOf))) return;
+      if (isUnknown && clientOf && (await spreadUser(change, await statuses(), clientOf))) return;
       throw error;
     }
-    await spreadUser(change, changed, clientOf);
+    if (clientOf) await spreadUser(change, changed, clientOf);
   }
 
   /** @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their statuses. */

@@ -92,8 +92,8 @@ export interface Call {
   /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
   ticket: object | undefined;
   /** Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. */
-  resolve: (result: never, call: Call) => void;
-  reject: (error: Error, call: Call) => void;
+  resolve: (result: never, call?: Call) => void;
+  reject: (error: Error, call?: Call) => void;
   /** Stops watching the call's deadline and abort signal. */
   release: (() => void) | undefined;
   /** Whether a server may receive the call, now or later. The network can deliver a duplicate even after a refusal. */

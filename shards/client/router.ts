@@ -58,8 +58,8 @@ export class Router implements CallRouter {
   #waitingTicks = 0;
   #timer: TimerHandle | undefined;
   readonly #ends: Pick<Call, "resolve" | "reject"> = {
-    resolve: (result, inner) => this.#onResult(inner.options as Relay, result),
-    reject: (error, inner) => this.#onError(inner.options as Relay, error),
+    resolve: (result, inner) => this.#onResult(inner?.options as Relay, result),
+    reject: (error, inner) => this.#onError(inner?.options as Relay, error),
   };
 
   constructor(options: RouterOptions) {
