@@ -3,9 +3,9 @@ import { fileURLToPath } from "node:url";
 
 import { configDefaults, defineConfig, type TestUserConfig } from "vitest/config";
 
-import { QUICK_FILES } from "./test/harness/quick.js";
-import { SlowFirst } from "./test/harness/sequencer.js";
-import { staticExports } from "./test/harness/static-exports.js";
+import { QUICK_FILES } from "./test/harness/runner/quick.js";
+import { SlowFirst } from "./test/harness/runner/sequencer.js";
+import { staticExports } from "./test/harness/runner/static-exports.js";
 import { filesOfLabel } from "./test/repo/labels.js";
 
 /** Node 20 parses these certificates at every start, which doubles its start time. The tests reach only loopback. */
@@ -57,13 +57,13 @@ function soakFiles(): string[] {
   const partial = readdirSync(new URL("test", root), { recursive: true, encoding: "utf8" })
     .map((name) => `test/${name.replaceAll("\\", "/")}`)
     .filter((path) => path.endsWith(".test.ts") && !path.startsWith("test/releases/"))
-    .filter((path) => /harness\/(soak|crash-story)\.js/.test(readFileSync(new URL(path, root), "utf8")));
+    .filter((path) => /harness\/\w+\/(soak|crash-story)\.js/.test(readFileSync(new URL(path, root), "utf8")));
   return [...FULL_SOAK_ONLY, ...partial];
 }
 
 const built: TestUserConfig = {
   ...simulated,
-  globalSetup: fileURLToPath(new URL("./test/harness/compiled.ts", import.meta.url)),
+  globalSetup: fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url)),
   sequence: { sequencer: SlowFirst },
 };
 
@@ -103,7 +103,7 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
   },
   // These need etcd's clients and programs that run on etcd. Most of them wait most of the time, so all files run at once.
   etcd: {
-    globalSetup: fileURLToPath(new URL("./test/harness/compiled.ts", import.meta.url)),
+    globalSetup: fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url)),
     include: ["test/etcd/judges/*.judge.ts"],
     pool: "forks",
     maxWorkers: 8,

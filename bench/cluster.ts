@@ -10,8 +10,8 @@ import { parseArgs } from "node:util";
 
 import { realRuntime } from "../runtime/index.js";
 import type { KvClient, NodeConfig, NodeStatus } from "../server/index.js";
+import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } from "../tools/cli/cluster/load.js";
 import { table } from "../tools/cli/table.js";
-import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } from "../tools/cli/load.js";
 import { measureFailover } from "./failover.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
 import { measureRestart } from "./restart.js";

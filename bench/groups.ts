@@ -8,8 +8,8 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
+import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
 import { PaxosClient, startPaxosNode, type PaxosConfig } from "../server/index.js";
-import { ENGINE_NAMES, type EngineName } from "../server/settings.js";
 import { percentile } from "./figures.js";
 import { Nodes } from "./nodes.js";
 

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
-import { ENGINE_NAMES } from "../server/settings.js";
+import { ENGINE_NAMES } from "../server/config/settings.js";
 import { grouped, markdownTable } from "./figures.js";
 import { ask } from "./goals.js";
 import { Meter, type Cost } from "./meter.js";

@@ -3,9 +3,9 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
-import { keyOf } from "../tools/cli/load.js";
 import type { Clerk } from "../kvraft/index.js";
 import type { KvClient } from "../server/index.js";
+import { keyOf } from "../tools/cli/cluster/load.js";
 import { compileGo, EtcdCluster } from "./etcd/cluster.js";
 import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
 import { ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
@@ -94,7 +94,7 @@ export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.per
 export async function kvraftSide(name: string, build: string, folder: string, delayMs = 0): Promise<Side> {
   const load = async <T>(file: string): Promise<T> => (await import(pathToFileURL(join(build, file)).href)) as T;
   const { Nodes, serving, isLeader } = await load<typeof import("./nodes.js")>("bench/nodes.js");
-  const { fillKeys, runLoad } = await load<typeof import("../tools/cli/load.js")>("tools/cli/load.js");
+  const { fillKeys, runLoad } = await load<typeof import("../tools/cli/cluster/load.js")>("tools/cli/cluster/load.js");
   const { realRuntime } = await load<typeof import("../runtime/index.js")>("runtime/index.js");
   const nodes = await Nodes.prepare(join(build, "tools/cli/main.js"), folder, NODES, serving());
   if (delayMs > 0) (await nodes.link(realRuntime().random)).changeAll({ delayMs });

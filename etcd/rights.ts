@@ -1,11 +1,11 @@
 // Prefix permissions on the etcd port. The node's own client may do everything, so the services check each request here first.
 //
-// The rules are those of the native port (server/access.ts and kvraft/server/lease-guard.ts). A user's prefixes are text, and keys
+// The rules are those of the native port (server/users/access.ts and kvraft/server/lease-guard.ts). A user's prefixes are text, and keys
 // are bytes, so the prefixes are converted to bytes.
 
-import { isWellFormed, KvraftError } from "../runtime/index.js";
-import type { Caller } from "../labrpc/internal.js";
 import { fromByteString, toByteString, type ByteString } from "../kvraft/internal.js";
+import type { Caller } from "../labrpc/internal.js";
+import { isWellFormed, KvraftError } from "../runtime/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import type { Int64 } from "./messages.js";

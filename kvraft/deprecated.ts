@@ -60,7 +60,7 @@ export type {
   Job as Repeated,
   /** @deprecated Use `JobRun`. */
   JobRun as Run,
-} from "./client/every.js";
+} from "./client/jobs/every.js";
 export type {
   /** @deprecated Use `TxnResult`. */
   TxnResult as Outcome,

@@ -37,9 +37,9 @@ export {
 } from "./errors.js";
 export type { Change, Changes, Entry } from "./entry.js";
 export { keyFromBytes, keyToBytes } from "./keys.js";
-export { ClockSkewError } from "./client/job-clock.js";
+export { ClockSkewError } from "./client/jobs/clock.js";
 export { KvStore } from "./store/kv-store.js";
-export type { EveryOptions, Job, JobRun } from "./client/every.js";
+export type { EveryOptions, Job, JobRun } from "./client/jobs/every.js";
 export type { Lease, LeaseOptions } from "./client/lease.js";
 export type { HeldLock, Lock, LockOptions } from "./client/lock.js";
 export type { Holder } from "./client/observe.js";

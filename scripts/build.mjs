@@ -12,13 +12,13 @@ const BUNDLER_CONFIG = "scripts/rolldown.config.ts";
 /** The source and the output of each bundle, in the order of the bundler's configurations. */
 const BUNDLES = [
   { from: "tools/inspector/page", to: "dist/tools/inspector/page.html" },
-  { from: "tools/dashboard", to: "dist/server/page.html" },
+  { from: "tools/dashboard", to: "dist/server/monitoring/page.html" },
   { from: "tools/cli/main.ts", to: "dist/tools/cli/kvraft.cjs" },
   { from: "server/vendor/prom-client.ts", to: "dist/server/vendor/prom-client.js" },
   { from: "server/vendor/jsonc-parser.ts", to: "dist/server/vendor/jsonc-parser.js" },
 ];
 /** In dist/, a bundle takes the place of each of these modules. Each one says why. */
-const REPLACED = ["server/page.ts", "server/vendor/prom-client.ts", "server/vendor/jsonc-parser.ts"];
+const REPLACED = ["server/monitoring/page.ts", "server/vendor/prom-client.ts", "server/vendor/jsonc-parser.ts"];
 /** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", typescript: { onlyRemoveTypeImports: true } };
 

@@ -117,12 +117,18 @@ const dashboard = defineConfig({
   platform: "browser",
   logLevel: "silent",
   plugins: [writePage(`${root}tools/dashboard/`, ["page.css"], "statusPage")],
-  output: { dir: "dist/server", entryFileNames: "script.js", format: "iife", minify: true, postFooter: licensesOf },
+  output: {
+    dir: "dist/server/monitoring",
+    entryFileNames: "script.js",
+    format: "iife",
+    minify: true,
+    postFooter: licensesOf,
+  },
 });
 
 /** Commands for a running cluster. As separate modules they take longer to load than the cluster takes to answer. */
 const QUICK = /\b(outside|store|keys|lock|operate|user)(\.js|\.ts)$/;
-const OF_COMMANDS = /(^\.|\/cli)\/[\w-]+\.[jt]s$/;
+const OF_COMMANDS = /(^\.|\/cli)(\/[\w-]+){1,2}\.[jt]s$/;
 
 /**
  * Bundles the command line into one file, from which these commands start faster. The others are loaded from the modules beside

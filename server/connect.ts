@@ -1,3 +1,4 @@
+import { Clerks, type Clerk } from "../kvraft/internal.js";
 import {
   checkIsOptions,
   checkSettingNames,
@@ -12,34 +13,33 @@ import {
   withDeadline,
 } from "../runtime/index.js";
 import type { CallOptions, Runtime } from "../runtime/index.js";
-import { Clerks, type Clerk } from "../kvraft/internal.js";
 import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
-import { NODE_SERVICE, type AdminReply } from "./admin.js";
-import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client-options.js";
-import type { ClientOptions, ClientSettings, SeedOptions } from "./client-options.js";
+import { RefusedError, silentLogger } from "../transport/index.js";
+import type { TcpEnd } from "../transport/index.js";
 import { clientRoute, shardRoutes } from "./backup/client-route.js";
 import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
-import { nodeOf } from "./address-text.js";
-import { ClusterMembers } from "./cluster-members.js";
-import { ClusterUsers, timeoutOf } from "./cluster-users.js";
-import { ConfigError, configured } from "./config-error.js";
-import { resolveCluster } from "./config.js";
-import { Discovery } from "./discovery.js";
-import { OUTDATED } from "./link.js";
-import { refusalOf } from "./local-end.js";
-import { addressText } from "./peers.js";
-import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
-import { Router } from "./router.js";
-import { resolveSeeds, type Seeds } from "./seeds.js";
-import { DEFAULT_GROUP, NODE_GROUP, type NodeAddress, type WithUnits } from "./settings.js";
+import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
+import { Discovery } from "./client/discovery.js";
+import { OUTDATED } from "./client/link.js";
+import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client/options.js";
+import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
+import { Router } from "./client/router.js";
+import { nodeOf } from "./config/address-text.js";
+import { addressText } from "./config/address-text.js";
+import { resolveCluster } from "./config/config.js";
+import { ConfigError, configured } from "./config/error.js";
+import { resolveSeeds, type Seeds } from "./config/seeds.js";
+import { DEFAULT_GROUP, NODE_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
+import { ClusterMembers } from "./membership/cluster-members.js";
+import type { Sample } from "./monitoring/rates.js";
+import { checkReadiness, stopVerdict, type StopVerdict } from "./monitoring/readiness.js";
+import { refusalOf } from "./peers/local-end.js";
+import { NODE_SERVICE, type AdminReply } from "./protocol/admin.js";
+import type { NodeStatus } from "./protocol/status.js";
+import { UnavailableError } from "./protocol/unavailable.js";
 import { ClusterShards } from "./shards/cluster-shards.js";
 import { StoreRoutes } from "./shards/store-routes.js";
-import type { Sample } from "./load.js";
-import type { NodeStatus } from "./status.js";
-import { UnavailableError } from "./unavailable.js";
-import { RefusedError, silentLogger } from "../transport/index.js";
-import type { TcpEnd } from "../transport/index.js";
 
 export type { ClientOptions, ClientSettings, SeedOptions };
 

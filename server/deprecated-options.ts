@@ -1,10 +1,10 @@
 // Node options and names that "kvraft/server" had in 0.1.0 (39510c9). docs/deprecated.md lists their replacements.
 
-import { KvraftError } from "../runtime/index.js";
-import type { Service } from "../labrpc/internal.js";
 import type { Rsm } from "../kvraft/internal.js";
+import type { Service } from "../labrpc/internal.js";
+import { KvraftError } from "../runtime/index.js";
 import type { OnePieceStateMachine } from "../service/internal.js";
-import type { Offering } from "./group-routes.js";
+import type { Offering } from "./protocol/group-routes.js";
 
 /* eslint-disable typescript/no-explicit-any -- each group has its own types, which only its user knows */
 export type AnyOnePieceMachine = OnePieceStateMachine<any, any>;

@@ -1,11 +1,11 @@
 // `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0 (39510c9).
 // A group is a prefix of the method name, as on a node (see group-routes.ts).
 
+import type { CallHint, Server } from "../labrpc/internal.js";
 import { CALL_OPTIONS, checkOptions, InvalidArgumentError, type CallOptions } from "../runtime/index.js";
 import { invalidOptions } from "../service/internal.js";
-import type { CallHint, Server } from "../labrpc/internal.js";
 import * as transport from "../transport/index.js";
-import { groupServices, type Offering } from "./group-routes.js";
+import { groupServices, type Offering } from "./protocol/group-routes.js";
 
 const ENDPOINT_OPTIONS = "runtime sockets clusterId engine tls secret limits logger memory coalesce host port".split(
   " ",

@@ -2,39 +2,39 @@
  * A store in this process, or a real cluster: nodes with a disk and TCP, and their clients.
  * @module kvraft/server
  */
-export { DataLostError } from "./admission.js";
+export { DataLostError } from "./identity/admission.js";
 export { backupFromDirectory, type DirectoryBackupOptions } from "./backup/directory.js";
 export { BackupError, BackupFileError } from "./backup/errors.js";
 export type { BackupBytes, BackupHeader, GroupKind } from "./backup/format.js";
 export { inspectBackup, type BackupInspection, type InspectedGroup } from "./backup/inspect.js";
 export type { BackupOptions, BackupProgress, CommonBackupOptions } from "./backup/options.js";
 export { restore, type RestoredCluster, type RestoreOptions, type RestoreReport } from "./backup/restore.js";
-export type { ClusterMembers, MemberChange, MemberChangeOptions } from "./cluster-members.js";
-export { MemberChangeError } from "./member-change.js";
-export type { MemberOverview, MemberProgress, MemberStatus } from "./member-overview.js";
-export type { ClusterUsers, UserSettings } from "./cluster-users.js";
-export type { UserRecord } from "./users.js";
-export { ConfigError } from "./config-error.js";
-export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./settings.js";
-export type { Duration, Size, WithUnits } from "./settings.js";
+export type { ClusterMembers, MemberChange, MemberChangeOptions } from "./membership/cluster-members.js";
+export { MemberChangeError } from "./membership/member-change.js";
+export type { MemberOverview, MemberProgress, MemberStatus } from "./membership/member-overview.js";
+export type { ClusterUsers, UserSettings } from "./client/cluster-users.js";
+export type { UserRecord } from "./users/users.js";
+export { ConfigError } from "./config/error.js";
+export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./config/settings.js";
+export type { Duration, Size, WithUnits } from "./config/settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
-export type { SeedAddress, Seeds } from "./seeds.js";
+export type { SeedAddress, Seeds } from "./config/seeds.js";
 export type { ClusterShards, KeyPlace, ShardChangeOptions, ShardJoinOptions } from "./shards/cluster-shards.js";
 export type { PlannedMove, ShardMove, ShardPlan, ShardProgress } from "./shards/plan.js";
 export type { ShardFigures, ShardGroupStatus, ShardsStatus, ShardStatus } from "./shards/store-status.js";
 export { connectTo, listen } from "./deprecated-transport.js";
 export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";
-export type { GroupClient } from "./group-client.js";
-export { CloseTimeoutError, type GroupSettings } from "./group.js";
-export { WrongDirectoryError } from "./identity.js";
-export { inspect } from "./inspect.js";
+export type { GroupClient } from "./group/client.js";
+export { CloseTimeoutError, type GroupSettings } from "./group/group.js";
+export { WrongDirectoryError } from "./identity/identity.js";
+export { inspect } from "./group/inspect.js";
 export { KvNode } from "./node.js";
-export type { GroupWatcher } from "./observer.js";
-export type { StopVerdict } from "./readiness.js";
+export type { GroupWatcher } from "./monitoring/observer.js";
+export type { StopVerdict } from "./monitoring/readiness.js";
 export { openStore, type Store, type StoreOptions } from "./open-store.js";
 export { startNode } from "./start.js";
-export type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
+export type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
 export {
   CallbackError,
   ClientClosedError,
@@ -46,8 +46,15 @@ export type { PaxosCallback, PaxosStateMachine } from "./mypaxos/callback.js";
 export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
-export type { Sample as NodeAnswer } from "./load.js";
-export type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus, StoreStatus } from "./status.js";
+export type { Sample as NodeAnswer } from "./monitoring/rates.js";
+export type {
+  EtcdStatus,
+  GroupStatus,
+  NodeStatus,
+  PeerStatus,
+  ShardingStatus,
+  StoreStatus,
+} from "./protocol/status.js";
 export { VersionError, type Waiting } from "../service/internal.js";
 export {
   CorruptLogError,

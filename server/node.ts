@@ -2,25 +2,25 @@
 
 import { EventEmitter } from "node:events";
 
-import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
 import type { Clerk } from "../kvraft/internal.js";
-import { Assembly } from "./assembly.js";
-import type { MemberReply } from "./admin.js";
+import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
+import { Assembly } from "./assembly/assembly.js";
+import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
+import { nodeStatus } from "./assembly/node-status.js";
 import type { NodeBackups } from "./backup/node-backups.js";
 import type { BackupOptions } from "./backup/options.js";
-import { ClusterMembers } from "./cluster-members.js";
-import type { ResolvedNode } from "./config.js";
-import type { Group } from "./group.js";
-import type { GroupClient } from "./group-client.js";
-import type { MemberRequest } from "./member-change.js";
-import { NodeMetrics } from "./metrics.js";
-import type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
-import { nodeStatus } from "./node-status.js";
-import { USERS_GROUP } from "./settings.js";
+import type { ResolvedNode } from "./config/config.js";
+import { USERS_GROUP } from "./config/settings.js";
+import type { GroupClient } from "./group/client.js";
+import type { Group } from "./group/group.js";
+import { ClusterMembers } from "./membership/cluster-members.js";
+import type { MemberRequest } from "./membership/member-change.js";
+import { NodeMetrics } from "./monitoring/metrics.js";
+import type { MemberReply } from "./protocol/admin.js";
+import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shards/node-shards.js";
 import type { Admission, AdmitRequest } from "./shards/protocol.js";
-import type { NodeStatus } from "./status.js";
-import type { UserCommand, UserRecord } from "./users.js";
+import type { UserCommand, UserRecord } from "./users/users.js";
 
 /** The timeout of admin requests that need a leader. */
 const ADMIN_DEADLINE = { timeoutMs: 5000 };

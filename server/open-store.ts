@@ -1,17 +1,17 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
-import type { ClientEnd } from "../labrpc/internal.js";
 import { closeOptionsOf, makeClerk, StoppedError, type Clerk } from "../kvraft/internal.js";
-import type { BackupOptions } from "./backup/options.js";
-import { ConfigError, configured } from "./config-error.js";
-import type { Group } from "./group.js";
-import { untilClosed } from "./local-end.js";
-import type { KvNode } from "./node.js";
-import type { NodeOptions } from "./node-options.js";
-import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./settings.js";
-import { makeNode } from "./start.js";
+import type { ClientEnd } from "../labrpc/internal.js";
+import { checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
+import type { NodeOptions } from "./assembly/node-options.js";
+import type { BackupOptions } from "./backup/options.js";
+import { ConfigError, configured } from "./config/error.js";
+import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
+import type { Group } from "./group/group.js";
+import type { KvNode } from "./node.js";
+import { untilClosed } from "./peers/local-end.js";
+import { makeNode } from "./start.js";
 
 const OPTIONS: readonly (keyof StoreOptions)[] = [
   "dataDir",

@@ -1,11 +1,11 @@
 import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
-import { ConfigError, configured } from "./config-error.js";
-import { resolveNode } from "./config.js";
+import type { NodeOptions } from "./assembly/node-options.js";
+import { resolveNode } from "./config/config.js";
+import { ConfigError, configured } from "./config/error.js";
+import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./config/settings.js";
 import type { AnyOnePieceMachine } from "./deprecated-options.js";
-import type { GroupSettings } from "./group.js";
+import type { GroupSettings } from "./group/group.js";
 import { KvNode } from "./node.js";
-import type { NodeOptions } from "./node-options.js";
-import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./settings.js";
 
 /** The options of the deprecated `startNode` overload, which types inline state machines whose snapshot is a single array. */
 interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {

@@ -1,4 +1,4 @@
 import { suite2B } from "../tools/labs/suites/2b.js";
-import { runSuite } from "./harness/runner.js";
+import { runSuite } from "./harness/runner/runner.js";
 
 runSuite(suite2B);

@@ -1,4 +1,4 @@
 import { suite3A } from "../tools/labs/suites/3a.js";
-import { runSuite } from "./harness/runner.js";
+import { runSuite } from "./harness/runner/runner.js";
 
 runSuite(suite3A);

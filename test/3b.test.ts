@@ -1,4 +1,4 @@
 import { suite3B } from "../tools/labs/suites/3b.js";
-import { runSuite } from "./harness/runner.js";
+import { runSuite } from "./harness/runner/runner.js";
 
 runSuite(suite3B);

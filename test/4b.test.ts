@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { shardOfKey } from "../tools/labs/shards/cluster-2023.js";
 import { RAFT } from "../tools/labs/subjects.js";
 import { suite4B } from "../tools/labs/suites/4b.js";
-import { runSuite } from "./harness/runner.js";
+import { runSuite } from "./harness/runner/runner.js";
 
 runSuite(suite4B, [RAFT]);
 

@@ -6,7 +6,7 @@ import { SHARD_COUNT, shardOfKey } from "../tools/labs/shards/contract.js";
 import { groupNamed } from "../tools/labs/shards/groups.js";
 import { RAFT } from "../tools/labs/subjects.js";
 import { suite5A } from "../tools/labs/suites/5a.js";
-import { runSuite } from "./harness/runner.js";
+import { runSuite } from "./harness/runner/runner.js";
 
 runSuite(suite5A, [RAFT]);
 

@@ -1,4 +1,4 @@
 import { suiteRsm } from "../tools/labs/suites/rsm.js";
-import { runSuite } from "./harness/runner.js";
+import { runSuite } from "./harness/runner/runner.js";
 
 runSuite(suiteRsm);

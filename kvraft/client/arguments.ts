@@ -1,5 +1,6 @@
 import { CALL_OPTIONS, checkOptions, InvalidArgumentError, isCount, mustBe, utf8Length } from "../../runtime/index.js";
 import { isText, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
+import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 
 // The clerk validates arguments before sending them, because one invalid call would fail its whole batch.
 
@@ -67,18 +68,6 @@ export function checkArguments(
   if (options === undefined) return;
   checkOptions(call, options, known);
   checkCallback("onRevision", (options as { onRevision?: unknown }).onRevision);
-}
-
-export function checkSurplus(call: string, surplus: readonly unknown[]): void {
-  const extra = surplus.find((argument) => argument !== undefined);
-  if (extra === undefined) return;
-  const advice = typeof extra === "function" ? "it takes no callback" : "remove it, or make a separate call";
-  throw new InvalidArgumentError(`${call} got an argument too many (of type ${typeof extra}); ${advice}`);
-}
-
-/** Whether a call's arguments are those that `Array.prototype.map` and `forEach` pass, as in `keys.map(clerk.get, clerk)`. */
-export function isArrayCallback(first: unknown, index: unknown, array: unknown): boolean {
-  return typeof index === "number" && Array.isArray(array) && array[index] === first;
 }
 
 /** Checks the arguments of a call that takes one key or name, and returns its options. Such a call may serve as an array's callback. */

@@ -4,9 +4,9 @@
 // does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and jobs have their own
 // files. Each method collects the arguments after its last parameter in `surplus`, in order to refuse them.
 
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe, randomBytes } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   Client,
   VersionError,
@@ -18,9 +18,10 @@ import { JOBS, LOCKS, OpKind, QueryKind, VERSION_GATE } from "../commands.js";
 import type { EntryResult, ReadResult, Refusal, Value, WriteOp } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
 import { CompactedError, errorOfRefusal } from "../errors.js";
-import { KV_SERVICE } from "../server/server.js";
+import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
-import { checkArguments, checkCount, checkKey, checkSurplus, checkValue, closeOptionsOf } from "./arguments.js";
+import { checkSurplus } from "../surplus-arguments.js";
+import { checkArguments, checkCount, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
 import { Known, optionsAfter, sizeOf } from "./arguments.js";
 import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
@@ -28,7 +29,7 @@ import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
-import { JobRunner, type EveryOptions, type Job, type JobRun } from "./every.js";
+import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
 import { openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";

@@ -13,7 +13,7 @@ import { Known, sizeOf } from "./arguments.js";
 import { ClientStreams } from "./client-streams.js";
 import { VERSION_GATE } from "../commands.js";
 import type { Clerk } from "./contract.js";
-import { KV_SERVICE } from "../server/server.js";
+import { KV_SERVICE } from "../service-name.js";
 import type { StreamQuery } from "../stream-protocol.js";
 
 /** The number of request batchers. With fewer, calls wait for each other; with more, the batches get too small. */

@@ -16,7 +16,8 @@ import type {
 } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { errorOfRefusal } from "../errors.js";
-import { checkArguments, checkBytes, checkSurplus, Known } from "./arguments.js";
+import { checkSurplus } from "../surplus-arguments.js";
+import { checkArguments, checkBytes, Known } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
 import { callOf, onlyKeyOf, type StoreClient } from "./calls.js";
 import { ownOf, putOf, type Lifetime } from "./values.js";

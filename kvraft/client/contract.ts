@@ -3,7 +3,7 @@ import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
 import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import type { Comparison, TxnOp, TxnResult } from "./compare.js";
-import type { EveryOptions, Job, JobRun } from "./every.js";
+import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
 import type { Lease, LeaseOptions } from "./lease.js";
 import type { HeldLock, Lock, LockOptions } from "./lock.js";
 import type { Holder } from "./observe.js";

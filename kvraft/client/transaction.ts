@@ -13,7 +13,8 @@ import type {
 } from "../commands.js";
 import { entryOf, entryWithLease, type Entry } from "../entry.js";
 import { dependsOnOrder, toByteString } from "../keys.js";
-import { checkArguments, checkKey, checkSurplus, checkValue, isArrayCallback, Known } from "./arguments.js";
+import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
+import { checkArguments, checkKey, checkValue, Known } from "./arguments.js";
 import type { RangeOptions } from "./call-options.js";
 import { textOf } from "./calls.js";
 import { hasOrderChanged, keyAfter, rangeOf } from "./ranges.js";

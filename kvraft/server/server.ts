@@ -4,7 +4,7 @@ import type { Caller } from "../../labrpc/internal.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
 import { isQuery, isWriteOp, QueryKind } from "../commands.js";
 import type { QueryResult, Query, WriteOp, WriteResult } from "../commands.js";
-import { checkSurplus, isArrayCallback } from "../client/arguments.js";
+import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { oldFormat } from "../store/old-format.js";
@@ -12,8 +12,7 @@ import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import { isProbe, StoreHost, type HostLog } from "./store-host.js";
 import { StreamHub, withStreams, type StreamTotals } from "./stream-hub.js";
 import { isStreamQuery, type StreamQuery } from "../stream-protocol.js";
-
-export const KV_SERVICE = "KVServer";
+import { KV_SERVICE } from "../service-name.js";
 
 /** After a ReadIndex query, the leader tells its followers of every commit for this long. */
 const ANNOUNCE_COMMITS_MS = 5000;

@@ -9,7 +9,7 @@ import { leaseOfPut, OpKind, Refused, ttlOfPut } from "../commands.js";
 import type { LeaderOp, Refusal, SimpleOp, Span, Value, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { removalOf, type Step } from "./changeset.js";
-import { applyEtcd, type EtcdTarget } from "./etcd-writes.js";
+import { applyEtcd, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
 import { copyOf, flattenSometimes, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";

@@ -1,8 +1,8 @@
 import type { Runtime } from "../../runtime/index.js";
 import type { ShardController, ShardGroup } from "../../shards/internal.js";
-import type { Discovery } from "../discovery.js";
-import type { Router } from "../router.js";
-import { NODE_GROUP } from "../settings.js";
+import type { Discovery } from "../client/discovery.js";
+import type { Router } from "../client/router.js";
+import { NODE_GROUP } from "../config/settings.js";
 import type { BackupRoute, ShardRoutes } from "./online.js";
 import type { Closable } from "./sharded.js";
 

@@ -8,15 +8,15 @@ import { join } from "node:path";
 
 import { checkOptions, listOf, nonEmpty, realRuntime, refusal, watchDeadline } from "../../runtime/index.js";
 import { readStored, type Row, type StoredState } from "../../storage/index.js";
-import { ConfigError } from "../config-error.js";
-import { engines } from "../engines.js";
-import { WrongDirectoryError } from "../identity.js";
-import { RELEASE } from "../release.js";
-import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../settings.js";
+import { ConfigError } from "../config/error.js";
+import { RELEASE } from "../config/release.js";
+import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
+import { engines } from "../group/engines.js";
+import { WrongDirectoryError } from "../identity/identity.js";
+import { UNFINISHED } from "../identity/identity-file.js";
 import { PIECE_BYTES } from "./capture.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
-import { UNFINISHED } from "../identity-file.js";
 
 /**
  * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that was taken

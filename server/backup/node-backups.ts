@@ -1,10 +1,10 @@
-import type { Runtime } from "../../runtime/index.js";
 import { Server, type ClientEnd } from "../../labrpc/internal.js";
+import type { Runtime } from "../../runtime/index.js";
 import { StoppedError } from "../../service/internal.js";
 import { resolveLimits, type TransportLimits } from "../../transport/index.js";
-import { localEnd } from "../local-end.js";
-import type { Peers } from "../peers.js";
-import { NODE_GROUP } from "../settings.js";
+import { NODE_GROUP } from "../config/settings.js";
+import { localEnd } from "../peers/local-end.js";
+import type { Peers } from "../peers/peers.js";
 import { onlineBackup } from "./online.js";
 import type { BackupOptions } from "./options.js";
 import { BackupSender, type SenderOptions } from "./sender.js";

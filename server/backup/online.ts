@@ -14,7 +14,7 @@ import {
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import type { ShardController, ShardGroup } from "../../shards/internal.js";
-import { RELEASE } from "../release.js";
+import { RELEASE } from "../config/release.js";
 import { BackupError } from "./errors.js";
 import { writeBackup, type BackupPart } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type BackupOptions } from "./options.js";

@@ -18,10 +18,10 @@ import {
   openStorage,
 } from "../../storage/index.js";
 import type { Row, StorageWrite } from "../../storage/index.js";
-import { ConfigError } from "../config-error.js";
-import { randomIncarnation, writeRestoredIdentity, WrongDirectoryError } from "../identity.js";
-import { UNFINISHED } from "../identity-file.js";
-import type { EngineName } from "../settings.js";
+import { ConfigError } from "../config/error.js";
+import type { EngineName } from "../config/settings.js";
+import { randomIncarnation, writeRestoredIdentity, WrongDirectoryError } from "../identity/identity.js";
+import { UNFINISHED } from "../identity/identity-file.js";
 import type { FirstState } from "./restore-groups.js";
 
 export interface NewCluster {

@@ -1,13 +1,13 @@
 // Converts the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and snapshotted
 // anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 
-import { decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type KvStore } from "../../kvraft/internal.js";
+import { decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
 import { GroupStore } from "../../shards/internal.js";
-import { SystemState } from "../system-state.js";
+import { SystemState } from "../membership/system-state.js";
 import { BackupFileError } from "./errors.js";
 import type { BackupEntry, BackupGroup } from "./format.js";
 

@@ -3,9 +3,9 @@
 import { join } from "node:path";
 
 import type { ShardGroup } from "../../shards/internal.js";
-import { addressText } from "../address-text.js";
-import { ConfigError } from "../config-error.js";
-import { DEFAULT_GROUP, type NodeAddress } from "../settings.js";
+import { addressText } from "../config/address-text.js";
+import { ConfigError } from "../config/error.js";
+import { DEFAULT_GROUP, type NodeAddress } from "../config/settings.js";
 import type { Replayed, ReplayedCluster } from "./replayed.js";
 
 export interface Destination {

@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 
+import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import {
   AbortError,
   boolean,
@@ -12,14 +13,13 @@ import {
   TimeoutError,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
-import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import { randomToken } from "../../service/internal.js";
 import { highestNumberIn, type NewStore } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
-import { ConfigError, configured } from "../config-error.js";
-import { newInstanceId } from "../instance.js";
-import { nodeSettings, type EngineName, type NodeAddress } from "../settings.js";
-import { expandHome } from "../typed-files.js";
+import { ConfigError, configured } from "../config/error.js";
+import { nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
+import { expandHome } from "../config/typed-files.js";
+import { newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
 import { readBackup, type BackupBytes, type BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";

@@ -4,14 +4,14 @@
 // and compaction. It is encoded only as the client pulls, which is the backpressure. Captures pin old values in memory, so their
 // number and their idle time are bounded.
 
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
 import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
-import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { StateMachineError } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
-import { BusyError, type Access } from "../access.js";
-import { USERS_GROUP } from "../settings.js";
-import type { GroupStatus } from "../status.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { GroupStatus } from "../protocol/status.js";
+import { BusyError, type Access } from "../users/access.js";
 import { Capture, PIECE_BYTES, type Capturable } from "./capture.js";
 import { BackupError } from "./errors.js";
 import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type ShardRole } from "./protocol.js";

@@ -6,7 +6,7 @@
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
 import { MoveBlockedError } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
-import { DEFAULT_GROUP } from "../settings.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
 import { BackupError } from "./errors.js";
 import type { ShardRole } from "./protocol.js";
 

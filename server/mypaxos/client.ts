@@ -1,3 +1,4 @@
+import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -10,17 +11,16 @@ import {
   withDeadline,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { StateMachineError } from "../../service/internal.js";
-import { NODE_SERVICE, type AdminReply } from "../admin.js";
-import { configured } from "../config-error.js";
-import { resolveCluster, type ResolvedCluster } from "../config.js";
-import { clusterSettings, NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../settings.js";
-import { GROUP_SERVICE } from "../group.js";
-import { groupEnd } from "../group-routes.js";
-import { refusalOf, withFailFast } from "../local-end.js";
 import { connectTo, resolveLimits, silentLogger } from "../../transport/index.js";
 import type { Logger, TcpEnd, TransportLimits } from "../../transport/index.js";
+import { resolveCluster, type ResolvedCluster } from "../config/config.js";
+import { configured } from "../config/error.js";
+import { clusterSettings, NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../config/settings.js";
+import { GROUP_SERVICE } from "../group/group.js";
+import { refusalOf, withFailFast } from "../peers/local-end.js";
+import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
+import { groupEnd } from "../protocol/group-routes.js";
 import type { BatchResults, Command } from "./callback.js";
 import { ClientClosedError, GroupStoppedError, NoAddressError, UnknownGroupError } from "./errors.js";
 import { checkGroupId, groupName } from "./groups.js";

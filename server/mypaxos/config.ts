@@ -1,8 +1,8 @@
 import { mustBe, setting, resolveSettings } from "../../runtime/index.js";
-import { configured } from "../config-error.js";
-import { resolveNode, type ResolvedNode } from "../config.js";
-import { readConfigFile } from "../config-sources.js";
-import { nodeSettings, type Given } from "../settings.js";
+import { resolveNode, type ResolvedNode } from "../config/config.js";
+import { configured } from "../config/error.js";
+import { nodeSettings, type Given } from "../config/settings.js";
+import { readConfigFile } from "../config/sources.js";
 
 /** The settings in a MyPaxos conf.json, with the names and defaults of MyPaxos. */
 export const paxosSettings = {

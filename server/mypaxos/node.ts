@@ -1,12 +1,12 @@
 import { EventEmitter } from "node:events";
 
 import { checkIsOptions, checkOptions, InvalidArgumentError } from "../../runtime/index.js";
-import { ConfigError } from "../config-error.js";
-import type { NodeConfig } from "../settings.js";
+import type { CloseOptions, NodeOptions } from "../assembly/node-options.js";
+import { ConfigError } from "../config/error.js";
+import type { NodeConfig } from "../config/settings.js";
 import type { KvNode } from "../node.js";
+import type { NodeStatus } from "../protocol/status.js";
 import { makeNode } from "../start.js";
-import type { CloseOptions, NodeOptions } from "../node-options.js";
-import type { NodeStatus } from "../status.js";
 import { CallbackMachine, isCommand, oldFormat, type PaxosCallback, type PaxosStateMachine } from "./callback.js";
 import { paxosSettings, resolvePaxosConfig, type PaxosConfig, type PaxosSettings } from "./config.js";
 import { checkGroupId, groupIdOf, groupName } from "./groups.js";

@@ -6,11 +6,11 @@ import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/ind
 import { VersionError } from "../../service/internal.js";
 import { GroupInUseError, type GroupReport, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_USER, RefusedError } from "../../transport/index.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";
-import { DEFAULT_GROUP } from "../settings.js";
-import { holdsMapOf } from "../status.js";
-import { UnavailableError } from "../unavailable.js";
-import { isSameUser, removeUser, setUser, type UserRecord } from "../users.js";
+import { holdsMapOf } from "../protocol/status.js";
+import { UnavailableError } from "../protocol/unavailable.js";
+import { isSameUser, removeUser, setUser, type UserRecord } from "../users/users.js";
 import { refusalBy } from "./group-connection.js";
 import type { Admission } from "./protocol.js";
 import type { StoreRoutes } from "./store-routes.js";

@@ -1,16 +1,16 @@
 // An operator's view of a sharded store. A change checks its arguments, stores the next configuration by compare-and-swap, and then
 // only watches the map: the leader of the map's group moves the shards, so the caller may go away at any time.
 
+import { RemoteError } from "../../labrpc/internal.js";
 import { CALL_OPTIONS, checkOptions, InvalidArgumentError, KvraftError, mustBe, number } from "../../runtime/index.js";
 import { TimeoutError, withDeadline, within, type CallOptions, type Clock } from "../../runtime/index.js";
-import { RemoteError } from "../../labrpc/internal.js";
 import { checkGroup, firstConfig, folderOf, groupsOf, GroupInUseError, joinGroups } from "../../shards/internal.js";
 import { leaveGroups, moveShard, NotShardedError, shardOf, targetOf } from "../../shards/internal.js";
 import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
-import { addressText } from "../address-text.js";
-import { resolveSeeds } from "../seeds.js";
-import { DEFAULT_GROUP } from "../settings.js";
-import { UnavailableError } from "../unavailable.js";
+import { addressText } from "../config/address-text.js";
+import { resolveSeeds } from "../config/seeds.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import { UnavailableError } from "../protocol/unavailable.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
 import type { StoreRoutes } from "./store-routes.js";

@@ -1,13 +1,13 @@
 import { StoppedError } from "../../service/internal.js";
 import type { GroupEnds, ShardGroup } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
-import { addressText } from "../address-text.js";
-import { Discovery } from "../discovery.js";
-import type { LinkOptions } from "../link.js";
-import { refusalOf } from "../local-end.js";
-import { Router } from "../router.js";
-import { resolveSeeds } from "../seeds.js";
-import { DEFAULT_GROUP } from "../settings.js";
+import { Discovery } from "../client/discovery.js";
+import type { LinkOptions } from "../client/link.js";
+import { Router } from "../client/router.js";
+import { addressText } from "../config/address-text.js";
+import { resolveSeeds } from "../config/seeds.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import { refusalOf } from "../peers/local-end.js";
 
 /**
  * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the group may have

@@ -1,7 +1,7 @@
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { MoveEvent } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
-import type { Group } from "../group.js";
+import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
 import type { StoreRoutes } from "./store-routes.js";
 

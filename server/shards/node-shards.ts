@@ -1,10 +1,10 @@
 // Connects a node's parts to its duties in a sharded store: the mover, and the admission of groups.
 
-import { optionsForGroup } from "../client-options.js";
+import type { NodeParts } from "../assembly/node-parts.js";
+import type { LinkOptions } from "../client/link.js";
+import { optionsForGroup } from "../client/options.js";
 import { KvClient } from "../connect.js";
-import type { LinkOptions } from "../link.js";
-import type { NodeParts } from "../node-parts.js";
-import type { UserRecord } from "../users.js";
+import type { UserRecord } from "../users/users.js";
 import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
 import type { Admission, AdmitRequest } from "./protocol.js";

@@ -1,9 +1,9 @@
-import { closeWithin } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/internal.js";
+import { closeWithin } from "../../runtime/index.js";
 import { ClosedError, type CallRouter } from "../../service/internal.js";
 import { createMap, makeMapClerk, makeRouter, ShardController } from "../../shards/internal.js";
 import type { GroupEnds, ShardGroup, ShardOptions } from "../../shards/internal.js";
-import type { LinkOptions } from "../link.js";
+import type { LinkOptions } from "../client/link.js";
 import { GroupConnection } from "./group-connection.js";
 
 export interface StoreRoutesOptions extends Pick<ShardOptions, "maxBytes" | "onWaiting"> {

@@ -1,7 +1,7 @@
 import { KvraftError } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
-import { holdsMapOf, type NodeStatus } from "../status.js";
-import { isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users.js";
+import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
+import { isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
 import type { ClusterShards } from "./cluster-shards.js";
 
 /** The parts of a client of one cluster that this file needs. */

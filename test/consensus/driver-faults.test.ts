@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
+import { startKVServer } from "../../kvraft/index.js";
 import { BadMessageError, KilledError, NotLeaderError, type Raft } from "../../raft/index.js";
 import { SnapshotBlob, encode, forkRandom } from "../../runtime/index.js";
 import { simulate, SimulationDeadlock, type SimRuntime } from "../../sim/index.js";
-import { startKVServer } from "../../kvraft/index.js";
 import { NO_CHANGE, Persister, type StorageWrite } from "../../storage/index.js";
-import { DriverCluster, HeldStorage, story } from "../harness/driver-cluster.js";
+import { DriverCluster, HeldStorage, story } from "../harness/sim/driver-cluster.js";
 
 /** A simulation of three servers whose disk writes the test can hold back. */
 function slowDisks(

@@ -7,7 +7,7 @@ import { encode } from "../../runtime/index.js";
 import { startService, type ReplicatedService } from "../../service/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { listOf } from "../harness/member-cluster.js";
+import { listOf } from "../harness/core/member-cluster.js";
 import { eventually } from "../harness/waiting.js";
 
 type Service = ReplicatedService<null, null, null, null>;

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { makeRaft, Persister } from "../../raft/index.js";
 import { EncodeError, InvalidArgumentError, realRuntime } from "../../runtime/index.js";
-import { DriverCluster, story } from "../harness/driver-cluster.js";
+import { DriverCluster, story } from "../harness/sim/driver-cluster.js";
 
 const NOT_LEADING = { index: -1, isLeader: false };
 

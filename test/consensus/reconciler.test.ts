@@ -6,7 +6,7 @@ import { makePaxos } from "../../paxos/index.js";
 import { makeRaft } from "../../raft/index.js";
 import type { Clock } from "../../runtime/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
-import { DriverCluster } from "../harness/driver-cluster.js";
+import { DriverCluster } from "../harness/sim/driver-cluster.js";
 
 const FOUNDERS = 3;
 

@@ -6,13 +6,13 @@ import { expect, onTestFinished, test } from "vitest";
 import { makePaxos, makeRaft, Network, Persister, Server, simulate, startRsm, type Rsm } from "../../index.js";
 import * as old from "../../kvraft/index.js";
 import { upgradeVotes } from "../../paxos/index.js";
-import { openStorage } from "../../server/index.js";
 import type { HardState } from "../../raft/index.js";
+import { openStorage } from "../../server/index.js";
 import * as service from "../../service/index.js";
 import { ROOT } from "../harness/documents.js";
-import { scratch } from "../harness/nodes.js";
+import { scratch } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Counter } from "./counter.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
 
 test.each([
   ["Raft", makeRaft],

@@ -5,8 +5,8 @@ import { describe, expect, test } from "vitest";
 import { KvraftError, makeService, realRuntime, Server, type Rsm } from "../../index.js";
 import { connectTo, DataLostError, ForwardedError, GroupStoppedError } from "../../server/index.js";
 import { inspect, listen, startNode } from "../../server/index.js";
-import { withNodes } from "../harness/node-story.js";
-import { scratch } from "../harness/nodes.js";
+import { scratch } from "../harness/process/nodes.js";
+import { withNodes } from "../harness/sim/node-story.js";
 import { Counter } from "./counter.js";
 
 const common = { runtime: realRuntime(), clusterId: "old" };

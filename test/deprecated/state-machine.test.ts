@@ -8,8 +8,8 @@ import { SnapshotBlob } from "../../runtime/index.js";
 import { startNode, type KvNode, type NodeOptions } from "../../server/index.js";
 import { joinChunks, Sessions, SnapshotChunks, type StateMachine } from "../../service/internal.js";
 import { ROOT } from "../harness/documents.js";
-import { withNodes } from "../harness/node-story.js";
-import { freePorts, scratch } from "../harness/nodes.js";
+import { freePorts, scratch } from "../harness/process/nodes.js";
+import { withNodes } from "../harness/sim/node-story.js";
 import { Counter } from "./counter.js";
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 
 import { KvStore } from "../../kvraft/index.js";
 import { Client } from "../../service/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
 
 test("a subclass of Client may have its own query, track and pool", () =>
   clerkStory(1, { size: 1 }, async ({ clerk, runtime, tap }) => {

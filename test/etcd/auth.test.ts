@@ -6,11 +6,11 @@ import { authService, type AuthHost } from "../../etcd/auth.js";
 import type { Replica } from "../../etcd/replica.js";
 import type { Credentials, Rights } from "../../etcd/rpc.js";
 import { OpKind, StepKind } from "../../kvraft/internal.js";
-import { Access } from "../../server/access.js";
-import { removeUser, setUser, UserStore, type UserRecord } from "../../server/users.js";
+import { Access } from "../../server/users/access.js";
+import { removeUser, setUser, UserStore, type UserRecord } from "../../server/users/users.js";
 import { randomUserSecret, silentLogger, type Secret } from "../../transport/index.js";
-import { callOf, etcdStory } from "../harness/etcd-story.js";
-import { forSeeds } from "../harness/seeds.js";
+import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 import { Authority } from "../transport/certificates.js";
 
 const SECRET = { peer: "the secret of the nodes", client: "the secret of the clients" };

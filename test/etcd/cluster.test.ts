@@ -4,7 +4,7 @@ import { clusterIdOf, clusterService, memberIdOf, type HostMember } from "../../
 import { CommitNotices } from "../../etcd/commit-notices.js";
 import { etcdError } from "../../etcd/errors.js";
 import type { Replica } from "../../etcd/replica.js";
-import { callOf, etcdStory, type EtcdScene } from "../harness/etcd-story.js";
+import { callOf, etcdStory, type EtcdScene } from "../harness/sim/etcd-story.js";
 import { eventually } from "../harness/waiting.js";
 
 const MEMBERS: HostMember[] = [0, 1, 2, 3].map((id) => ({ id, isVoter: id < 3, peerUrl: "p", clientUrl: undefined }));

@@ -7,8 +7,8 @@ import type { Int64, LeaderResponse } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
 import { watchService } from "../../etcd/watch/index.js";
 import { Memory } from "../../transport/memory.js";
-import { range, RecordedStream, restrictedCall } from "../harness/etcd-requests.js";
-import { callOf, etcdStory } from "../harness/etcd-story.js";
+import { range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
+import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 
 const call = callOf();
 

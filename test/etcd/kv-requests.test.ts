@@ -5,8 +5,8 @@ import type { TxnRequest } from "../../etcd/messages.js";
 import { isEtcdOp } from "../../kvraft/etcd-checks.js";
 import { MAX_TXN_DEPTH, OpKind } from "../../kvraft/internal.js";
 import { SeededRandom } from "../../runtime/index.js";
-import { compare, put, range, remove, txn, type Step } from "../harness/etcd-requests.js";
-import { soakCount } from "../harness/soak.js";
+import { soakCount } from "../harness/runner/soak.js";
+import { compare, put, range, remove, txn, type Step } from "../harness/sim/etcd-requests.js";
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const gets = (length: number): Step[] => times(length, () => range("a"));

@@ -6,8 +6,8 @@ import { ResponseBuilder } from "../../etcd/kv-responses.js";
 import type { TxnRequest } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
 import type { Branches, EtcdRow } from "../../kvraft/internal.js";
-import { compare, put, range, remove, restrictedCall, txn } from "../harness/etcd-requests.js";
-import { callOf, etcdStory } from "../harness/etcd-story.js";
+import { compare, put, range, remove, restrictedCall, txn } from "../harness/sim/etcd-requests.js";
+import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 
 const call = callOf();
 const COMPACTED = "etcdserver: mvcc: required revision has been compacted";

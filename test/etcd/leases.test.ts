@@ -7,9 +7,9 @@ import type { LeaseResponse } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
 import { KvStore, MAX_TTL_MS, OpKind, StepKind } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { put, range, RecordedStream, restrictedCall } from "../harness/etcd-requests.js";
-import { callOf, etcdStory } from "../harness/etcd-story.js";
-import { soakCount } from "../harness/soak.js";
+import { soakCount } from "../harness/runner/soak.js";
+import { put, range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
+import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 
 const call = callOf();
 

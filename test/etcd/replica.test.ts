@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
-import { OpKind, StepKind, type EtcdOp, type RangeResult, type RangeStep } from "../../kvraft/internal.js";
 import type { Replica } from "../../etcd/replica.js";
+import { OpKind, StepKind, type EtcdOp, type RangeResult, type RangeStep } from "../../kvraft/internal.js";
 import { EntryKind } from "../../service/internal.js";
-import { etcdStory } from "../harness/etcd-story.js";
+import { etcdStory } from "../harness/sim/etcd-story.js";
 
 const put = (key: string, value: string): EtcdOp => [OpKind.etcdTxn, [], [[StepKind.put, key, value, 0, 0]], []];
 const all: RangeStep = [StepKind.range, "\0", "\0", 0, 0, 0, 0, 0, 0, 0, 0, 0];

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
 import { OpKind, QueryKind, startKVServer, type KVServer, type KVServerOptions } from "../../kvraft/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { MICROTASK, type Runtime } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/index.js";
 import { QueryHandler } from "../../service/server/queries.js";
-import { forSeeds } from "../harness/seeds.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 import { track } from "../harness/waiting.js";
 
 const TOKEN = "t".repeat(22);

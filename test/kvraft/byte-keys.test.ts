@@ -8,7 +8,7 @@ import { changesFrom } from "../../kvraft/store/reads.js";
 import { decode, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
-import { soakCount } from "../harness/soak.js";
+import { soakCount } from "../harness/runner/soak.js";
 
 const contextOf = (rules: number) => ({ rules, limits: { ...NO_LIMITS, historyBytes: 1e9 } });
 const [V1, V2] = [contextOf(1), contextOf(2)];

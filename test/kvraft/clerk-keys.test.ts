@@ -6,9 +6,9 @@ import type { Changes, Clerk, Entry } from "../../kvraft/index.js";
 import { StepKind, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
 import { Client } from "../../service/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { clerkStory } from "../harness/clerk-story.js";
-import { forSeeds } from "../harness/seeds.js";
-import { Tap } from "../harness/tapped-end.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
+import { forSeeds } from "../harness/sim/seeds.js";
+import { Tap } from "../harness/sim/tapped-end.js";
 import { eventually } from "../harness/waiting.js";
 
 /** With this reply limit, a page holds one key with `VALUE`. */

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
-import type { ClientEnd } from "../../labrpc/index.js";
 import { ClosedError, makeClerk, SessionExpiredError, type Transaction } from "../../kvraft/index.js";
+import type { ClientEnd } from "../../labrpc/index.js";
 import { SESSION_IDLE_MS } from "../../service/server/sessions.js";
-import { clerkStory } from "../harness/clerk-story.js";
-import type { TappedCall } from "../harness/tapped-end.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
+import type { TappedCall } from "../harness/sim/tapped-end.js";
 import { eventually, track } from "../harness/waiting.js";
 
 describe("clerk: exactly once", () => {

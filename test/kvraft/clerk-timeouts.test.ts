@@ -4,7 +4,7 @@ import { Clerks, makeClerk } from "../../kvraft/index.js";
 import { Client, NO_LIMITS, Status } from "../../service/index.js";
 import { LEAVE } from "../../service/messages.js";
 import { simulate } from "../../sim/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
 const limits = { ...NO_LIMITS, historyBytes: 10_000 };

@@ -7,11 +7,11 @@ import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { AbortError, encode, EncodeError, InvalidArgumentError, TimeoutError } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
-import { forSeeds } from "../harness/seeds.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
+import { forSeeds } from "../harness/sim/seeds.js";
+import { Tap } from "../harness/sim/tapped-end.js";
 import { eventually, track } from "../harness/waiting.js";
-import { Tap } from "../harness/tapped-end.js";
 
 const others = (cluster: ServiceCluster<KVServer>, i: number): number[] =>
   cluster.nodes.map((_, j) => j).filter((j) => j !== i);

@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { Clerks, type Clerk } from "../../kvraft/index.js";
 import { RemoteError } from "../../labrpc/index.js";
 import { SESSION_IDLE_MS } from "../../service/server/sessions.js";
-import { clerkStory, type ClerkWorld } from "../harness/clerk-story.js";
-import type { TappedCall } from "../harness/tapped-end.js";
+import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
+import type { TappedCall } from "../harness/sim/tapped-end.js";
 
 interface Shared extends ClerkWorld {
   readonly clerks: Clerks;

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk, Transaction } from "../../kvraft/index.js";
 import { touchedByQuery, touchedByWrite } from "../../kvraft/internal.js";
-import { oneServer } from "../harness/distant-clerks.js";
-import { forSeeds } from "../harness/seeds.js";
+import { oneServer } from "../harness/sim/distant-clerks.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 
 interface Contender {
   readonly clerk: Clerk;

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Changes, TxnResult, Transaction } from "../../kvraft/index.js";
-import { story } from "../harness/store-story.js";
+import { story } from "../harness/sim/store-story.js";
 
 describe("list", () => {
   test(

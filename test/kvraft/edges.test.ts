@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type Changes, type Clerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
 // Edge cases that a new user meets first: default settings, overlapping calls and invalid arguments.

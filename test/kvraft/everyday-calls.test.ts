@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { makeClerk, type Clerk, type Entry, type Transaction } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { clerkStory, type ClerkWorld } from "../harness/clerk-story.js";
+import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
 
 const another = ({ cluster, runtime }: ClerkWorld): Clerk => makeClerk(cluster.clientEnds(), { runtime });
 const story =

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
+import { nextPeriod } from "../../kvraft/client/jobs/schedule.js";
 import type { Clerk, EveryOptions, Job, JobRun } from "../../kvraft/index.js";
-import { nextPeriod } from "../../kvraft/client/job-schedule.js";
 import type { Runtime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
-import { oneServer, type OneServer } from "../harness/distant-clerks.js";
+import { oneServer, type OneServer } from "../harness/sim/distant-clerks.js";
 
 const PERIOD = 20_000;
 const HOUR = 3_600_000;

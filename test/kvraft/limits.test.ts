@@ -8,8 +8,8 @@ import type { KVServer, Value, WriteOp, WriteResult } from "../../kvraft/index.j
 import { KVServer as Server } from "../../kvraft/server/server.js";
 import { concatBytes, encode, decode } from "../../runtime/index.js";
 import { NO_LIMITS, type ApplyContext, type StateLimits } from "../../service/index.js";
-import { forSeeds } from "../harness/seeds.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 
 type Rules = Pick<ApplyContext, "rules" | "limits">;
 

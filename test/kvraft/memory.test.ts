@@ -8,7 +8,7 @@ import { DEFAULT_HISTORY_BYTES, KvStore, OpKind, type WriteOp } from "../../kvra
 import { rebasedSnapshot } from "../../kvraft/store/rebase.js";
 import { oldGenerationBytes } from "../../runtime/heap.js";
 import { decode, encode } from "../../runtime/index.js";
-import { logLimitsOf, stateLimitsOf } from "../../server/state-limits.js";
+import { logLimitsOf, stateLimitsOf } from "../../server/config/state-limits.js";
 import { NO_LIMITS } from "../../service/index.js";
 
 setFlagsFromString("--expose-gc");

@@ -5,9 +5,9 @@ import type { Clerk, KVServer } from "../../kvraft/index.js";
 import { TimeoutError } from "../../runtime/index.js";
 import type { Random, Runtime } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { forSeeds } from "../harness/seeds.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { soakCount } from "../harness/soak.js";
+import { soakCount } from "../harness/runner/soak.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 
 type Cluster = ServiceCluster<KVServer>;
 

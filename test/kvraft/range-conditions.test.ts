@@ -6,7 +6,7 @@ import { SortedList } from "../../kvraft/store/ordered-map.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomWrites } from "../harness/random-writes.js";
-import { forSeeds } from "../harness/seeds.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 
 test("range conditions, increments and puts with a TTL agree with the model, also after a restore", () =>
   forSeeds(1, async ({ random }) => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
-import { JobRunner } from "../../kvraft/client/every.js";
+import { JobRunner } from "../../kvraft/client/jobs/every.js";
 import type { Clerk, Holder, JobRun } from "../../kvraft/index.js";
-import { story } from "../harness/store-story.js";
+import { story } from "../harness/sim/store-story.js";
 
 describe("locks", () => {
   test(

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 
+import { QueryKind } from "../../kvraft/commands.js";
 import { OpKind, startKVServer } from "../../kvraft/index.js";
 import type { KVServer, KVServerOptions, WriteOp } from "../../kvraft/index.js";
-import { QueryKind } from "../../kvraft/commands.js";
 import { MAX_COMMANDS, NO_LIMITS, Status } from "../../service/index.js";
 import type { Reply } from "../../service/index.js";
-import { forSeeds } from "../harness/seeds.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 import { eventually, track } from "../harness/waiting.js";
 
 const TOKEN = "t".repeat(22);

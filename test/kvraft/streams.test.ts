@@ -4,13 +4,13 @@ import { describe, expect, test } from "vitest";
 import { Clerks, makeClerk, startKVServer, type Changes, type Clerk } from "../../kvraft/index.js";
 import { STREAM_TIMEOUT_MS } from "../../kvraft/server/stream-hub.js";
 import { isStreamQuery, StreamKind } from "../../kvraft/stream-protocol.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
 import { encode } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { clerkStory, type ClerkWorld } from "../harness/clerk-story.js";
-import { forSeeds } from "../harness/seeds.js";
-import { Tap, type TappedCall } from "../harness/tapped-end.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
+import { forSeeds } from "../harness/sim/seeds.js";
+import { Tap, type TappedCall } from "../harness/sim/tapped-end.js";
 import { eventually, track } from "../harness/waiting.js";
 
 const MIB = 1 << 20;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { NO_LIMITS } from "../../service/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
 const limits = { ...NO_LIMITS, historyBytes: 10_000 };

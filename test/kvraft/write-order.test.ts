@@ -2,10 +2,10 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
-import type { Call, Span } from "../../service/internal.js";
 import { KeyOrder } from "../../service/client/key-order.js";
 import { SequenceQueue, type Sequenced } from "../../service/client/sequence-queue.js";
-import { story } from "../harness/store-story.js";
+import type { Call, Span } from "../../service/internal.js";
+import { story } from "../harness/sim/store-story.js";
 
 type Write = (clerk: Clerk, key: string, value: string) => Promise<unknown>;
 

@@ -4,7 +4,7 @@ import { EncodeError, makeService, Network, RemoteError } from "../../labrpc/ind
 import type { Handler } from "../../labrpc/index.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
-import { echo, inLab, makeServer, remoteErrorOf, slowHandler } from "../harness/junk-lab.js";
+import { echo, inLab, makeServer, remoteErrorOf, slowHandler } from "../harness/sim/junk-lab.js";
 
 describe("labrpc: disconnections", () => {
   test("one way: a reaches b, b does not reach a", async () => {

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { makeService, Network, RemoteError, Server } from "../../labrpc/index.js";
 import { realRuntime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
-import { echo, inLab, Lab, slowHandler } from "../harness/junk-lab.js";
+import { echo, inLab, Lab, slowHandler } from "../harness/sim/junk-lab.js";
 
 /** Returns how long 50 lossy calls take, with or without another consumer of the simulation's random source. */
 async function timesOfCalls(disturb: boolean): Promise<number[]> {

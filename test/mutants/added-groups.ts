@@ -1,6 +1,6 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const STARTS = "server/group-starts.ts";
+const STARTS = "server/membership/group-starts.ts";
 const STORIES = "test/server/simulated/added-groups.test.ts";
 
 const mutant = (name: string, bug: string, script: string, ...edit: Edit): Mutant => ({
@@ -25,7 +25,7 @@ export const addedGroupMutants: readonly Mutant[] = [
     "sealed-founder-votes",
     "a founder that has missed every change begins an added group with the vote of a removed one",
     STORIES,
-    "server/admission.ts",
+    "server/identity/admission.ts",
     "if (isFenced() && ",
     "if (!isFenced && ",
   ),
@@ -49,7 +49,7 @@ export const addedGroupMutants: readonly Mutant[] = [
     "restore-keeps-first-members",
     "a group that is added to a restored cluster waits for members of the old one",
     STORIES,
-    "server/system-state.ts",
+    "server/membership/system-state.ts",
     "this.#firstMembers.clear();",
     "",
   ),
@@ -57,7 +57,7 @@ export const addedGroupMutants: readonly Mutant[] = [
     "removed-node-leaves-at-once",
     "a node that alone knows of its removal closes, and the others never learn of it",
     "test/server/simulated/own-removal.test.ts",
-    "server/joining.ts",
+    "server/membership/joining.ts",
     "const unmet = this.#unmet();",
     `const unmet = this.#unmet();
       const own = cluster.logs.map((log) => log.members().committed);
@@ -67,7 +67,7 @@ export const addedGroupMutants: readonly Mutant[] = [
     "dropped-leader-keeps-old-target",
     "a leader that the system group has dropped waits forever for a learner that was replaced",
     "test/server/simulated/own-removal.test.ts",
-    "server/system.ts",
+    "server/membership/system.ts",
     "this.#heard = desired;",
     "",
   ),
@@ -75,7 +75,7 @@ export const addedGroupMutants: readonly Mutant[] = [
     "dry-run-transfers-leadership",
     "a dry run that replaces the leader moves the leadership",
     "test/server/simulated/member-changes.test.ts",
-    "server/system.ts",
+    "server/membership/system.ts",
     "if (dryRun) return;",
     "void dryRun;",
   ),

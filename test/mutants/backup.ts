@@ -65,7 +65,7 @@ export const backupMutants: readonly Mutant[] = [
     "= [1];",
   ]),
   ofCommands("file-is-public", "other users can read the file", [
-    "tools/cli/backup-files.ts",
+    "tools/cli/backup/files.ts",
     '"wx", PRIVATE_FILE',
     '"wx"',
   ]),

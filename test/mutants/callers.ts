@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from "./mutant.js";
 
 const CALLERS = "transport/auth-policy.ts";
-const ACCESS = "server/access.ts";
+const ACCESS = "server/users/access.ts";
 
 const mutant = (name: string, bug: string, ...edit: Edit): Mutant => ({
   name,
@@ -23,14 +23,14 @@ export const callerMutants: readonly Mutant[] = [
   mutant(
     "introduced-by-another",
     "a node can say that another one has lost its data",
-    "server/admin.ts",
+    "server/protocol/admin.ts",
     "caller !== undefined && caller.name !== String(id)",
     "false",
   ),
   mutant(
     "message-without-a-name-for-its-data",
     "a node that has introduced itself may omit its incarnation from messages",
-    "server/admission.ts",
+    "server/identity/admission.ts",
     "(from === known && ",
     "(from === null || from === known) && (",
   ),
@@ -65,7 +65,7 @@ export const callerMutants: readonly Mutant[] = [
   mutant(
     "removed-user-stays",
     "the connections of a removed user stay open",
-    "server/users.ts",
+    "server/users/users.ts",
     "before !== undefined && !isSame",
     "false",
   ),

@@ -162,7 +162,7 @@ const toldMutants: readonly Mutant[] = [
     "",
   ]),
   told("sleeper-repeats-a-period", "a paused process repeats a period that another one has run", RECIPES, [
-    "kvraft/client/every.ts",
+    "kvraft/client/jobs/every.ts",
     "      if (!(await lock.isStillHeld(signal))) return;\n",
     "",
   ]),
@@ -385,7 +385,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "job-error-ends-the-job",
     bug: "a process silently leaves a job when the job uses a closed client",
-    edits: [["kvraft/client/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
+    edits: [["kvraft/client/jobs/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
     scripts: [RECIPES],
   },
 ];

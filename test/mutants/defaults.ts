@@ -2,7 +2,7 @@ import type { Mutant } from "./mutant.js";
 
 const SESSIONS = "service/server/sessions.ts";
 
-const SETTINGS = "server/settings.ts";
+const SETTINGS = "server/config/settings.ts";
 
 const secrets = ["test/security/secrets.test.ts"];
 const files = ["test/security/files.test.ts"];
@@ -66,7 +66,7 @@ export const defaultMutants: readonly Mutant[] = [
   {
     name: "foreign-host-answered",
     bug: "a page of another site reads a local node's status through DNS rebinding",
-    edits: [["server/http.ts", "if (!isLocal && PROBE_PATHS.includes(path))", "if (isLocal)"]],
+    edits: [["server/monitoring/http.ts", "if (!isLocal && PROBE_PATHS.includes(path))", "if (isLocal)"]],
     scripts: pages,
   },
   {

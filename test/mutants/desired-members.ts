@@ -2,8 +2,8 @@ import type { Edit, Mutant } from "./mutant.js";
 
 // Bugs in the checks, the storage and the reports of a change of members.
 
-const CHANGE = "server/member-change.ts";
-const STATE = "server/system-state.ts";
+const CHANGE = "server/membership/member-change.ts";
+const STATE = "server/membership/system-state.ts";
 
 const caughtBy =
   (script: string) =>
@@ -29,12 +29,12 @@ export const desiredMemberMutants: readonly Mutant[] = [
     "if (probe.status) return {",
   ]),
   ofNodes("learner-counts-for-can-stop", "the only voter may stop, because a learner is caught up", [
-    "server/readiness.ts",
+    "server/monitoring/readiness.ts",
     "voters.includes(each.id) && ",
     "",
   ]),
   ofMistakes("typo-holds-back-the-next-change", "after a mistyped address, the corrected command times out", [
-    "server/access.ts",
+    "server/users/access.ts",
     "isCheap ? 0 :",
     "isCheap && false ? 0 :",
   ]),
@@ -55,7 +55,7 @@ export const desiredMemberMutants: readonly Mutant[] = [
     "encode(null)",
   ]),
   caughtBy("test/security/members.test.ts")("any-client-changes-members", "a client may change the members", [
-    "server/admin.ts",
+    "server/assembly/node-service.ts",
     "access.operate(caller, describeRequest(args), act, { isCheap: true })",
     "access.operate(undefined, describeRequest(args) + caller?.name, act)",
   ]),

@@ -1,8 +1,8 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const RANGES = "kvraft/store/etcd-ranges.ts";
-const READS = "kvraft/store/etcd-reads.ts";
-const WRITES = "kvraft/store/etcd-writes.ts";
+const RANGES = "kvraft/store/etcd/ranges.ts";
+const READS = "kvraft/store/etcd/reads.ts";
+const WRITES = "kvraft/store/etcd/writes.ts";
 const REPLICA = "etcd/replica.ts";
 
 const found = (name: string, bug: string, sweep: number, edit: Edit): Mutant => ({

@@ -1,10 +1,10 @@
 import type { Edit, Mutant } from "./mutant.js";
 
 const CLERK = "kvraft/client/clerk.ts";
-const CLOCK = "kvraft/client/job-clock.ts";
+const CLOCK = "kvraft/client/jobs/clock.ts";
 const CONTENTION = "kvraft/client/contention.ts";
-const EVERY = "kvraft/client/every.ts";
-const SCHEDULE = "kvraft/client/job-schedule.ts";
+const EVERY = "kvraft/client/jobs/every.ts";
+const SCHEDULE = "kvraft/client/jobs/schedule.ts";
 
 const caughtBy =
   (script: string) =>
@@ -58,7 +58,7 @@ export const jobMutants: readonly Mutant[] = [
     "true",
   ]),
   ofJobs("job-polls-no-clocks", "a process with a wrong clock takes over a job without asking the others", [
-    "kvraft/client/job-poll.ts",
+    "kvraft/client/jobs/poll.ts",
     "if (others > 0)",
     "if (others < 0)",
   ]),

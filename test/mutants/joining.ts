@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const ADMISSION = "server/admission.ts";
-const JOINING = "server/joining.ts";
+const ADMISSION = "server/identity/admission.ts";
+const JOINING = "server/membership/joining.ts";
 const STORIES = "test/server/simulated/joining.test.ts";
 const UNITS = "test/server/admission.test.ts";
 const TRANSPORT = "test/transport/instances.test.ts";
@@ -84,7 +84,7 @@ export const joiningMutants: readonly Mutant[] = [
     "join-bootstraps",
     "nodes that wait to be added begin a cluster",
     STORIES,
-    "server/identity.ts",
+    "server/identity/identity.ts",
     "this.#wantsToJoin = config.join;",
     "this.#wantsToJoin = false;",
   ),
@@ -92,7 +92,7 @@ export const joiningMutants: readonly Mutant[] = [
     "bootstrap-ignores-callers",
     "empty nodes ask only their own list before they begin a cluster",
     STORIES,
-    "server/peers.ts",
+    "server/peers/peers.ts",
     "...this.#config.nodes, ...this.#hints.values()]",
     "...this.#config.nodes]",
   ),
@@ -108,7 +108,7 @@ export const joiningMutants: readonly Mutant[] = [
     "lagging-peer-removes",
     "a node stops because a peer has not learned yet that it was added",
     UNITS,
-    "server/standing.ts",
+    "server/protocol/standing.ts",
     "lists.every(({ generation }) =>",
     "lists.some(({ generation }) =>",
   ),

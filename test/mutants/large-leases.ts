@@ -67,7 +67,7 @@ export const largeLeaseMutants: readonly Mutant[] = [
     "history-for-each-group",
     "each group keeps the full default history, however small the heap is",
     MEMORY_TEST,
-    ["server/state-limits.ts", "Math.min(maxHistoryBytes, historyShare)", "maxHistoryBytes"],
+    ["server/config/state-limits.ts", "Math.min(maxHistoryBytes, historyShare)", "maxHistoryBytes"],
   ),
   mutant(
     "small-entries-fill-the-heap",

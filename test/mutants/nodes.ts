@@ -1,8 +1,8 @@
 import type { Mutant } from "./mutant.js";
 
-const ADMISSION = "server/admission.ts";
-const IDENTITY = "server/identity.ts";
-const GROUP = "server/group.ts";
+const ADMISSION = "server/identity/admission.ts";
+const IDENTITY = "server/identity/identity.ts";
+const GROUP = "server/group/group.ts";
 const admission = ["test/server/admission.test.ts"];
 const note = "the sweep of the mutants runs servers alone, without what a node has around them";
 
@@ -58,7 +58,11 @@ export const nodeMutants: readonly Mutant[] = [
     name: "nothing-forwarded",
     bug: "a node redirects a client to a leader that the client cannot reach, instead of forwarding the request",
     edits: [
-      ["server/forward.ts", "return (await leader?.call<Reply>(`${name}.${method}`, args)) ?? reply;", "return reply;"],
+      [
+        "server/peers/forward.ts",
+        "return (await leader?.call<Reply>(`${name}.${method}`, args)) ?? reply;",
+        "return reply;",
+      ],
     ],
     scripts: ["test/server/simulated/groups.test.ts"],
     note,
@@ -66,7 +70,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: "learned-address-trusted",
     bug: "a client calls an advertised address without proof that it leads to the same cluster",
-    edits: [["server/link.ts", "this.isTrusted = isSeed;", "this.isTrusted = isSeed || true;"]],
+    edits: [["server/client/link.ts", "this.isTrusted = isSeed;", "this.isTrusted = isSeed || true;"]],
     scripts: ["test/server/simulated/one-address.test.ts"],
     note,
   },
@@ -86,7 +90,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: "hanging-disk-leads",
     bug: "a leader whose disk hangs goes on leading",
-    edits: [["server/disk-watch.ts", "if (idlePolls * POLL_INTERVAL_MS > ", "if (idlePolls < -"]],
+    edits: [["server/group/disk-watch.ts", "if (idlePolls * POLL_INTERVAL_MS > ", "if (idlePolls < -"]],
     scripts: ["test/stories/elections.test.ts"],
     note,
   },

@@ -145,7 +145,7 @@ export const restoreMutants: readonly Mutant[] = [
     bug: "a client returns to the cluster as it was before a restore",
     edits: [
       [
-        "server/instance.ts",
+        "server/protocol/instance.ts",
         "before === id || this.#left.has(id) || floorOf(id) < floorOf(before ?? null)",
         "before === id || floorOf(id) < 0",
       ],
@@ -156,7 +156,9 @@ export const restoreMutants: readonly Mutant[] = [
   {
     name: "idle-client-left-behind",
     bug: "an idle client does not poll for the members",
-    edits: [["server/discovery.ts", "    this.#recheckLater();\n    this.#poll();\n", "    this.#recheckLater();\n"]],
+    edits: [
+      ["server/client/discovery.ts", "    this.#recheckLater();\n    this.#poll();\n", "    this.#recheckLater();\n"],
+    ],
     scripts: following,
     note,
   },

@@ -4,10 +4,10 @@ const APPLY = "consensus/apply-channel.ts";
 const COMMANDS = "service/client/command-batcher.ts";
 const CORE = "consensus/core/server-core.ts";
 const DRIVER = "consensus/driver.ts";
-const GROUP = "server/group.ts";
-const RESIGNATION = "server/resignation.ts";
+const GROUP = "server/group/group.ts";
+const RESIGNATION = "server/group/step-down.ts";
 const SERVER = "service/server/server.ts";
-const WATCH = "server/disk-watch.ts";
+const WATCH = "server/group/disk-watch.ts";
 const WRITES = "consensus/core/disk-writes.ts";
 
 const lost = ["test/server/simulated/lost-files.test.ts", "test/server/simulated/old-copies.test.ts"];
@@ -51,19 +51,19 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "votes-before-its-copy",
     bug: "a node whose log is replaced takes part as if it had forgotten nothing",
-    edits: [["server/identity.ts", "incarnation, admitted: false, groups: Object", "groups: Object"]],
+    edits: [["server/identity/identity.ts", "incarnation, admitted: false, groups: Object", "groups: Object"]],
     scripts: lost,
   },
   {
     name: "copy-starves-under-load",
     bug: "lost data are replaced only at a moment in which all others have everything",
-    edits: [["server/admission.ts", "matchIndex >= target.index", "matchIndex >= leader.commitIndex"]],
+    edits: [["server/identity/admission.ts", "matchIndex >= target.index", "matchIndex >= leader.commitIndex"]],
     scripts: lost,
   },
   {
     name: "lost-nodes-wait-for-each-other",
     bug: "of two nodes that have lost their data each waits until the other has all of it",
-    edits: [["server/admission.ts", "status?.isAdmitted !== false", "status !== undefined"]],
+    edits: [["server/identity/admission.ts", "status?.isAdmitted !== false", "status !== undefined"]],
     scripts: lost,
   },
   {
@@ -162,7 +162,7 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "heartbeats-behind-bulk",
     bug: "heartbeats wait in a queue behind large appends",
-    edits: [["server/peers.ts", "/\\.(AppendEntries|InstallSnapshot|Accept|Learn)$/", "/\\.(\\w+)$/"]],
+    edits: [["server/peers/peers.ts", "/\\.(AppendEntries|InstallSnapshot|Accept|Learn)$/", "/\\.(\\w+)$/"]],
     scripts: load,
   },
   {

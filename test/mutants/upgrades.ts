@@ -52,7 +52,7 @@ export const upgradeMutants: readonly Mutant[] = [
     "if (term !== state.term) return { index: 0, at: state.now };",
   ]),
   tested("users-judged-by-old-state", "a node authorizes callers before it has replayed the users", RESTARTS, [
-    "server/assembly.ts",
+    "server/assembly/assembly.ts",
     "this.groups.get(USERS_GROUP)?.service.isCurrent === true",
     "true",
   ]),

@@ -4,8 +4,8 @@ import { makePaxos } from "../../paxos/index.js";
 import type { ApplyMsg } from "../../raft/index.js";
 import { decode, encode, forkRandom } from "../../runtime/index.js";
 import type { SimRuntime } from "../../sim/index.js";
-import { DriverCluster, type DriverNode } from "../harness/driver-cluster.js";
-import { forSeeds } from "../harness/seeds.js";
+import { DriverCluster, type DriverNode } from "../harness/sim/driver-cluster.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 
 /** What the groups of servers have applied: one list for all, as long as the longest. */
 class Agreement {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { PaxosCluster } from "../harness/paxos-cluster.js";
+import { PaxosCluster } from "../harness/core/paxos-cluster.js";
 
 test("a leader that is cut off steps down, and answers no read", () => {
   const cluster = PaxosCluster.led();

@@ -1,13 +1,13 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { PaxosCore, type PaxosState } from "../../paxos/core/index.js";
-import { ballotOf, nextBallot, proposerOf } from "../../paxos/core/ballots.js";
-import { rowsOf, votesIn } from "../../paxos/core/rows.js";
 import { makeEntry, MAX_SERVER_ID, resolveReplicaConfig } from "../../consensus/index.js";
+import { ballotOf, nextBallot, proposerOf } from "../../paxos/core/ballots.js";
+import { PaxosCore, type PaxosState } from "../../paxos/core/index.js";
+import { rowsOf, votesIn } from "../../paxos/core/rows.js";
 import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
-import { acceptOf, value } from "../harness/paxos-cluster.js";
+import { acceptOf, value } from "../harness/core/paxos-cluster.js";
 import { holds } from "../properties/property.js";
 
 const six = fc.nat(2 ** 47);

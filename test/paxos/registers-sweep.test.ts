@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
+import { soakCount } from "../harness/runner/soak.js";
 import { noCounts, runRegisters, type Counts } from "./registers-sweep/run.js";
-import { soakCount } from "../harness/soak.js";
 
 /** PAXOS_SEEDS=10000 runs as many; PAXOS_SEED=17 replays one. */
 const SEEDS = Number(process.env["PAXOS_SEEDS"] ?? soakCount(400));

@@ -9,7 +9,7 @@ import { makePaxosKV, Proposer, startAcceptor, type Ballot } from "../../paxos/i
 import { METHODS } from "../../paxos/registers/messages.js";
 import { openStorage, type DurableStorage } from "../../storage/index.js";
 import { connectTo, listen, type TcpEnd, type TransportServer } from "../../transport/index.js";
-import { freePorts } from "../harness/nodes.js";
+import { freePorts } from "../harness/process/nodes.js";
 import { CLUSTER, runtime, timed } from "../transport/world.js";
 
 const limits = { timeoutMs: 10_000 };

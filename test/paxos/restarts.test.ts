@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { acceptOf, PaxosCluster, prepareOf, value } from "../harness/paxos-cluster.js";
+import { acceptOf, PaxosCluster, prepareOf, value } from "../harness/core/paxos-cluster.js";
 
 const many = (count: number): string[] => Array.from({ length: count }, (_, i) => `c${i}`);
 

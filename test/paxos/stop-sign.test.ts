@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 
 import { EntryType } from "../../consensus/index.js";
 import { WIRE, type Accept } from "../../paxos/core/index.js";
-import { prepareOf, type PaxosClusterOptions } from "../harness/paxos-cluster.js";
-import { ChangingCluster } from "../harness/paxos-members.js";
+import { prepareOf, type PaxosClusterOptions } from "../harness/core/paxos-cluster.js";
+import { ChangingCluster } from "../harness/core/paxos-members.js";
 
 test("a proposer that missed two changes cannot overwrite a value with the promises of an old majority", () => {
   const cluster = ChangingCluster.founded(3, 5, { config: { preVote: false } });

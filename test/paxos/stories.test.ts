@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { PaxosCluster } from "../harness/paxos-cluster.js";
+import { PaxosCluster } from "../harness/core/paxos-cluster.js";
 
 const many = (count: number, from = 1): string[] => Array.from({ length: count }, (_, i) => `c${from + i}`);
 

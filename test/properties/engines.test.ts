@@ -5,12 +5,12 @@ import { BadMessageError, type ReplicatedLog } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { decode, encode, KvraftError, type Runtime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
+import { soakCount } from "../harness/runner/soak.js";
 import { outcome } from "./bits.js";
 import { StrictStorage, SUBJECTS, type Subject } from "./engines.js";
 import { plainData } from "./plain-data.js";
 import { holds, holdsAsync, isWholeRun } from "./property.js";
 import { nonsense } from "./raft-messages.js";
-import { soakCount } from "../harness/soak.js";
 
 const SILENT: ClientEnd = { call: () => Promise.resolve(null) };
 

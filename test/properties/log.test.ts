@@ -1,10 +1,10 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { ENTRY_OVERHEAD_BYTES, RaftLog } from "../../raft/core/log.js";
 import type { Entry } from "../../raft/core/index.js";
+import { ENTRY_OVERHEAD_BYTES, RaftLog } from "../../raft/core/log.js";
 import { InvariantError } from "../../runtime/index.js";
-import { entryOf } from "../harness/core-messages.js";
+import { entryOf } from "../harness/core/core-messages.js";
 import { outcome } from "./bits.js";
 import { holds } from "./property.js";
 

@@ -3,11 +3,11 @@ import { expect, test } from "vitest";
 import { MembersBusyError, type Member, type MemberList } from "../../consensus/index.js";
 import type { Message, ReplicaConfig, ReplicaCore, RequestMessage } from "../../consensus/index.js";
 import { InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
-import type { EngineCluster } from "../harness/engine-cluster.js";
-import { beginChange, MemberCluster, PaxosMemberCluster } from "../harness/member-cluster.js";
-import { Schedule } from "../harness/schedule.js";
-import { soakCount } from "../harness/soak.js";
-import type { SteppedState } from "../harness/stepped-engine.js";
+import type { EngineCluster } from "../harness/core/engine-cluster.js";
+import { beginChange, MemberCluster, PaxosMemberCluster } from "../harness/core/member-cluster.js";
+import { Schedule } from "../harness/core/schedule.js";
+import type { SteppedState } from "../harness/core/stepped-engine.js";
+import { soakCount } from "../harness/runner/soak.js";
 
 type Cluster = EngineCluster<RequestMessage, Message, ReplicaCore<RequestMessage, Message, SteppedState>>;
 type MakeCluster = (size: number, first: number, config: Partial<ReplicaConfig>, seed: number) => unknown;

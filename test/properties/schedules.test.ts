@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
-import { CoreCluster } from "../harness/core-cluster.js";
-import { PaxosCluster } from "../harness/paxos-cluster.js";
-import { runSchedules } from "../harness/schedule.js";
-import { soakCount } from "../harness/soak.js";
+import { CoreCluster } from "../harness/core/core-cluster.js";
+import { PaxosCluster } from "../harness/core/paxos-cluster.js";
+import { runSchedules } from "../harness/core/schedule.js";
+import { soakCount } from "../harness/runner/soak.js";
 
 const ENGINES = [
   ["Raft", () => runSchedules(soakCount(1200), (size, options) => new CoreCluster(size, options))],

@@ -1,17 +1,17 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
+import { concatBytes, SnapshotBlob } from "../../runtime/index.js";
+import { Directory } from "../../storage/files.js";
+import { checksum, encodeFrames, encodeHeader, HEADER_BYTES } from "../../storage/format.js";
 import { CorruptLogError, FormatTooNewError, NO_CHANGE, Persister, type StorageWrite } from "../../storage/index.js";
 import type { StoredState } from "../../storage/index.js";
-import { checksum, encodeFrames, encodeHeader, HEADER_BYTES } from "../../storage/format.js";
 import { encodeBase, encodeWrites } from "../../storage/records.js";
 import { Replay, scanSegment, type ScannedSegment } from "../../storage/replay.js";
 import { openSnapshot, writeSnapshot } from "../../storage/snapshots.js";
-import { Directory } from "../../storage/files.js";
-import { HandDisk } from "../harness/hand-disk.js";
+import { HandDisk } from "../harness/core/hand-disk.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { holds, holdsAsync } from "./property.js";
-import { concatBytes, SnapshotBlob } from "../../runtime/index.js";
 
 const BASE = encodeBase({ head: null, lastIndex: 0, previousEnd: 0 });
 

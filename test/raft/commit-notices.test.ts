@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
 import { QueryKind } from "../../kvraft/internal.js";
-import { serving, type CoreCluster } from "../harness/core-cluster.js";
-import { etcdStory } from "../harness/etcd-story.js";
-import { MemberCluster } from "../harness/member-cluster.js";
-import { PaxosCluster } from "../harness/paxos-cluster.js";
-import { ChangingCluster } from "../harness/paxos-members.js";
+import { serving, type CoreCluster } from "../harness/core/core-cluster.js";
+import { MemberCluster } from "../harness/core/member-cluster.js";
+import { PaxosCluster } from "../harness/core/paxos-cluster.js";
+import { ChangingCluster } from "../harness/core/paxos-members.js";
+import { etcdStory } from "../harness/sim/etcd-story.js";
 
 type Cluster = CoreCluster | PaxosCluster;
 

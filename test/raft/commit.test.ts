@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
-import { CoreCluster } from "../harness/core-cluster.js";
-import { appendEntries, appendReply, entriesFrom, terms } from "../harness/core-messages.js";
+import { CoreCluster } from "../harness/core/core-cluster.js";
+import { appendEntries, appendReply, entriesFrom, terms } from "../harness/core/core-messages.js";
 
 describe("what is committed (§5.4.2)", () => {
   test("with noopOnElection entries of earlier terms commit at once", () => {

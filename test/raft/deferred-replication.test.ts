@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
 import { resolveReplicaConfig } from "../../consensus/core/index.js";
-import { CoreCluster, serving } from "../harness/core-cluster.js";
-import { PaxosCluster } from "../harness/paxos-cluster.js";
+import { CoreCluster, serving } from "../harness/core/core-cluster.js";
+import { PaxosCluster } from "../harness/core/paxos-cluster.js";
 
 const followerBatchMs = 20;
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
 import { RefusedMessageError, type RequestVoteReply } from "../../raft/core/index.js";
-import { CoreCluster } from "../harness/core-cluster.js";
-import { appendEntries, appendReply, requestVote, terms } from "../harness/core-messages.js";
+import { CoreCluster } from "../harness/core/core-cluster.js";
+import { appendEntries, appendReply, requestVote, terms } from "../harness/core/core-messages.js";
 
 const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted;
 

@@ -4,8 +4,8 @@ import { defaultReplicaConfig, encodeMembers, EntryType, makeEntry, Persister } 
 import { decodeMembers, firstMemberList, type CoreOptions } from "../../consensus/index.js";
 import { RaftCore, WIRE, type Request } from "../../raft/core/index.js";
 import { encode, SeededRandom } from "../../runtime/index.js";
-import { appendEntries, bytes, installSnapshot } from "../harness/core-messages.js";
-import { listOf, MemberCluster } from "../harness/member-cluster.js";
+import { appendEntries, bytes, installSnapshot } from "../harness/core/core-messages.js";
+import { listOf, MemberCluster } from "../harness/core/member-cluster.js";
 
 describe("known bugs of membership changes", () => {
   test("S05: a server that does not know of its promotion still votes", () => {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 
 import { makeEntry, defaultReplicaConfig, encodeMembers, EntryType } from "../../consensus/core/index.js";
-import { append } from "../../raft/core/leader.js";
 import { RaftCore, type Request } from "../../raft/core/index.js";
+import { append } from "../../raft/core/leader.js";
 import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
-import { appendEntries, bytes, installSnapshot } from "../harness/core-messages.js";
-import { Story } from "../harness/story.js";
+import { appendEntries, bytes, installSnapshot } from "../harness/core/core-messages.js";
+import { Story } from "../harness/core/story.js";
 
 const named = (...ids: number[]) => makeEntry(1, EntryType.members, encodeMembers(ids));
 const command = (term: number) => makeEntry(term, EntryType.command, bytes("x"));

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
 import type { RequestVoteReply } from "../../raft/core/index.js";
-import { CoreCluster } from "../harness/core-cluster.js";
-import { appendEntries, requestVote } from "../harness/core-messages.js";
+import { CoreCluster } from "../harness/core/core-cluster.js";
+import { appendEntries, requestVote } from "../harness/core/core-messages.js";
 
 const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted;
 const term = (cluster: CoreCluster, n: number): number => cluster.core(n).state.term;

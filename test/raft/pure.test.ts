@@ -1,6 +1,8 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 
+import { chunkAt, IncomingSnapshot } from "../../consensus/core/index.js";
+import { Members } from "../../consensus/core/members.js";
 import {
   committedIndex,
   concatBytes,
@@ -11,12 +13,10 @@ import {
   voteResult,
   type ReplicaConfig,
 } from "../../raft/core/index.js";
-import { chunkAt, IncomingSnapshot } from "../../consensus/core/index.js";
-import { Members } from "../../consensus/core/members.js";
 import { RaftLog } from "../../raft/core/log.js";
 import { FollowerProgress } from "../../raft/core/progress.js";
-import { entriesFrom, entryOf } from "../harness/core-messages.js";
 import { SnapshotBlob } from "../../runtime/index.js";
+import { entriesFrom, entryOf } from "../harness/core/core-messages.js";
 
 describe("quorum functions", () => {
   test("handle the documented edge cases", () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { CoreCluster, serving } from "../harness/core-cluster.js";
+import { CoreCluster, serving } from "../harness/core/core-cluster.js";
 
 describe("read barrier (dissertation §6.4)", () => {
   test("a read is confirmed by a round of a majority that starts after it", () => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
-import { CoreCluster } from "../harness/core-cluster.js";
-import { bytes, terms } from "../harness/core-messages.js";
+import { CoreCluster } from "../harness/core/core-cluster.js";
+import { bytes, terms } from "../harness/core/core-messages.js";
 
 const WIDE = { maxAppendBytes: 1 << 26, maxInflightBytes: 1 << 27 };
 

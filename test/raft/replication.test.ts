@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 
 import type { AppendEntries, ReplicaConfig } from "../../raft/core/index.js";
 import type { FollowerProgress } from "../../raft/core/progress.js";
-import { CoreCluster, serving } from "../harness/core-cluster.js";
-import type { Packet } from "../harness/core-packets.js";
-import { appendEntries, appendReply, bytes, entriesFrom } from "../harness/core-messages.js";
+import { CoreCluster, serving } from "../harness/core/core-cluster.js";
+import { appendEntries, appendReply, bytes, entriesFrom } from "../harness/core/core-messages.js";
+import type { Packet } from "../harness/core/core-packets.js";
 
 /** Three servers, the first of which leads; nothing is in flight. */
 function led(config: Partial<ReplicaConfig> = {}): CoreCluster {

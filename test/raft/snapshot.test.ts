@@ -3,9 +3,9 @@ import { describe, expect, test } from "vitest";
 import type { InstallSnapshot } from "../../raft/core/index.js";
 import type { FollowerProgress } from "../../raft/core/progress.js";
 import { SnapshotBlob, concatBytes } from "../../runtime/index.js";
-import { CoreCluster } from "../harness/core-cluster.js";
-import type { Packet } from "../harness/core-packets.js";
-import { appendEntries, bytes, entriesFrom, installSnapshot, terms } from "../harness/core-messages.js";
+import { CoreCluster } from "../harness/core/core-cluster.js";
+import { appendEntries, bytes, entriesFrom, installSnapshot, terms } from "../harness/core/core-messages.js";
+import type { Packet } from "../harness/core/core-packets.js";
 
 const STATE = new Uint8Array(1000).map((_, i) => i);
 /** Three chunks may be in flight at a time. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { CoreCluster, serving } from "../harness/core-cluster.js";
+import { CoreCluster, serving } from "../harness/core/core-cluster.js";
 
 function transfer(cluster: CoreCluster, target?: number): boolean {
   let started = false;

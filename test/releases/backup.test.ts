@@ -2,8 +2,8 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { backupFromDirectory } from "../../server/index.js";
-import { ENGINE_NAMES } from "../../server/settings.js";
 import { collect, contentsOf } from "../harness/backups.js";
 import { current, latest } from "./build.js";
 import { codeOf, LIMIT, MixedCluster, SECRET } from "./cluster.js";

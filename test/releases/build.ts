@@ -4,7 +4,7 @@ import { createRequire } from "node:module";
 import { join, posix } from "node:path";
 
 import type * as Server from "../../server/index.js";
-import { scratch } from "../harness/nodes.js";
+import { scratch } from "../harness/process/nodes.js";
 import { copyPackage, CURRENT_DIRECTORY, directoryOf, readManifest } from "./directories.js";
 import { LATEST, type Release } from "./releases.js";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
+import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
 import { connect } from "../../server/index.js";
-import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
 import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
 import {
   awaitNewestClusterVersion,

@@ -2,9 +2,9 @@ import { onTestFinished } from "vitest";
 
 import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/versions.js";
-import { addresses, freePorts } from "../harness/nodes.js";
-import { ProcessCluster } from "../harness/process-cluster.js";
-import type { Program } from "../harness/processes.js";
+import { addresses, freePorts } from "../harness/process/nodes.js";
+import { ProcessCluster } from "../harness/process/process-cluster.js";
+import type { Program } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
 

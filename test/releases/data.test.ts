@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
+import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
 import type { KvClient } from "../../server/index.js";
-import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
 import { until } from "../harness/waiting.js";
 import { Build, current, latest } from "./build.js";
 import {

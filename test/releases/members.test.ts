@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
-import { freePorts } from "../harness/nodes.js";
-import { Program } from "../harness/processes.js";
+import { freePorts } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
 import { until, within } from "../harness/waiting.js";
 import { current, latest } from "./build.js";
 import { awaitNewestClusterVersion, codeOf, LIMIT, MixedCluster, SECRET, WAIT_MS } from "./cluster.js";

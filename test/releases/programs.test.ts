@@ -3,9 +3,9 @@ import { basename, join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { ENGINE_NAMES } from "../../server/settings.js";
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { readText } from "../harness/documents.js";
-import { addresses, freePorts, scratch } from "../harness/nodes.js";
+import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
 import { Build, current, runNode } from "./build.js";
 import { FIRST, RELEASES } from "./releases.js";
 

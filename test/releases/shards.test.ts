@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 
 import { connect } from "../../server/index.js";
-import { TestNodes } from "../harness/nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
 import { latest } from "./build.js";
 import { LIMIT, MixedCluster } from "./cluster.js";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
+import type { EngineName } from "../../server/config/settings.js";
 import { Exit } from "../../tools/cli/outside.js";
-import type { EngineName } from "../../server/settings.js";
 import { until, within } from "../harness/waiting.js";
 import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
 import {

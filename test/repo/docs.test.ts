@@ -5,7 +5,7 @@ import { Command } from "commander";
 import { describe, expect, test } from "vitest";
 
 import { processOutside } from "../../tools/cli/outside.js";
-import { sweepCommand } from "../../tools/cli/sweep.js";
+import { sweepCommand } from "../../tools/cli/sweep/sweep.js";
 import { FAULT_KINDS, INVARIANTS } from "../../tools/sweep/index.js";
 import type { HookName } from "../../tools/sweep/plan/faults.js";
 import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
@@ -70,8 +70,8 @@ describe("docs/testing.md", () => {
     const used = [...page.matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name as string);
     expect(used.length).toBeGreaterThan(3);
     expect(used.filter((name) => !(name in manifest.scripts))).toEqual([]);
-    const sources = ["properties/property.ts", "harness/schedule.ts", "storage/power-loss.test.ts"]
-      .concat("harness/crash-story.ts", "harness/settings.ts", "raft/transcripts/transcripts.test.ts")
+    const sources = ["properties/property.ts", "harness/core/schedule.ts", "storage/power-loss.test.ts"]
+      .concat("harness/process/crash-story.ts", "harness/runner/settings.ts", "raft/transcripts/transcripts.test.ts")
       .map((file) => readText(`test/${file}`))
       .join("");
     const variables = [...page.matchAll(/`([A-Z]+_[A-Z]+|TRANSCRIPTS)\b/g)].map(([, name]) => name as string);

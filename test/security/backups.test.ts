@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { withNodes } from "../harness/node-story.js";
+import { withNodes } from "../harness/sim/node-story.js";
 
 test("only operators can take a backup", () =>
   withNodes(

@@ -3,14 +3,14 @@ import { connect as connectSocket } from "node:net";
 import { describe, expect, test } from "vitest";
 
 import { decode, DecodeError } from "../../runtime/index.js";
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect } from "../../server/index.js";
-import { ENGINE_NAMES } from "../../server/settings.js";
 import { simulate, startCluster, type Process } from "../../sim/index.js";
-import { listen } from "../../transport/index.js";
 import { FrameKind } from "../../transport/frames.js";
 import { encodeHello } from "../../transport/handshake.js";
-import { withNodes } from "../harness/node-story.js";
-import { TestNodes } from "../harness/nodes.js";
+import { listen } from "../../transport/index.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { withNodes } from "../harness/sim/node-story.js";
 import { CLUSTER, LogBook, serverOf, until, World } from "../transport/world.js";
 
 const MB = 1 << 20;

@@ -3,11 +3,11 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { METHODS, type MethodName } from "../../etcd/wire/methods.js";
 import { OpKind } from "../../kvraft/index.js";
 import { connect, connectTo, type KvClient, type NodeOptions } from "../../server/index.js";
-import { groupEnd } from "../../server/group-routes.js";
+import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
-import { EtcdClient, PROTOCOLS, type EtcdClientOptions, type RequestOf } from "../harness/etcd-client.js";
-import { EtcdNodes } from "../harness/etcd-nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
+import { EtcdClient, PROTOCOLS, type EtcdClientOptions, type RequestOf } from "../harness/process/etcd-client.js";
+import { EtcdNodes } from "../harness/process/etcd-nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 
 const SECRET = { peer: "the secret of the nodes", client: "the secret of the clients" };

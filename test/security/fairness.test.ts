@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk } from "../../kvraft/index.js";
 import { percentile } from "../../bench/figures.js";
+import type { Clerk } from "../../kvraft/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
-import { withNodes } from "../harness/node-story.js";
+import { withNodes } from "../harness/sim/node-story.js";
 
 const DISK = { syncMs: [0.3, 0.6] as [number, number] };
 /** Models a CPU that handles about 10,000 small writes a second, with their whole cost charged per byte. */

@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 
 import { connect, startNode, type NodeOptions } from "../../server/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { addresses, scratch } from "../harness/nodes.js";
-import { Program } from "../harness/processes.js";
 import { needs } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses, scratch } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
 import { LogBook } from "../transport/world.js";
 
 beforeEach(() => needs("modes"));

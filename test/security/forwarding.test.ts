@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
 
+import { decode, encode } from "../../runtime/index.js";
 import { socketsOf } from "../../sim/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SentRequest } from "../../transport/connection.js";
 import type { ClaimedCaller } from "../../transport/handshake.js";
 import { connectTo, type ConnectOptions, type NodeEnd } from "../../transport/index.js";
-import { decode, encode } from "../../runtime/index.js";
-import { withNodes } from "../harness/node-story.js";
-import { after, clientsOf, connectThrough } from "../harness/one-address.js";
+import { withNodes } from "../harness/sim/node-story.js";
+import { after, clientsOf, connectThrough } from "../harness/sim/one-address.js";
 
 type Tell = (cluster: NodeCluster, leader: number, secret: string) => Promise<void>;
 

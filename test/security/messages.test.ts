@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { connect } from "../../server/index.js";
 import { FrameKind } from "../../transport/frames.js";
 import { PROTOCOL_VERSION } from "../../transport/handshake.js";
-import { TestNodes } from "../harness/nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
 import { LogBook, speak, until, World } from "../transport/world.js";
 
 const SECRET = "0123456789abcdef-secret";

@@ -4,10 +4,10 @@ import { OpKind, QueryKind } from "../../kvraft/index.js";
 import type { QueryResult, Query, WriteOp, WriteResult } from "../../kvraft/index.js";
 import { StepKind } from "../../kvraft/internal.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
-import { groupEnd } from "../../server/group-routes.js";
+import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
-import { TestNodes } from "../harness/nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 
 const SECRET = "the secret of the nodes";
 const LIMIT = { timeoutMs: 5000 };

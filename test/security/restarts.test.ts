@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import type { GroupWatcher } from "../../server/index.js";
-import { ENGINE_NAMES } from "../../server/settings.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
-import { withNodes } from "../harness/node-story.js";
+import { withNodes } from "../harness/sim/node-story.js";
 
 const DENIED = { code: "NOT_PERMITTED" };
 const RESTARTS = 6;

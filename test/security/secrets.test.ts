@@ -3,13 +3,13 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { jsonLogger } from "../../tools/cli/json-logger.js";
+import { resolveNode } from "../../server/config/config.js";
+import { nodeSettings } from "../../server/config/settings.js";
+import { combine, readConfigFile } from "../../server/config/sources.js";
 import { connect } from "../../server/index.js";
-import { combine, readConfigFile } from "../../server/config-sources.js";
-import { resolveNode } from "../../server/config.js";
-import { nodeSettings } from "../../server/settings.js";
-import { kvraft } from "../harness/command-line.js";
-import { configErrorOf, scratch, TestNodes } from "../harness/nodes.js";
+import { jsonLogger } from "../../tools/cli/json-logger.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { configErrorOf, scratch, TestNodes } from "../harness/process/nodes.js";
 import { Authority } from "../transport/certificates.js";
 
 const SECRET = "hunter2-hunter2-hunter2";

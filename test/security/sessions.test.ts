@@ -5,7 +5,7 @@ import type { ClientEnd } from "../../labrpc/index.js";
 import { realRuntime } from "../../runtime/index.js";
 import { connect } from "../../server/index.js";
 import { Client, Status, type Reply } from "../../service/index.js";
-import { TestNodes } from "../harness/nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
 import { World } from "../transport/world.js";
 
 test("a client cannot write in another client's session, or end it", async () => {

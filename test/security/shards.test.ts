@@ -2,11 +2,11 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { connect, type KvClient, type KvNode, type NodeOptions } from "../../server/index.js";
 import { StoreRoutes } from "../../server/shards/store-routes.js";
-import { Groups } from "../../shards/mover/groups.js";
 import { ShardKind } from "../../shards/internal.js";
+import { Groups } from "../../shards/mover/groups.js";
 import { socketsOf } from "../../sim/internal.js";
-import { TestNodes } from "../harness/nodes.js";
-import { folderAt, shardedStory } from "../harness/sharded-nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 import { Authority } from "../transport/certificates.js";
 
 const DENIED = { code: "NOT_PERMITTED" };

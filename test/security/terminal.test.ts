@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
-import { kvraft } from "../harness/command-line.js";
-import { TestNodes } from "../harness/nodes.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { TestNodes } from "../harness/process/nodes.js";
 
 /** Escape sequences that clear the screen and set the window title, followed by their one-character (C1) forms. */
 const ORDERS = "\u001B[2J\u001B]0;mine\u0007\u009B2J\u007F\r";

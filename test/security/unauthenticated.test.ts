@@ -2,15 +2,15 @@ import { connect, type Socket } from "node:net";
 
 import { describe, expect, test } from "vitest";
 
-import { connect as connectNodes, type NodeAddress } from "../../server/index.js";
-import { RateLimitedLogger, type Logger } from "../../transport/index.js";
 import { encode } from "../../runtime/index.js";
+import { connect as connectNodes, type NodeAddress } from "../../server/index.js";
 import { simulate, socketsOf } from "../../sim/index.js";
 import { FrameKind } from "../../transport/frames.js";
-import { withNodes } from "../harness/node-story.js";
-import { addresses, scratch, TestNodes } from "../harness/nodes.js";
-import { Program } from "../harness/processes.js";
+import { RateLimitedLogger, type Logger } from "../../transport/index.js";
 import { needs } from "../harness/platform.js";
+import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
+import { withNodes } from "../harness/sim/node-story.js";
 import { LogBook, speak, until, World } from "../transport/world.js";
 
 const SECRET = "a secret of sixteen bytes or more";

@@ -4,15 +4,15 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import { encode } from "../../runtime/index.js";
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
-import { ENGINE_NAMES } from "../../server/settings.js";
 import { parseUserSecret, userCredential } from "../../transport/credentials.js";
 import { FrameDecoder, FrameKind } from "../../transport/frames.js";
 import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
-import { TestNodes } from "../harness/nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeClock, stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 import { say, until, World } from "../transport/world.js";
-import { stallFreeClock, stallFreeRuntime } from "../harness/stalls.js";
 
 const SECRET = "the secret of the nodes";
 const LIMIT = { timeoutMs: 5000 };

@@ -5,7 +5,7 @@ import { text } from "node:stream/consumers";
 import { describe, expect, test } from "vitest";
 
 import type { KvNode } from "../../server/index.js";
-import { TestNodes } from "../harness/nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
 
 /** Some containers have no IPv6. */
 const LOOPBACK = ["127.0.0.1", "::1"].filter((host) =>

@@ -3,18 +3,23 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { AdmissionFilter, seekAdmission, type AdmissionOptions, type AdmissionPeer } from "../../server/admission.js";
-import { resolveNode, type ResolvedNode } from "../../server/config.js";
-import { Identity } from "../../server/identity.js";
-import { startNode } from "../../server/index.js";
-import { provesRemoval, type Standing } from "../../server/standing.js";
 import type { MemberList } from "../../consensus/index.js";
-import { silentLogger } from "../../transport/index.js";
 import { makeService, type Caller } from "../../labrpc/index.js";
 import { realRuntime, SeededRandom } from "../../runtime/index.js";
+import { resolveNode, type ResolvedNode } from "../../server/config/config.js";
+import {
+  AdmissionFilter,
+  seekAdmission,
+  type AdmissionOptions,
+  type AdmissionPeer,
+} from "../../server/identity/admission.js";
+import { Identity } from "../../server/identity/identity.js";
+import { startNode } from "../../server/index.js";
+import { provesRemoval, type Standing } from "../../server/protocol/standing.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { nodeDisk } from "../../storage/index.js";
-import { scratch } from "../harness/nodes.js";
+import { silentLogger } from "../../transport/index.js";
+import { scratch } from "../harness/process/nodes.js";
 
 /** Uses the real disk. */
 const open = (config: ResolvedNode): Promise<Identity> => Identity.open(config, realRuntime(), nodeDisk);

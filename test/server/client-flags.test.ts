@@ -3,11 +3,11 @@ import { join, resolve } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { clientFlagsOf, type ClientFlags } from "../../server/client-flags.js";
+import { clientFlagsOf, type ClientFlags } from "../../server/config/client-flags.js";
 import { startNode } from "../../server/index.js";
-import { transferCommand, type Sample } from "../../server/load.js";
-import { kvraft } from "../harness/command-line.js";
-import { scratch } from "../harness/nodes.js";
+import { transferCommand, type Sample } from "../../server/monitoring/rates.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { scratch } from "../harness/process/nodes.js";
 import { Authority } from "../transport/certificates.js";
 
 const SECRET = "a secret that is long enough";

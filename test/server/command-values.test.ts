@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
 import { keyFromBytes } from "../../kvraft/index.js";
-import { cellOf } from "../../tools/cli/cells.js";
-import { parseTransaction } from "../../tools/cli/txn.js";
-import { kvraft } from "../harness/command-line.js";
-import { TestNodes } from "../harness/nodes.js";
+import { cellOf } from "../../tools/cli/keys/cells.js";
+import { parseTransaction } from "../../tools/cli/keys/txn.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { TestNodes } from "../harness/process/nodes.js";
 
 const BYTES = Buffer.of(255, 0, 1);
 const addressOf = ({ addresses: [first] }: TestNodes): Record<string, string> => ({

@@ -3,15 +3,15 @@ import { join } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
+import { CLUSTER_VERSION, RELEASE } from "../../server/config/release.js";
 import { startNode } from "../../server/index.js";
 import type { NodeAnswer } from "../../server/index.js";
-import type { LoadFigures } from "../../tools/cli/load.js";
-import { CLUSTER_VERSION, RELEASE } from "../../server/release.js";
-import { kvraft } from "../harness/command-line.js";
-import { addresses, freePorts, scratch, TestNodes } from "../harness/nodes.js";
-import { Authority } from "../transport/certificates.js";
-import { repeatIfStalled } from "../harness/stalls.js";
+import type { LoadFigures } from "../../tools/cli/cluster/load.js";
 import { UNCREATABLE } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses, freePorts, scratch, TestNodes } from "../harness/process/nodes.js";
+import { repeatIfStalled } from "../harness/process/stalls.js";
+import { Authority } from "../transport/certificates.js";
 
 const lists = (nodes: TestNodes): string =>
   nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",");

@@ -2,8 +2,8 @@ import { spawnSync } from "node:child_process";
 
 import { expect, test } from "vitest";
 
-import { kvraft } from "../harness/command-line.js";
 import { needs } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
 
 /** Returns the completions that bash offers for the last of these words. */
 async function offered(...words: string[]): Promise<string[]> {

@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { nearest } from "../../runtime/index.js";
-import { resolveCluster, resolveNode } from "../../server/config.js";
-import { clusterPart, combine, readConfigFile } from "../../server/config-sources.js";
-import { nodeSettings } from "../../server/settings.js";
-import { configErrorOf, scratch } from "../harness/nodes.js";
+import { resolveCluster, resolveNode } from "../../server/config/config.js";
+import { nodeSettings } from "../../server/config/settings.js";
+import { clusterPart, combine, readConfigFile } from "../../server/config/sources.js";
+import { configErrorOf, scratch } from "../harness/process/nodes.js";
 
 const nodes = [
   { id: 3, host: "127.0.0.1", port: 7003 },

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
+import { resolveSeeds } from "../../server/config/seeds.js";
 import { connect, type TlsConfig } from "../../server/index.js";
-import { resolveSeeds } from "../../server/seeds.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
-import { TestNodes } from "../harness/nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
 
 test("addresses may be one string, several strings or objects, with or without ids", () => {
   const expected = [

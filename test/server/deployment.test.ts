@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
 
-import { awaitName } from "../../server/await-name.js";
-import { resolveNode } from "../../server/config.js";
-import { combine, unknownVariables } from "../../server/config-sources.js";
-import { refusalOf } from "../../server/http.js";
+import { resolveNode } from "../../server/config/config.js";
+import { nodeSettings } from "../../server/config/settings.js";
+import { combine, unknownVariables } from "../../server/config/sources.js";
 import type { GroupStatus, NodeStatus } from "../../server/index.js";
-import type { NodeView } from "../../server/load.js";
-import { NodeMetrics } from "../../server/metrics.js";
-import { nodeSettings } from "../../server/settings.js";
+import { refusalOf } from "../../server/monitoring/http.js";
+import { NodeMetrics } from "../../server/monitoring/metrics.js";
+import type { NodeView } from "../../server/monitoring/rates.js";
+import { awaitName } from "../../server/peers/await-name.js";
 import { simulate } from "../../sim/index.js";
 import { learnersOf, roleOf } from "../../tools/dashboard/roles.js";
 import { ListenError, silentLogger } from "../../transport/index.js";
 import { readText } from "../harness/documents.js";
-import { withNodes } from "../harness/node-story.js";
+import { withNodes } from "../harness/sim/node-story.js";
 
 const ONE = { nodes: "1=127.0.0.1:7001", myid: 1 };
 

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 
-import { resolveNode } from "../../server/config.js";
-import { combine } from "../../server/config-sources.js";
-import { nodeSettings } from "../../server/settings.js";
+import { resolveNode } from "../../server/config/config.js";
+import { nodeSettings } from "../../server/config/settings.js";
+import { combine } from "../../server/config/sources.js";
 import { main } from "../../tools/cli/main.js";
 import { processOutside } from "../../tools/cli/outside.js";
 import { resolveLimits } from "../../transport/index.js";
-import { configErrorOf } from "../harness/nodes.js";
+import { configErrorOf } from "../harness/process/nodes.js";
 
 const required = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1 };
 

@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import type { Disk } from "../../runtime/index.js";
 import { startNode } from "../../server/index.js";
 import { nodeDisk } from "../../storage/index.js";
-import { scratch } from "../harness/nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
+import { scratch } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 
 // Whole nodes with full, hanging and failed disks run in virtual time: see test/server/simulated/trouble.test.ts.
 

@@ -4,14 +4,14 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import type { Persister, Storage } from "../../raft/index.js";
-import { engines } from "../../server/engines.js";
-import { GroupWatch } from "../../server/observer.js";
-import { ENGINE_NAMES } from "../../server/settings.js";
+import { ENGINE_NAMES } from "../../server/config/settings.js";
+import { engines } from "../../server/group/engines.js";
 import { connect, startNode, type KvNode, type NodeEvents } from "../../server/index.js";
+import { GroupWatch } from "../../server/monitoring/observer.js";
 import { simulate } from "../../sim/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { DriverCluster } from "../harness/driver-cluster.js";
-import { addresses, scratch, TestNodes } from "../harness/nodes.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
+import { DriverCluster } from "../harness/sim/driver-cluster.js";
 import { until } from "../harness/waiting.js";
 
 const WAIT_MS = 15_000;

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
-import { kvraft } from "../harness/command-line.js";
-import { EtcdNodes } from "../harness/etcd-nodes.js";
-import { scratch } from "../harness/nodes.js";
-import { Program } from "../harness/processes.js";
-import { isFullSoak } from "../harness/soak.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { EtcdNodes } from "../harness/process/etcd-nodes.js";
+import { scratch } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
+import { isFullSoak } from "../harness/runner/soak.js";
 
 test("kvraft cluster names an etcd port that is taken", async () => {
   const taken = String((await EtcdNodes.start(1)).port(1));

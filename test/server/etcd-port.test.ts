@@ -10,9 +10,9 @@ import { bounded } from "../../etcd/front.js";
 import { restore } from "../../server/index.js";
 import { collect } from "../harness/backups.js";
 import { ROOT } from "../harness/documents.js";
-import { base64, EtcdNodes } from "../harness/etcd-nodes.js";
-import { callOf } from "../harness/etcd-story.js";
-import { scratch } from "../harness/nodes.js";
+import { base64, EtcdNodes } from "../harness/process/etcd-nodes.js";
+import { scratch } from "../harness/process/nodes.js";
+import { callOf } from "../harness/sim/etcd-story.js";
 import { until } from "../harness/waiting.js";
 
 interface MemberList {

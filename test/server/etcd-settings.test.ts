@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
-import { resolveNode } from "../../server/config.js";
-import { combine, unknownVariables } from "../../server/config-sources.js";
-import { advertisedUrl } from "../../server/etcd-port.js";
+import { advertisedUrl } from "../../server/assembly/etcd-port.js";
+import { resolveNode } from "../../server/config/config.js";
+import { nodeSettings } from "../../server/config/settings.js";
+import { combine, unknownVariables } from "../../server/config/sources.js";
 import { openStore } from "../../server/index.js";
-import { nodeSettings } from "../../server/settings.js";
-import { configErrorOf } from "../harness/nodes.js";
+import { configErrorOf } from "../harness/process/nodes.js";
 
 const good = { nodes: [{ id: 1, host: "127.0.0.1", port: 7001 }], myid: 1, etcdPort: 2379 };
 

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
-import { ENGINE_NAMES } from "../../server/settings.js";
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect, type KvNode, type NodeStatus } from "../../server/index.js";
-import type { Sample } from "../../server/load.js";
-import { TestNodes } from "../harness/nodes.js";
+import type { Sample } from "../../server/monitoring/rates.js";
+import { TestNodes } from "../harness/process/nodes.js";
 
 async function get(node: KvNode, path: string, method = "GET"): Promise<{ status: number; text: string }> {
   const { host, port } = node.httpAddress!;

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { TimeoutError } from "../../runtime/index.js";
-import { runLoad, type LoadPlan } from "../../tools/cli/load.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
+import { runLoad, type LoadPlan } from "../../tools/cli/cluster/load.js";
 
 const plan: LoadPlan = { mix: "mixed", seconds: 10, warmUpSeconds: 2, keys: 100, valueBytes: 5, timeoutMs: 1000 };
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
-import { kvraft } from "../harness/command-line.js";
-import { TestNodes } from "../harness/nodes.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { TestNodes } from "../harness/process/nodes.js";
 
 test("kvraft member changes a cluster without a secret, whose programs see no system group", async () => {
   const nodes = await TestNodes.prepare(2);

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
-import { planChange, type MemberRequest, type Probe } from "../../server/member-change.js";
-import type { NodeStatus } from "../../server/status.js";
-import { setTarget, SystemState, type Target } from "../../server/system-state.js";
-import { removeUser, UserStore } from "../../server/users.js";
+import { planChange, type MemberRequest, type Probe } from "../../server/membership/member-change.js";
+import { setTarget, SystemState, type Target } from "../../server/membership/system-state.js";
+import type { NodeStatus } from "../../server/protocol/status.js";
+import { removeUser, UserStore } from "../../server/users/users.js";
 
 function targetOf(count: number, generation = 1): Target {
   const ids = Array.from({ length: count }, (_, i) => i + 1);

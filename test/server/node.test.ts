@@ -3,15 +3,15 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { readConfigFile } from "../../server/config-sources.js";
 import { realRuntime, sleepOn, type Clock } from "../../runtime/index.js";
+import { readConfigFile } from "../../server/config/sources.js";
 import { connect, startNode } from "../../server/index.js";
 import type { NodeOptions, TlsConfig } from "../../server/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { addresses, scratch, TestNodes } from "../harness/nodes.js";
-import { Sum } from "../harness/sum.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { Sum } from "../harness/sim/sum.js";
 import { Authority } from "../transport/certificates.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
 
 describe("a node", () => {
   test("a single node keeps its writes across a restart", async () => {

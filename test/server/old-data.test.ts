@@ -3,11 +3,11 @@ import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { engines } from "../../server/engines.js";
+import { engines } from "../../server/group/engines.js";
 import { backupFromDirectory, PaxosClient, PaxosNode, restore, startNode, type KvNode } from "../../server/index.js";
 import { openStorage } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";
-import { freePorts, scratch } from "../harness/nodes.js";
+import { freePorts, scratch } from "../harness/process/nodes.js";
 
 // test/fixtures/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine on each
 // engine, and groups with callbacks. All have a snapshot followed by a log, several terms, and open sessions.

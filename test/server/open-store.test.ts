@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import * as deprecated from "../../kvraft/deprecated.js";
 import * as kvraft from "../../kvraft/index.js";
 import { KvraftError } from "../../runtime/index.js";
+import { ENGINE_NAMES } from "../../server/config/settings.js";
 import * as server from "../../server/index.js";
-import { ENGINE_NAMES } from "../../server/settings.js";
 import { makeNode } from "../../server/start.js";
 import { SimDisk, simulate } from "../../sim/internal.js";
-import { scratch } from "../harness/nodes.js";
-import { withNodes } from "../harness/node-story.js";
+import { scratch } from "../harness/process/nodes.js";
+import { withNodes } from "../harness/sim/node-story.js";
 
 const { connect, openStore, startNode } = server;
 

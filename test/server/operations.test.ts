@@ -1,15 +1,15 @@
 import { Command } from "commander";
 import { describe, expect, test } from "vitest";
 
+import { isFlag, sourcesOf, withDeprecatedNames } from "../../runtime/index.js";
+import { nodeSettings } from "../../server/config/settings.js";
+import { startNode } from "../../server/index.js";
+import { NodeMetrics } from "../../server/monitoring/metrics.js";
 import { addCommands } from "../../tools/cli/index.js";
 import { EXIT_OF, processOutside } from "../../tools/cli/outside.js";
-import { NodeMetrics } from "../../server/metrics.js";
-import { isFlag, sourcesOf, withDeprecatedNames } from "../../runtime/index.js";
-import { startNode } from "../../server/index.js";
-import { nodeSettings } from "../../server/settings.js";
 import { transportLimits } from "../../transport/index.js";
 import { bare, documented, readText, ROOT, tableOf, withTable } from "../harness/documents.js";
-import { scratch } from "../harness/nodes.js";
+import { scratch } from "../harness/process/nodes.js";
 
 const reference = (name: string): string => readText(`docs/reference/${name}.md`);
 
@@ -20,7 +20,7 @@ async function expectTable(name: string, title: string, rows: string[][]): Promi
 
 describe("docs/reference", () => {
   test("lists the settings with their doc comments", async () => {
-    const rows = documented(nodeSettings, "server/settings.ts").map(
+    const rows = documented(nodeSettings, "server/config/settings.ts").map(
       ({ path, flag, variable, setting, standard, meaning }) => {
         const names = [isFlag(setting) ? `\`${flag}\`` : "-", setting.help === "" ? "-" : `\`${variable}\``];
         return [`\`${path}\``, ...names, standard, meaning];

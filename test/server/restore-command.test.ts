@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { backupFromDirectory, openStore, type RestoreReport } from "../../server/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { scratch } from "../harness/nodes.js";
-import { collect } from "../harness/restores.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { scratch } from "../harness/process/nodes.js";
+import { collect } from "../harness/sim/restores.js";
 
 test("kvraft restore reads a file or a pipe, takes flags or a configuration, and refuses what is wrong", async () => {
   const folder = scratch();

@@ -1,15 +1,15 @@
 import { expect, test, vi } from "vitest";
 
-import { encode, type Disk, type Runtime } from "../../runtime/index.js";
 import { EntryType } from "../../consensus/index.js";
 import { OpKind } from "../../kvraft/index.js";
+import { encode, type Disk, type Runtime } from "../../runtime/index.js";
 import { writeBackup, type BackupEntry } from "../../server/backup/format.js";
 import { restore, type RestoreOptions } from "../../server/backup/restore.js";
 import { openStore } from "../../server/index.js";
 import { EntryKind } from "../../service/index.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { openStorage } from "../../storage/index.js";
-import { collect, EPOCH_MS, filesOf, restoreRuntime } from "../harness/restores.js";
+import { collect, EPOCH_MS, filesOf, restoreRuntime } from "../harness/sim/restores.js";
 
 const TWO = { dataDir: "/data", nodes: "1=a:7001,2=b:7001" };
 const command = (entry: unknown, term = 1): BackupEntry => [term, EntryType.command, encode(entry)];

@@ -4,10 +4,10 @@ import { describe, expect, onTestFinished, test } from "vitest";
 
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { connect, formatInspection, inspect } from "../../server/index.js";
-import { EtcdClient } from "../harness/etcd-client.js";
-import { EtcdNodes } from "../harness/etcd-nodes.js";
-import { TestNodes } from "../harness/nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
+import { EtcdClient } from "../harness/process/etcd-client.js";
+import { EtcdNodes } from "../harness/process/etcd-nodes.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { until } from "../harness/waiting.js";
 
 const REFUSAL = { status: 9, message: expect.stringMatching(/^kvraft: this store is sharded, and etcd's API needs/) };

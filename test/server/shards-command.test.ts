@@ -6,12 +6,12 @@ import { describe, expect, test } from "vitest";
 import { connect, type ShardsStatus, type ShardStatus } from "../../server/index.js";
 import { shardOf } from "../../shards/index.js";
 import { Exit } from "../../tools/cli/outside.js";
-import { describeShards } from "../../tools/cli/shards-status.js";
-import { kvraft } from "../harness/command-line.js";
-import { scratch, TestNodes } from "../harness/nodes.js";
+import { describeShards } from "../../tools/cli/shards/status.js";
 import { needs } from "../harness/platform.js";
-import { Program } from "../harness/processes.js";
-import { isFullSoak } from "../harness/soak.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { scratch, TestNodes } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
+import { isFullSoak } from "../harness/runner/soak.js";
 
 const SHARDS = 4;
 

@@ -5,17 +5,17 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
-import { combine, readConfigFile, unknownVariables } from "../../server/config-sources.js";
-import { resolveCluster, resolveNode } from "../../server/config.js";
-import { findCluster } from "../../server/find-cluster.js";
-import { nodeSettings, type NodeConfig, type WithUnits } from "../../server/settings.js";
+import { resolveCluster, resolveNode } from "../../server/config/config.js";
+import { findCluster } from "../../server/config/find-cluster.js";
+import { nodeSettings, type NodeConfig, type WithUnits } from "../../server/config/settings.js";
+import { combine, readConfigFile, unknownVariables } from "../../server/config/sources.js";
 import { commandFirst } from "../../tools/cli/index.js";
 import { duration, size } from "../../tools/cli/options.js";
 import { parseOptions } from "../../tools/demo/options.js";
 import { spellingsOf } from "../../transport/credentials.js";
 import { randomUserSecret } from "../../transport/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { scratch } from "../harness/nodes.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { scratch } from "../harness/process/nodes.js";
 
 const SECRET = "0123456789abcdef";
 const base = { nodes: [{ id: 1, host: "127.0.0.1", port: 1 }], myid: 1 };

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import { connect, type ClientOptions, type KvClient } from "../../server/index.js";
-import { addresses, TestNodes } from "../harness/nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
+import { addresses, TestNodes } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 
 const SECRET = "a secret of many bytes";
 

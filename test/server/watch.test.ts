@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
-import { describe as tableOf } from "../../tools/cli/operate.js";
-import { plots } from "../../tools/cli/watch.js";
-import { LATENCY_STEPS_MS, loadBetween, transferCommand, viewOf, type Sample } from "../../server/load.js";
 import type { GroupStatus, NodeStatus } from "../../server/index.js";
+import { LATENCY_STEPS_MS, loadBetween, transferCommand, viewOf, type Sample } from "../../server/monitoring/rates.js";
+import { plots } from "../../tools/cli/cluster/live-status.js";
+import { describe as tableOf } from "../../tools/cli/cluster/operate.js";
 
 /** Builds a sample of node `id` whose write latency histogram is `counts`. */
 function sample(id: number, group: Partial<GroupStatus>, counts: Record<number, number> = {}, pid = 1): Sample {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 
-import { type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
-import type { Replicated } from "../../service/index.js";
 import { NotLeaderError } from "../../raft/index.js";
 import { decode, encode, InvalidArgumentError } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
-import { FakeLog, rsmOn } from "../harness/fake-log.js";
-import { forSeeds } from "../harness/seeds.js";
+import type { Replicated } from "../../service/index.js";
+import { type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
+import { FakeLog, rsmOn } from "../harness/sim/fake-log.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 import { track } from "../harness/waiting.js";
 
 type CounterCommand = "inc" | "null" | "dec";

@@ -2,8 +2,9 @@ import { describe, expect, test } from "vitest";
 
 import { Persister } from "../../index.js";
 import { SnapshotBlob, MICROTASK, type Clock, type Runtime } from "../../runtime/index.js";
-import { LruMap, Linked } from "../../service/server/lru-map.js";
+import { MAX_BATCHERS } from "../../service/client/batcher-pool.js";
 import { REDIRECT_SLICE } from "../../service/client/failover.js";
+import type { Entry, Reply, StateMachine } from "../../service/index.js";
 import {
   Client,
   EntryKind,
@@ -14,13 +15,12 @@ import {
   SnapshotChunks,
   Status,
 } from "../../service/internal.js";
-import type { Entry, Reply, StateMachine } from "../../service/index.js";
-import { MAX_BATCHERS } from "../../service/client/batcher-pool.js";
-import { SLICE_WORK } from "../../service/server/query-slices.js";
+import { LruMap, Linked } from "../../service/server/lru-map.js";
 import { QueryHandler } from "../../service/server/queries.js";
+import { SLICE_WORK } from "../../service/server/query-slices.js";
 import { SessionQueue, WAKE_SLICE } from "../../service/server/session-queue.js";
 import { simulate } from "../../sim/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
 const never = (): Promise<never> => new Promise(() => {});

@@ -4,9 +4,9 @@ import type { ClientEnd } from "../../labrpc/index.js";
 import { decode, encode, type Runtime } from "../../runtime/index.js";
 import { Client, EntryKind, Sessions, startService } from "../../service/index.js";
 import type { ApplyContext, Entry, ReplicatedService, StateMachine } from "../../service/index.js";
-import { ENGINES } from "../../tools/labs/subjects.js";
-import { forSeeds } from "../harness/seeds.js";
 import { ServiceCluster, type NodeContext } from "../../tools/labs/service-cluster.js";
+import { ENGINES } from "../../tools/labs/subjects.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 import { eventually, track } from "../harness/waiting.js";
 
 type LockCommand = readonly [what: "take" | "leave", lock: string, owner: string];

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { makeClerk } from "../../kvraft/index.js";
 import { joinGroups, leaveGroups, shardOf } from "../../shards/index.js";
-import { SHARDS, shardStory } from "../harness/shard-story.js";
+import { SHARDS, shardStory } from "../harness/sim/shard-story.js";
 
 const codeOf = (promise: Promise<unknown>) =>
   promise.then(

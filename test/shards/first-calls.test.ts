@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 
 import { Clerks } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/index.js";
-import { createMap, firstConfig, joinGroups, makeMapClerk, makeRouter } from "../../shards/internal.js";
 import { ShardController } from "../../shards/index.js";
-import { shardStory } from "../harness/shard-story.js";
+import { createMap, firstConfig, joinGroups, makeMapClerk, makeRouter } from "../../shards/internal.js";
+import { shardStory } from "../harness/sim/shard-story.js";
 
 describe("the first call of a clerk", () => {
   test(

@@ -6,7 +6,7 @@ import { folderOf, shardOf } from "../../shards/index.js";
 import { GroupStore, MAP_SHARD, ShardKind } from "../../shards/internal.js";
 import { isShardCommand, isShardQuery } from "../../shards/protocol.js";
 import { emptySnapshot, Export } from "../../shards/server/transfer.js";
-import { SHARDS, shardStory } from "../harness/shard-story.js";
+import { SHARDS, shardStory } from "../harness/sim/shard-story.js";
 
 const ME = ["store", "a"];
 const copies = (chunks: Iterable<Uint8Array>) => Array.from(chunks, (chunk) => Uint8Array.from(chunk));

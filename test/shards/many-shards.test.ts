@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import { firstConfig, moveShard, shardOf } from "../../shards/index.js";
-import { forSeeds } from "../harness/seeds.js";
-import { ShardScene } from "../harness/shard-story.js";
+import { forSeeds } from "../harness/sim/seeds.js";
+import { ShardScene } from "../harness/sim/shard-story.js";
 
 const COUNT = 1024;
 

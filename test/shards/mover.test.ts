@@ -4,7 +4,7 @@ import { makeClerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { firstConfig, joinGroups, leaveGroups, shardOf, ShardController } from "../../shards/index.js";
 import { ShardKind } from "../../shards/internal.js";
-import { SHARDS, shardStory, type ShardScene, type Tap } from "../harness/shard-story.js";
+import { SHARDS, shardStory, type ShardScene, type Tap } from "../harness/sim/shard-story.js";
 
 /** Small log entries make a shard travel in many parts. */
 const inParts = () => ({ config: { maxEntryBytes: 1000 } });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { shardStory } from "../harness/shard-story.js";
+import { shardStory } from "../harness/sim/shard-story.js";
 
 const ROUNDS = 3;
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { joinGroups, leaveGroups } from "../../shards/index.js";
 import { ShardKind } from "../../shards/internal.js";
-import { shardStory, type Tap } from "../harness/shard-story.js";
+import { shardStory, type Tap } from "../harness/sim/shard-story.js";
 
 const losesDrops: Tap = (_group, method, args, send) =>
   method.endsWith(".Request") && args[3][0]?.[0] === ShardKind.drop ? Promise.resolve(null) : send();

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { checkLinearizable, HistoryError, HistoryRecorder, parseHistory, toJsonLines } from "../../sim/index.js";
 import type { HistoryEvent } from "../../sim/index.js";
-import { kvraft } from "../harness/command-line.js";
+import { kvraft } from "../harness/process/command-line.js";
 
 const invoke = { process: 0, type: "invoke", f: "put", key: "x", value: "1", time: 0 } as const;
 const line = (event: object): string => JSON.stringify({ ...invoke, ...event });

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
 import { makeClerk, startKVServer, type KVServer } from "../../kvraft/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { checkLinearizable, HistoryRecorder, parseHistory, toJsonLines } from "../../sim/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue, Reason } from "../../sim/index.js";
-import { forSeeds } from "../harness/seeds.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { forSeeds } from "../harness/sim/seeds.js";
 import { explainsRevisions, revisedHistory, spoilRevisions } from "./revision-data.js";
 
 /** An operation: what it asks, what it heard, and when. Without a revision it never had an answer. */

@@ -7,7 +7,7 @@ import { pairOperations } from "../../sim/checker/operations.js";
 import { Shrinker } from "../../sim/checker/shrink.js";
 import { checkLinearizable, type CheckOptions, type HistoryEvent } from "../../sim/index.js";
 import { main } from "../../tools/cli/main.js";
-import { kvraft, type Outcome } from "../harness/command-line.js";
+import { kvraft, type Outcome } from "../harness/process/command-line.js";
 
 const check = (history: string | Buffer, ...flags: string[]): Promise<Outcome> =>
   kvraft(["check", "-", ...flags], {}, { input: new Uint8Array(Buffer.from(history)) });

@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { nodeDisk, openStorage } from "../../storage/index.js";
-import { scratch } from "../harness/nodes.js";
 import { needs, pretendPlatform } from "../harness/platform.js";
+import { scratch } from "../harness/process/nodes.js";
 
 const OTHER = "lock-4242-0123456789ab.sock";
 

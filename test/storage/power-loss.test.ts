@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { soakCount } from "../harness/runner/soak.js";
 import { noMarks, runBoots, type BootsOptions, type Marks } from "./boots.js";
 import {
   ackBeforeSync,
@@ -13,7 +14,6 @@ import {
   tailOverwritten,
   writesAndSyncsAtOnce,
 } from "./bugs.js";
-import { soakCount } from "../harness/soak.js";
 
 /** Runs seeds until `boots` boots have completed. STORAGE_SEED replays one. A failure names its seed. */
 async function survive(boots: number, firstSeed: number, options: BootsOptions): Promise<Marks> {

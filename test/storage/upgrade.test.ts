@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import { EntryType } from "../../consensus/index.js";
-import { engines } from "../../server/engines.js";
 import { SnapshotBlob } from "../../runtime/index.js";
+import { engines } from "../../server/group/engines.js";
 
 // Version 0.1 identified servers by their index in the node list, and its ballots depended on the number of nodes.
 const IDS = [3, 5, 9];

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import { TimeoutError } from "../../runtime/index.js";
-import { clerkStory } from "../harness/clerk-story.js";
-import { append, logStory, register, write } from "../harness/log-story.js";
+import { clerkStory } from "../harness/sim/clerk-story.js";
+import { append, logStory, register, write } from "../harness/sim/log-story.js";
 import { track } from "../harness/waiting.js";
 
 test("a client that times out learns that the outcome is unknown, and its write is visible later", () =>

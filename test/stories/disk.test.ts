@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
-import { kvOf, nodeStory } from "../harness/node-story.js";
-import { FIRST_SEGMENT, snapshotAt, storageStory } from "../harness/storage-story.js";
-import { Story } from "../harness/story.js";
+import { FIRST_SEGMENT, snapshotAt, storageStory } from "../harness/core/storage-story.js";
+import { Story } from "../harness/core/story.js";
+import { kvOf, nodeStory } from "../harness/sim/node-story.js";
 
 test("a server without peers acknowledges only durable entries", () => {
   // Its disk is slow when two commands come.

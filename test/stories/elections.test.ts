@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
 import type { RequestVoteReply } from "../../raft/core/index.js";
-import { requestVote, terms } from "../harness/core-messages.js";
-import { kvOf, nodeStory } from "../harness/node-story.js";
-import { logs, Story } from "../harness/story.js";
+import { requestVote, terms } from "../harness/core/core-messages.js";
+import { logs, Story } from "../harness/core/story.js";
+import { kvOf, nodeStory } from "../harness/sim/node-story.js";
 
 const NO_PREVOTE = { config: { preVote: false } };
 

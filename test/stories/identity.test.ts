@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import type { KvraftError } from "../../runtime/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
-import { kvOf, nodeStory, withNodes } from "../harness/node-story.js";
+import { kvOf, nodeStory, withNodes } from "../harness/sim/node-story.js";
 
 /** Nodes 2 and 3 stop, in each of their groups, because their data are not those that node 1 knows. */
 async function refuseBoth(cluster: NodeCluster): Promise<void> {

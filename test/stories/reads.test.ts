@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import type { ReplicaConfig } from "../../raft/core/index.js";
-import { Story } from "../harness/story.js";
+import { Story } from "../harness/core/story.js";
 
 /** Server 0 leads and has committed an entry of its term, which everybody knows. */
 function serving(config: Partial<ReplicaConfig> = {}): Story {

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import { RefusedMessageError } from "../../raft/core/index.js";
-import { appendEntries, entriesFrom } from "../harness/core-messages.js";
-import { logs, Story } from "../harness/story.js";
+import { appendEntries, entriesFrom } from "../harness/core/core-messages.js";
+import { logs, Story } from "../harness/core/story.js";
 
 test("a shorter append that arrives late does not truncate the log", () => {
   // Leader 0 sends one entry to server 1, and the message is slow; it is sent again with two more.

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
-import { bytes, installSnapshot } from "../harness/core-messages.js";
-import { append, logStory, register, remove, write } from "../harness/log-story.js";
-import { row, snapshotAt, storageStory } from "../harness/storage-story.js";
-import { Story } from "../harness/story.js";
 import { SnapshotBlob } from "../../runtime/index.js";
+import { bytes, installSnapshot } from "../harness/core/core-messages.js";
+import { row, snapshotAt, storageStory } from "../harness/core/storage-story.js";
+import { Story } from "../harness/core/story.js";
+import { append, logStory, register, remove, write } from "../harness/sim/log-story.js";
 
 test("a leader that has only a snapshot catches up an empty follower", () => {
   // Leader 0 has committed with server 2 and put its whole log into a snapshot; server 1 has nothing.

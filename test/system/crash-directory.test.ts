@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { expect } from "vitest";
 
-import { crashTest, type Scene } from "../harness/crash-story.js";
+import { crashTest, type Scene } from "../harness/process/crash-story.js";
 import { within } from "../harness/waiting.js";
 
 const TIMEOUT_MS = 300;

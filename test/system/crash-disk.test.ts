@@ -1,10 +1,10 @@
 import { beforeEach, expect } from "vitest";
 
-import { DEFAULT_ENGINE } from "../../server/settings.js";
-import { crashTest, type Scene } from "../harness/crash-story.js";
-import { smallDisks, type SmallDisk } from "../harness/small-disks.js";
-import { SOAK_ENGINES } from "../harness/soak.js";
+import { DEFAULT_ENGINE } from "../../server/config/settings.js";
 import { needs } from "../harness/platform.js";
+import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { smallDisks, type SmallDisk } from "../harness/process/small-disks.js";
+import { SOAK_ENGINES } from "../harness/runner/soak.js";
 
 beforeEach(() => needs("linux"));
 

@@ -2,9 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { expect } from "vitest";
 
-import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
-import { crashTest, type Scene } from "../harness/crash-story.js";
-import { soakCount } from "../harness/soak.js";
+import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
+import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { soakCount } from "../harness/runner/soak.js";
 
 // SIGKILL ends a process between any two instructions, but its writes stay in the page cache, so these tests would pass
 // without a single sync. The tests in test/storage cover power loss, on a simulated disk that loses, tears and reorders

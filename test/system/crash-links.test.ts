@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Random } from "../../runtime/index.js";
-import { crashTest, type Scene } from "../harness/crash-story.js";
+import { crashTest, type Scene } from "../harness/process/crash-story.js";
 
 const TIMEOUT_MS = 300;
 /** Longer than the longest election timeout, so that a fault has time to take full effect. */

@@ -2,10 +2,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { beforeEach, expect } from "vitest";
 
-import type { EngineName } from "../../server/settings.js";
+import type { EngineName } from "../../server/config/settings.js";
 import { transportLimits } from "../../transport/limits.js";
-import { crashTest, type Scene } from "../harness/crash-story.js";
 import { needs } from "../harness/platform.js";
+import { crashTest, type Scene } from "../harness/process/crash-story.js";
 
 beforeEach(() => needs("signals"));
 

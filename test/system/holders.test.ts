@@ -5,14 +5,14 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { Links } from "../../bench/links.js";
 import { SeededRandom } from "../../runtime/index.js";
-import type { Orders, Use } from "../harness/holder.js";
-import { addresses } from "../harness/nodes.js";
-import { ProcessCluster } from "../harness/process-cluster.js";
+import type { Orders, Use } from "../harness/process/holder.js";
+import { addresses } from "../harness/process/nodes.js";
+import { ProcessCluster } from "../harness/process/process-cluster.js";
+import { soakCount } from "../harness/runner/soak.js";
 import { until } from "../harness/waiting.js";
-import { soakCount } from "../harness/soak.js";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-const SCRIPT = fileURLToPath(new URL("../harness/holder.js", import.meta.url)).replace(ROOT, `${ROOT}build/`);
+const SCRIPT = fileURLToPath(new URL("../harness/process/holder.js", import.meta.url)).replace(ROOT, `${ROOT}build/`);
 
 const PROCESSES = soakCount(10);
 const HOLDERS = 100 * PROCESSES;
@@ -99,7 +99,7 @@ test(
   `${HOLDERS} holders in ${PROCESSES} processes, while leaders and holders are killed`,
   { timeout: LIMIT_MS + 20_000 },
   async () => {
-    execFileSync(process.execPath, ["scripts/build.mjs", "build", "test/harness/holder.ts"], {
+    execFileSync(process.execPath, ["scripts/build.mjs", "build", "test/harness/process/holder.ts"], {
       cwd: ROOT,
       stdio: "ignore",
     });

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 
 import { expect, test } from "vitest";
 
-import { scratch, TestNodes } from "../harness/nodes.js";
+import { scratch, TestNodes } from "../harness/process/nodes.js";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 

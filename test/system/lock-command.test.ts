@@ -4,10 +4,10 @@ import { text } from "node:stream/consumers";
 
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 
-import { kvraft } from "../harness/command-line.js";
-import { TestNodes } from "../harness/nodes.js";
-import { BUNDLED_PROGRAM } from "../harness/processes.js";
 import { needs } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { TestNodes } from "../harness/process/nodes.js";
+import { BUNDLED_PROGRAM } from "../harness/process/processes.js";
 
 let nodes: TestNodes;
 let environment: Record<string, string>;

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
-import { addresses } from "../harness/nodes.js";
-import { Operator, STEP_MS } from "../harness/operator.js";
-import { ProcessCluster } from "../harness/process-cluster.js";
-import type { Program } from "../harness/processes.js";
-import { isFullSoak, SOAK_ENGINES } from "../harness/soak.js";
-import { SteadyClient } from "../harness/steady-client.js";
+import { addresses } from "../harness/process/nodes.js";
+import { Operator, STEP_MS } from "../harness/process/operator.js";
+import { ProcessCluster } from "../harness/process/process-cluster.js";
+import type { Program } from "../harness/process/processes.js";
+import { SteadyClient } from "../harness/process/steady-client.js";
+import { isFullSoak, SOAK_ENGINES } from "../harness/runner/soak.js";
 import { until, within } from "../harness/waiting.js";
 
 const MACHINES = 9;

@@ -8,9 +8,9 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { connect } from "../../server/index.js";
 import { lossy, MAX_BACKLOG, nonBlocking } from "../../tools/cli/output.js";
-import { addresses, scratch } from "../harness/nodes.js";
 import { needs, pretendPlatform } from "../harness/platform.js";
-import { PROGRAM } from "../harness/processes.js";
+import { addresses, scratch } from "../harness/process/nodes.js";
+import { PROGRAM } from "../harness/process/processes.js";
 
 test("a stalled reader costs bounded memory, and learns how many lines it missed", () => {
   const read: string[] = [];

@@ -4,10 +4,10 @@ import { delimiter, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import type { Lock } from "../../kvraft/index.js";
-import { runUnder, Signals } from "../../tools/cli/locked-command.js";
-import { Supervisor } from "../../tools/cli/supervisor.js";
-import { scratch } from "../harness/nodes.js";
+import { Supervisor } from "../../tools/cli/cluster/supervisor.js";
+import { runUnder, Signals } from "../../tools/cli/keys/locked-command.js";
 import { isWindows, needs, pretendPlatform } from "../harness/platform.js";
+import { scratch } from "../harness/process/nodes.js";
 
 function run(command: readonly string[], signal = new AbortController().signal): Promise<number> {
   const signals = new Signals();

@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { connect, type KvClient } from "../../server/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { addresses, scratch } from "../harness/nodes.js";
-import { PROGRAM, Program, type Json } from "../harness/processes.js";
 import { isWindows, needs } from "../harness/platform.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses, scratch } from "../harness/process/nodes.js";
+import { PROGRAM, Program, type Json } from "../harness/process/processes.js";
 
 function isAlive(pid: number): boolean {
   try {

@@ -5,9 +5,9 @@ import { expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { shardOf } from "../../shards/index.js";
-import { kvraft } from "../harness/command-line.js";
-import { addresses } from "../harness/nodes.js";
-import { ProcessCluster } from "../harness/process-cluster.js";
+import { kvraft } from "../harness/process/command-line.js";
+import { addresses } from "../harness/process/nodes.js";
+import { ProcessCluster } from "../harness/process/process-cluster.js";
 import { until, within } from "../harness/waiting.js";
 
 const SHARDS = 4;

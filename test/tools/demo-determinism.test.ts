@@ -2,8 +2,8 @@ import { expect, test } from "vitest";
 
 import { runDemo } from "../../tools/demo/run.js";
 import { PASSING_FAULTS } from "../../tools/sweep/index.js";
-import { FakeOutside } from "../harness/fake-outside.js";
-import { soakCount } from "../harness/soak.js";
+import { FakeOutside } from "../harness/process/fake-outside.js";
+import { soakCount } from "../harness/runner/soak.js";
 
 const ANSI = new RegExp(`${String.fromCodePoint(0x1b)}\\[[0-9;?]*[A-Za-z]`);
 

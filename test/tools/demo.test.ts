@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 
+import type { ReplicaStatus, Role } from "../../consensus/index.js";
+import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
 import { EventLog, type ActiveFault } from "../../tools/demo/event-log.js";
 import { parseOptions, UsageExit, type DemoOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
 import { summarize } from "../../tools/demo/summary.js";
 import { renderFrame, statusLine, type Frame } from "../../tools/demo/view.js";
-import type { ReplicaStatus, Role } from "../../consensus/index.js";
-import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
 import {
   generateShow,
   PASSING_FAULTS,
@@ -15,7 +15,7 @@ import {
   type Outcome,
   type ServerView,
 } from "../../tools/sweep/index.js";
-import { FakeOutside } from "../harness/fake-outside.js";
+import { FakeOutside } from "../harness/process/fake-outside.js";
 
 const ESC = "\x1b";
 const ANSI = new RegExp(`${ESC}\\[[0-9;?]*[A-Za-z]`, "g");

@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 
 import { contentOf, servePage } from "../../tools/cli/play.js";
 import { lessonNames } from "../../tools/inspector/index.js";
-import { kvraft } from "../harness/command-line.js";
+import { kvraft } from "../harness/process/command-line.js";
 
 test("the page has all lessons, introductory ones first, and opens the requested one", () => {
   expect(Object.keys(contentOf().lessons).slice(0, 3)).toEqual(["first-election", "split-vote", "write"]);

@@ -7,16 +7,16 @@ import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { encode, SeededRandom } from "../../runtime/index.js";
+import { groupServices } from "../../server/protocol/group-routes.js";
+import { FairQueue } from "../../transport/fair-queue.js";
 import { FrameDecoder, FrameKind } from "../../transport/frames.js";
 import { decodeChallenge, PROTOCOL_VERSION } from "../../transport/handshake.js";
-import { groupServices } from "../../server/group-routes.js";
 import { Session } from "../../transport/session.js";
 import type { SessionHost } from "../../transport/session.js";
 import { resolveEndpoint } from "../../transport/settings.js";
-import { FairQueue } from "../../transport/fair-queue.js";
+import { soakCount } from "../harness/runner/soak.js";
 import { strangeBytes } from "../properties/strange-bytes.js";
 import { CLUSTER, runtime, serverOf, World } from "./world.js";
-import { soakCount } from "../harness/soak.js";
 
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc") as () => void;

@@ -4,11 +4,11 @@ import type { AddressInfo, Socket } from "node:net";
 import { TcpProxy } from "../../bench/tcp-proxy.js";
 import { makeService, Server } from "../../labrpc/index.js";
 import type { Handler } from "../../labrpc/index.js";
+import { FrameDecoder } from "../../transport/frames.js";
 import { connectTo, listen } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, Logger, TcpEnd, TransportServer } from "../../transport/index.js";
-import { FrameDecoder } from "../../transport/frames.js";
-import { freePorts } from "../harness/nodes.js";
-import { stallFreeRuntime } from "../harness/stalls.js";
+import { freePorts } from "../harness/process/nodes.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 
 export const runtime = stallFreeRuntime();
 export const CLUSTER = "test-cluster";

@@ -2,7 +2,7 @@ import { Option, type Command } from "commander";
 
 import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } from "../../runtime/index.js";
 import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
-import { expandHome } from "../../server/typed-files.js";
+import { expandHome } from "../../server/config/typed-files.js";
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
 

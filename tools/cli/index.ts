@@ -8,21 +8,21 @@ type Add = (program: Command, outside: Outside) => void;
 const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] = [
   ["play", async () => (await import("./play.js")).playCommand],
   ["check", async () => (await import("./check.js")).checkCommand],
-  ["sweep", async () => (await import("./sweep.js")).sweepCommand],
-  ["cluster", async () => (await import("./cluster.js")).clusterCommand],
+  ["sweep", async () => (await import("./sweep/sweep.js")).sweepCommand],
+  ["cluster", async () => (await import("./cluster/cluster.js")).clusterCommand],
   ["serve", loadServe],
-  ["get put set append del delete rm cas", async () => (await import("./store.js")).storeCommands],
-  ["list watch txn", async () => (await import("./keys.js")).keyCommands],
-  ["lock elect", async () => (await import("./lock.js")).lockCommands],
-  ["status transfer snapshot", async () => (await import("./operate.js")).operateCommands],
-  ["member", async () => (await import("./member.js")).memberCommand],
-  ["shards", async () => (await import("./shards.js")).shardsCommand],
-  ["user", async () => (await import("./user.js")).userCommand],
-  ["backup", async () => (await import("./backup.js")).backupCommand],
-  ["restore", async () => (await import("./restore.js")).restoreCommand],
+  ["get put set append del delete rm cas", async () => (await import("./keys/store.js")).storeCommands],
+  ["list watch txn", async () => (await import("./keys/keys.js")).keyCommands],
+  ["lock elect", async () => (await import("./keys/lock.js")).lockCommands],
+  ["status transfer snapshot", async () => (await import("./cluster/operate.js")).operateCommands],
+  ["member", async () => (await import("./cluster/member.js")).memberCommand],
+  ["shards", async () => (await import("./shards/shards.js")).shardsCommand],
+  ["user", async () => (await import("./cluster/user.js")).userCommand],
+  ["backup", async () => (await import("./backup/backup.js")).backupCommand],
+  ["restore", async () => (await import("./backup/restore.js")).restoreCommand],
   ["lab", async () => (await import("./lab.js")).labCommand],
-  ["inspect", async () => (await import("./inspect.js")).inspectCommand],
-  ["bench", async () => (await import("./bench.js")).benchCommand],
+  ["inspect", async () => (await import("./backup/inspect.js")).inspectCommand],
+  ["bench", async () => (await import("./cluster/bench.js")).benchCommand],
   ["completion", loadCompletion],
 ];
 
@@ -51,7 +51,7 @@ export function commandFirst(argv: readonly string[]): readonly string[] {
 async function loadServe(): Promise<Add> {
   await import("../../transport/index.js");
   await import("../../kvraft/internal.js");
-  return (await import("./serve.js")).serveCommand;
+  return (await import("./cluster/serve.js")).serveCommand;
 }
 
 async function loadCompletion(): Promise<Add> {

@@ -1,4 +1,4 @@
-import type { LogLevel } from "../../server/settings.js";
+import type { LogLevel } from "../../server/config/settings.js";
 import type { Logger } from "../../transport/index.js";
 import { visible } from "./visible.js";
 

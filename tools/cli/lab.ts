@@ -3,13 +3,13 @@ import { dirname, join, resolve } from "node:path";
 
 import type { Command } from "commander";
 
-import { compileProgram, CompileError } from "../labs/own/compile.js";
-import { TestProcess } from "../labs/own/process.js";
-import { createProject } from "../labs/own/project.js";
-import { NEEDS, type Needs } from "../labs/own/subject.js";
-import { chooseTests, OWN_SUITES, partsAfter, type Chosen } from "../labs/own/tests.js";
-import { SUITES } from "../labs/suites/index.js";
 import { InvalidArgumentError, setting, integer, boolean, type Resolved } from "../../runtime/index.js";
+import { compileProgram, CompileError } from "../labs/student/compile.js";
+import { TestProcess } from "../labs/student/process.js";
+import { createProject } from "../labs/student/project.js";
+import { NEEDS, type Needs } from "../labs/student/subject.js";
+import { chooseTests, OWN_SUITES, partsAfter, type Chosen } from "../labs/student/tests.js";
+import { SUITES } from "../labs/suites/index.js";
 import { addCommand, readFlags } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 

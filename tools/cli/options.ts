@@ -1,10 +1,10 @@
 import type { Command } from "commander";
 
-import { nonEmpty, setting, integer, TimeoutError, type Check, type Settings } from "../../runtime/index.js";
-import { connect, type KvClient } from "../../server/connect.js";
-import { CLUSTER_FILE, findCluster } from "../../server/find-cluster.js";
-import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/settings.js";
 import { CrossFolderError, type Waiting } from "../../kvraft/internal.js";
+import { nonEmpty, setting, integer, TimeoutError, type Check, type Settings } from "../../runtime/index.js";
+import { CLUSTER_FILE, findCluster } from "../../server/config/find-cluster.js";
+import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/config/settings.js";
+import { connect, type KvClient } from "../../server/connect.js";
 import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { visible } from "./visible.js";

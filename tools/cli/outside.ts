@@ -1,9 +1,9 @@
 import { buffer } from "node:stream/consumers";
 
 import { KvraftError } from "../../runtime/index.js";
-import type { Environment } from "../../server/config-sources.js";
-import { lossy, nonBlocking, writeFully } from "./output.js";
+import type { Environment } from "../../server/config/sources.js";
 import { jsonLogger } from "./json-logger.js";
+import { lossy, nonBlocking, writeFully } from "./output.js";
 import { visible } from "./visible.js";
 
 /** A command's access to its process: environment, standard streams and exit code. Tests pass their own. */

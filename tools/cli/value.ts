@@ -1,9 +1,9 @@
 import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 
-import { boolean, InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js";
 import type { Value } from "../../kvraft/internal.js";
-import { decodeText } from "../../server/typed-files.js";
+import { boolean, InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js";
+import { decodeText } from "../../server/config/typed-files.js";
 import { readFlags, warn, type Texts } from "./command.js";
 import type { Outside } from "./outside.js";
 

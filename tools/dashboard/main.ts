@@ -1,7 +1,14 @@
+import type { ClientFlags } from "../../server/config/client-flags.js";
+import {
+  loadBetween,
+  transferCommand,
+  viewOf,
+  type Load,
+  type NodeView,
+  type Sample,
+} from "../../server/monitoring/rates.js";
 import { byId, el, fill } from "../inspector/page/dom.js";
 import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
-import type { ClientFlags } from "../../server/client-flags.js";
-import { loadBetween, transferCommand, viewOf, type Load, type NodeView, type Sample } from "../../server/load.js";
 import { plot } from "./plot.js";
 import { learnersOf, roleOf } from "./roles.js";
 

@@ -1,4 +1,4 @@
-import type { NodeView } from "../../server/load.js";
+import type { NodeView } from "../../server/monitoring/rates.js";
 
 /**
  * Returns the ids of a group's learners. It trusts the node that has committed most, because a learner that is still copying data

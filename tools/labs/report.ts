@@ -6,9 +6,9 @@ import { describeData } from "../../sim/internal.js";
 import { hintsOf } from "./hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
 import { LabError } from "./lab.js";
-import type { Place } from "./own/evaluate.js";
 import { PROMISES, type Promised } from "./promises.js";
 import { replyOf } from "./recording.js";
+import type { Place } from "./student/evaluate.js";
 
 /** Messages that a report lists: the last ones that differ. */
 const MOST_MESSAGES = 8;

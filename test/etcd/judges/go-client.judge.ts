@@ -6,8 +6,8 @@ import { join } from "node:path";
 
 import { beforeAll, expect, test } from "vitest";
 
-import { freePorts } from "../../harness/nodes.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { freePorts } from "../../harness/process/nodes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { etcdSources, goVariables, program } from "./programs.js";
 

@@ -6,8 +6,8 @@ import { delimiter, join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
-import { freePorts } from "../../harness/nodes.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { freePorts } from "../../harness/process/nodes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { Authority } from "../../transport/certificates.js";
 import { Child, eventually, program, run, scratchDirectory } from "./harness.js";
 import { etcdSources, goVariables, pythonWith } from "./programs.js";

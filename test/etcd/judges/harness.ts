@@ -3,8 +3,8 @@
 import { join } from "node:path";
 
 import type { NodeAddress } from "../../../server/index.js";
-import { addresses, freePorts } from "../../harness/nodes.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { addresses, freePorts } from "../../harness/process/nodes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { Child, eventually, scratchDirectory } from "./children.js";
 import { program } from "./programs.js";
 

@@ -2,7 +2,7 @@ import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { freePorts } from "../../harness/nodes.js";
+import { freePorts } from "../../harness/process/nodes.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { program } from "./programs.js";
 

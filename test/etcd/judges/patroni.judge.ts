@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 
-import { freePorts } from "../../harness/nodes.js";
+import { freePorts } from "../../harness/process/nodes.js";
 import { Child, Cluster, eventually, gateway, run, scratchDirectory } from "./harness.js";
 import { program, pythonWith } from "./programs.js";
 

@@ -8,8 +8,8 @@ import type { EtcdOp, EtcdStep, Int64, KVServer, StoreClient, Value } from "../.
 import type { Runtime } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/index.js";
 import { Memory } from "../../../transport/index.js";
-import { callOf } from "../../harness/etcd-story.js";
-import { forSeeds } from "../../harness/seeds.js";
+import { callOf } from "../../harness/sim/etcd-story.js";
+import { forSeeds } from "../../harness/sim/seeds.js";
 
 export const putStep = (key: string, value: Value = "v", lease: Int64 = 0): EtcdStep => [
   StepKind.put,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
 import { RangeTree, type Range } from "../../../etcd/watch/range-tree.js";
-import { forSeeds } from "../../harness/seeds.js";
-import { isFullSoak } from "../../harness/soak.js";
+import { isFullSoak } from "../../harness/runner/soak.js";
+import { forSeeds } from "../../harness/sim/seeds.js";
 import { ALL, Client, deleteStep, nodeStory, put, putStep, txn, type Node } from "./harness.js";
 
 const MANY = isFullSoak ? 100_000 : 12_000;

@@ -9,8 +9,8 @@ import type { WriteOp } from "../../../kvraft/commands.js";
 import { OpKind, type EtcdOp } from "../../../kvraft/internal.js";
 import type { Random } from "../../../runtime/index.js";
 import { Memory } from "../../../transport/index.js";
-import { etcdStory } from "../../harness/etcd-story.js";
-import { isFullSoak } from "../../harness/soak.js";
+import { isFullSoak } from "../../harness/runner/soak.js";
+import { etcdStory } from "../../harness/sim/etcd-story.js";
 import { Client, deleteStep, nodeStory, putStep, txn } from "./harness.js";
 
 const KEYS = ["a", "a/1", "a/2", "a0", "b", "b/100", "b/500", "c", "cc", "d"];

@@ -5,7 +5,7 @@ import { FilterType } from "../../../etcd/messages.js";
 import { watchService } from "../../../etcd/watch/index.js";
 import { OpKind } from "../../../kvraft/internal.js";
 import { Memory } from "../../../transport/index.js";
-import { callOf, etcdStory } from "../../harness/etcd-story.js";
+import { callOf, etcdStory } from "../../harness/sim/etcd-story.js";
 import { ALL, Client, deleteStep, nodeStory, put, putStep, txn } from "./harness.js";
 
 describe("a watch stream", () => {

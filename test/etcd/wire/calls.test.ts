@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { etcdError, EtcdError } from "../../../etcd/errors.js";
 import type { Call, Credentials } from "../../../etcd/rpc.js";
 import { METHODS } from "../../../etcd/wire/methods.js";
-import { PROTOCOLS } from "../../harness/etcd-client.js";
-import { callOf } from "../../harness/etcd-story.js";
+import { PROTOCOLS } from "../../harness/process/etcd-client.js";
+import { callOf } from "../../harness/sim/etcd-story.js";
 import { header, serve, until } from "./stubs.js";
 
 describe.each(PROTOCOLS)("calls over %s", (protocol) => {

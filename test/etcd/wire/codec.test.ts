@@ -12,8 +12,8 @@ import { encodeFrame } from "../../../etcd/wire/protobuf-encode.js";
 import { Kind, TYPES, type Field, type Message, type Type } from "../../../etcd/wire/schema.js";
 import { SLICE_WORK, type Slices } from "../../../etcd/wire/slices.js";
 import { MAX_TXN_DEPTH, MAX_TXN_STEPS } from "../../../kvraft/internal.js";
-import { joined, NO_LIMITS } from "../../harness/etcd-client.js";
-import { isFullSoak } from "../../harness/soak.js";
+import { joined, NO_LIMITS } from "../../harness/process/etcd-client.js";
+import { isFullSoak } from "../../harness/runner/soak.js";
 
 const RUNS = { seed: 31, numRuns: isFullSoak ? 3000 : 60 };
 const TOO_MANY = "etcdserver: too many operations in txn request";

@@ -8,7 +8,7 @@ import { WIRE_LIMITS } from "../../../etcd/wire/index.js";
 import { CALL_BYTES, CONNECTION_BYTES } from "../../../etcd/wire/limits.js";
 import { Pacer, SLICE_WORK } from "../../../etcd/wire/slices.js";
 import { Memory } from "../../../transport/index.js";
-import { PROTOCOLS } from "../../harness/etcd-client.js";
+import { PROTOCOLS } from "../../harness/process/etcd-client.js";
 import { header, serve, until, type Served } from "./stubs.js";
 
 const TOO_MANY = { status: 8, message: "etcdserver: too many requests" };

@@ -4,8 +4,8 @@ import type { Call, Inbound, Outbound, Services } from "../../../etcd/rpc.js";
 import { listen, type ListenOptions } from "../../../etcd/wire/index.js";
 import { realRuntime, type Clock } from "../../../runtime/index.js";
 import { Memory, silentLogger } from "../../../transport/index.js";
-import { EtcdClient, type EtcdClientOptions } from "../../harness/etcd-client.js";
-import { callOf } from "../../harness/etcd-story.js";
+import { EtcdClient, type EtcdClientOptions } from "../../harness/process/etcd-client.js";
+import { callOf } from "../../harness/sim/etcd-story.js";
 
 export const header = { revision: 5 };
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 
 import type { Credentials } from "../../../etcd/rpc.js";
-import { PROTOCOLS } from "../../harness/etcd-client.js";
-import { callOf } from "../../harness/etcd-story.js";
+import { PROTOCOLS } from "../../harness/process/etcd-client.js";
+import { callOf } from "../../harness/sim/etcd-story.js";
 import { Authority } from "../../transport/certificates.js";
 import { serve } from "./stubs.js";
 

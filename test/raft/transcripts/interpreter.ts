@@ -1,11 +1,11 @@
 import type { Effect, ReplicaConfig, Reply, Request } from "../../../raft/core/index.js";
-import { CoreCluster } from "../../harness/core-cluster.js";
-import type { Disk } from "../../harness/core-disks.js";
-import { terms } from "../../harness/core-messages.js";
-import type { Sight } from "../../harness/core-node.js";
-import { fits, isRequest, type Match, type Packet } from "../../harness/core-packets.js";
-import type { Command } from "./transcript.js";
+import { CoreCluster } from "../../harness/core/core-cluster.js";
+import type { Disk } from "../../harness/core/core-disks.js";
+import { terms } from "../../harness/core/core-messages.js";
+import type { Sight } from "../../harness/core/core-node.js";
+import { fits, isRequest, type Match, type Packet } from "../../harness/core/core-packets.js";
 import { diskText, logsPicture, messageText, roleText, writeText } from "./format.js";
+import type { Command } from "./transcript.js";
 
 const KINDS: Readonly<Record<string, readonly Packet["message"]["type"][]>> = {
   votes: ["requestVote", "requestVoteReply"],

@@ -5,14 +5,14 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { readBackup } from "../../../server/backup/format.js";
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
-import { ENGINE_NAMES } from "../../../server/settings.js";
 import { NO_CHANGE, openStorage } from "../../../storage/index.js";
-import { writeBackupFile } from "../../../tools/cli/backup-files.js";
+import { writeBackupFile } from "../../../tools/cli/backup/files.js";
 import { collect, contentsOf } from "../../harness/backups.js";
-import { kvraft } from "../../harness/command-line.js";
 import { ROOT } from "../../harness/documents.js";
-import { scratch, TestNodes } from "../../harness/nodes.js";
+import { kvraft } from "../../harness/process/command-line.js";
+import { scratch, TestNodes } from "../../harness/process/nodes.js";
 
 const OLD = `${ROOT}test/fixtures/0.1`;
 const PIPE = { isTerminal: false };

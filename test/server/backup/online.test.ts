@@ -4,15 +4,15 @@ import { RemoteError } from "../../../labrpc/internal.js";
 import { readBackup } from "../../../server/backup/format.js";
 import { onlineBackup, type BackupRoute } from "../../../server/backup/online.js";
 import { EVICTABLE_MS, IDLE_MS, MAX_CAPTURES } from "../../../server/backup/sender.js";
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { BackupProgress, KvClient } from "../../../server/index.js";
-import { ENGINE_NAMES } from "../../../server/settings.js";
 import type { StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
 import { begin, collect, contentsOf } from "../../harness/backups.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
-import { after, connectThrough } from "../../harness/one-address.js";
-import { Sum } from "../../harness/sum.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { after, connectThrough } from "../../harness/sim/one-address.js";
+import { Sum } from "../../harness/sim/sum.js";
 
 /** Small messages make a small store take many pieces. */
 const PIECE_BYTES = 8192;

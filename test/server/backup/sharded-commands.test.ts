@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { connect, startNode, type KvNode } from "../../../server/index.js";
-import { kvraft } from "../../harness/command-line.js";
-import { freePorts, scratch } from "../../harness/nodes.js";
+import { kvraft } from "../../harness/process/command-line.js";
+import { freePorts, scratch } from "../../harness/process/nodes.js";
 
 test("the commands back up a sharded store, online or from directories, describe it and restore it", async () => {
   const folder = scratch();

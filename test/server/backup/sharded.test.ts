@@ -6,8 +6,8 @@ import { IDLE_MS } from "../../../server/backup/sender.js";
 import type { KvClient } from "../../../server/index.js";
 import { PAUSE_KEY } from "../../../shards/map.js";
 import { begin, collect } from "../../harness/backups.js";
-import { backupOfDisk } from "../../harness/restores.js";
-import { restoreStory, type Layout, type RestorableNodes } from "../../harness/sharded-backups.js";
+import { backupOfDisk } from "../../harness/sim/restores.js";
+import { restoreStory, type Layout, type RestorableNodes } from "../../harness/sim/sharded-backups.js";
 
 const OLD = { map: [1], east: [2], west: [3] };
 const NEW = { map: [5], east: [6], west: [7] };

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
 import type { ClientEnd } from "../../../labrpc/index.js";
-import { forSeeds } from "../../harness/seeds.js";
+import { forSeeds } from "../../harness/sim/seeds.js";
+import { Tap } from "../../harness/sim/tapped-end.js";
 import { eventually } from "../../harness/waiting.js";
-import { Tap } from "../../harness/tapped-end.js";
 import { bytesOf, ENGINES, Sender, textOf, VirtualGroup } from "./virtual-group.js";
 
 const REQUEST = "Group.Request";

@@ -3,9 +3,9 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { resolveNode } from "../../../server/config.js";
+import { resolveNode } from "../../../server/config/config.js";
 import { resolvePaxosConfig } from "../../../server/mypaxos/config.js";
-import { configErrorOf, scratch } from "../../harness/nodes.js";
+import { configErrorOf, scratch } from "../../harness/process/nodes.js";
 
 const nodes = [1, 2, 3].map((id) => ({ id, host: "localhost", port: 33_332 + id }));
 

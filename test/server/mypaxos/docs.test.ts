@@ -9,8 +9,8 @@ import { expect, test } from "vitest";
 import * as server from "../../../server/index.js";
 import { paxosSettings, resolvePaxosConfig } from "../../../server/mypaxos/config.js";
 import { bare, documented, readText, ROOT, tableOf, withTable } from "../../harness/documents.js";
-import { freePorts, scratch } from "../../harness/nodes.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { freePorts, scratch } from "../../harness/process/nodes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 
 const page = readText("docs/paxos/groups.md");
 const FOLDER = "examples/paxos-groups";

@@ -3,15 +3,15 @@ import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
+import type { EngineName } from "../../../server/config/settings.js";
 import { connect, PaxosClient, PaxosNode, startPaxosNode } from "../../../server/index.js";
 import type { NodeAddress } from "../../../server/index.js";
-import type { EngineName } from "../../../server/settings.js";
-import { addresses, scratch } from "../../harness/nodes.js";
+import { addresses, scratch } from "../../harness/process/nodes.js";
+import { stallFreeRuntime } from "../../harness/process/stalls.js";
 import { track } from "../../harness/waiting.js";
 import { until, within } from "../../harness/waiting.js";
 import { PaxosNodes } from "./paxos-nodes.js";
 import { ENGINES, Journal } from "./virtual-group.js";
-import { stallFreeRuntime } from "../../harness/stalls.js";
 
 const WAIT_MS = 20_000;
 

@@ -1,12 +1,12 @@
 import { onTestFinished } from "vitest";
 
+import type { EngineName } from "../../../server/config/settings.js";
 import { PaxosClient, PaxosNode } from "../../../server/index.js";
 import type { NodeAddress, PaxosClientOptions, PaxosConfig, PaxosNodeOptions } from "../../../server/index.js";
-import type { EngineName } from "../../../server/settings.js";
-import { addresses, scratch } from "../../harness/nodes.js";
+import { addresses, scratch } from "../../harness/process/nodes.js";
+import { stallFreeRuntime } from "../../harness/process/stalls.js";
 import { until } from "../../harness/waiting.js";
 import { Journal } from "./virtual-group.js";
-import { stallFreeRuntime } from "../../harness/stalls.js";
 
 const TIMEOUT_MS = 150;
 const LIMIT_MS = 20_000;

@@ -1,8 +1,8 @@
-import type { ClientEnd, Service } from "../../../labrpc/index.js";
 import type { ReplicatedLog } from "../../../consensus/index.js";
+import type { ClientEnd, Service } from "../../../labrpc/index.js";
 import type { CallOptions, Runtime } from "../../../runtime/index.js";
-import { engines } from "../../../server/engines.js";
-import type { EngineName } from "../../../server/settings.js";
+import type { EngineName } from "../../../server/config/settings.js";
+import { engines } from "../../../server/group/engines.js";
 import { CallbackMachine, isCommand } from "../../../server/mypaxos/callback.js";
 import type { BatchResults, PaxosCallback, PaxosStateMachine } from "../../../server/mypaxos/callback.js";
 import { GroupSender } from "../../../server/mypaxos/sender.js";

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
 import type { KvClient, KvNode } from "../../../server/index.js";
-import { allGroups } from "../../../server/status.js";
+import { allGroups } from "../../../server/protocol/status.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
-import { withNodes } from "../../harness/node-story.js";
-import { collect, restoreInto } from "../../harness/restores.js";
+import { withNodes } from "../../harness/sim/node-story.js";
+import { collect, restoreInto } from "../../harness/sim/restores.js";
 
 const MORE = { groups: ["kv", "more"] };
 /** Long enough for several elections, and for several checks of a group that has not begun. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { kvOf, nodeStory, withNodes } from "../../harness/node-story.js";
+import { kvOf, nodeStory, withNodes } from "../../harness/sim/node-story.js";
 
 const FAILURES = ["kv", "users"].map((group) => ({ id: 2, group, error: { code: "DATA_LOST" } }));
 

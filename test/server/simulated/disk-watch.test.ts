@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
-import { watchDisk } from "../../../server/disk-watch.js";
+import { watchDisk } from "../../../server/group/disk-watch.js";
 import { simulate } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, listener, nodeStory, withNodes } from "../../harness/node-story.js";
+import { kvOf, listener, nodeStory, withNodes } from "../../harness/sim/node-story.js";
 
 const engines = ["raft", "paxos"] as const;
 const BYTES_PER_MS = 1000;

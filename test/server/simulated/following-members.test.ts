@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { withNodes } from "../../harness/node-story.js";
+import { withNodes } from "../../harness/sim/node-story.js";
 
 test.each(["raft", "paxos"] as const)("clients of one address outlive every node that they knew, on %s", (engine) =>
   withNodes(

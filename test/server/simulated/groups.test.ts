@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 
+import { GROUP_SERVICE } from "../../../server/group/group.js";
+import { groupEnd } from "../../../server/protocol/group-routes.js";
 import { Client, type StateMachine } from "../../../service/index.js";
-import { GROUP_SERVICE } from "../../../server/group.js";
-import { groupEnd } from "../../../server/group-routes.js";
 import { socketsOf } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { connectTo } from "../../../transport/index.js";
-import { withNodes } from "../../harness/node-story.js";
-import { Sum } from "../../harness/sum.js";
+import { withNodes } from "../../harness/sim/node-story.js";
+import { Sum } from "../../harness/sim/sum.js";
 
 test("several logs share one port, also with a custom state machine", () =>
   withNodes(

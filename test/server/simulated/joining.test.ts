@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../../kvraft/index.js";
-import { writeRestoredIdentity } from "../../../server/identity.js";
+import { writeRestoredIdentity } from "../../../server/identity/identity.js";
 import type { KvClient, KvNode, Logger } from "../../../server/index.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 type Story = (cluster: NodeCluster, members: KvClient["members"], clerk: Clerk) => Promise<void>;
 

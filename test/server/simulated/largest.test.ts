@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { withNodes } from "../../harness/node-story.js";
+import { withNodes } from "../../harness/sim/node-story.js";
 
 test("a client can write the largest value that any setting allows; one byte more is refused as too large", () => {
   const maxValueBytes = 15 << 20;

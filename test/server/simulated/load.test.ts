@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
 import type { StateMachine } from "../../../service/index.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
-import { Sum } from "../../harness/sum.js";
-import { SOAK_ENGINES } from "../../harness/soak.js";
+import { SOAK_ENGINES } from "../../harness/runner/soak.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { Sum } from "../../harness/sim/sum.js";
 
 const KB = 1024;
 const MB = 1024 * KB;

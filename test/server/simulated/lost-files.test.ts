@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../../kvraft/index.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, listener, withNodes, writeFile } from "../../harness/node-story.js";
-import { SOAK_ENGINES } from "../../harness/soak.js";
+import { SOAK_ENGINES } from "../../harness/runner/soak.js";
+import { kvOf, listener, withNodes, writeFile } from "../../harness/sim/node-story.js";
 
 const directoryOf = (id: number, group = "kv"): string => `/data/node-${id}/${group}`;
 

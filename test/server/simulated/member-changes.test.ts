@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
 import type { KvClient, MemberProgress } from "../../../server/index.js";
+import { describe as describeStatus } from "../../../tools/cli/cluster/operate.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
-import { describe as describeStatus } from "../../../tools/cli/operate.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 const ENGINES = ["raft", "paxos"] as const;
 /** Rare heartbeats keep these long stories cheap. */

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 
-import { checkNode } from "../../../server/cluster-members.js";
 import type { KvClient } from "../../../server/index.js";
+import { checkNode } from "../../../server/membership/cluster-members.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { withNodes } from "../../harness/node-story.js";
+import { withNodes } from "../../harness/sim/node-story.js";
 
 /** The default of the command line. */
 const LIMITS = { timeoutMs: 5000, wait: false };

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, listener, withNodes, writeFile } from "../../harness/node-story.js";
+import { kvOf, listener, withNodes, writeFile } from "../../harness/sim/node-story.js";
 
 const engines = ["raft", "paxos"] as const;
 

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 
-import { connect, startNode } from "../../../server/index.js";
-import { makeMembersService, type Membership } from "../../../server/members.js";
-import { socketsOf } from "../../../sim/index.js";
 import { Server } from "../../../labrpc/index.js";
-import { groupServices } from "../../../server/group-routes.js";
+import { connect, startNode } from "../../../server/index.js";
+import { groupServices } from "../../../server/protocol/group-routes.js";
+import { makeMembersService, type Membership } from "../../../server/protocol/members.js";
+import { socketsOf } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { connectTo, listen } from "../../../transport/index.js";
-import { withNodes } from "../../harness/node-story.js";
-import { after, clientsOf, connectThrough } from "../../harness/one-address.js";
+import { withNodes } from "../../harness/sim/node-story.js";
+import { after, clientsOf, connectThrough } from "../../harness/sim/one-address.js";
 
 function story(tell: (cluster: NodeCluster, leader: number) => Promise<void>): () => Promise<void> {
   return () =>

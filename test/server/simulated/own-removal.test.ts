@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { MembersView } from "../../../consensus/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 const isReady = ({ connection }: { connection: string }): boolean => connection === "ready";
 

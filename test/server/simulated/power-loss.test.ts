@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 
-import { resolveNode } from "../../../server/config.js";
-import { Identity } from "../../../server/identity.js";
+import { resolveNode } from "../../../server/config/config.js";
+import { Identity } from "../../../server/identity/identity.js";
 import { simulate, SimDisk } from "../../../sim/index.js";
 import { NO_CHANGE, openStorage, type DurableStorage } from "../../../storage/index.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
-import { row, snapshotAt } from "../../harness/storage-story.js";
+import { row, snapshotAt } from "../../harness/core/storage-story.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 test("a node that loses power at any moment of its first start can restart and join the cluster", async () => {
   let lives = 0;

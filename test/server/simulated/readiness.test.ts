@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
-import { ENGINE_NAMES } from "../../../server/settings.js";
-import { notReady } from "../../../server/status.js";
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { notReady } from "../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 const BEHIND = "group kv has not caught up with its leader";
 

@@ -5,8 +5,8 @@ import { decode, encode } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/index.js";
 import type { StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, withNodes } from "../../harness/node-story.js";
-import { backupOfDisk, collect, EPOCH_MS, restoreInto } from "../../harness/restores.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { backupOfDisk, collect, EPOCH_MS, restoreInto } from "../../harness/sim/restores.js";
 
 const codeOf = (call: Promise<unknown>): Promise<unknown> =>
   call.then(

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { ALL_SHARDS, failure, folderAt, folderIn, shardedStory, SHARDS } from "../../harness/sharded-nodes.js";
+import { ALL_SHARDS, failure, folderAt, folderIn, shardedStory, SHARDS } from "../../harness/sim/sharded-nodes.js";
 
 describe("a sharded store of whole nodes in trouble", () => {
   test(

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { checkLinearizable, HistoryRecorder } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { kvOf, nodeStory, withNodes } from "../../harness/node-story.js";
+import { kvOf, nodeStory, withNodes } from "../../harness/sim/node-story.js";
 
 /** The disks of these nodes complete no operation before `untilMs`. */
 function hang(cluster: NodeCluster, ids: readonly number[], untilMs: number): void {

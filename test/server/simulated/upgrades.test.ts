@@ -1,11 +1,10 @@
 import { describe, expect, test } from "vitest";
 
-import { decode, encode } from "../../../runtime/index.js";
-import { describe as tableOf } from "../../../tools/cli/operate.js";
 import { KvStore } from "../../../kvraft/index.js";
-import { RELEASE } from "../../../server/release.js";
-import { ENGINE_NAMES } from "../../../server/settings.js";
-import { UserStore } from "../../../server/users.js";
+import { decode, encode } from "../../../runtime/index.js";
+import { RELEASE } from "../../../server/config/release.js";
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { UserStore } from "../../../server/users/users.js";
 import {
   Client,
   CLUSTER_VERSION,
@@ -14,9 +13,10 @@ import {
   Sessions,
   type StateMachine,
 } from "../../../service/internal.js";
+import { describe as tableOf } from "../../../tools/cli/cluster/operate.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
-import { withNodes } from "../../harness/node-story.js";
+import { withNodes } from "../../harness/sim/node-story.js";
 
 const HELD = { maxClusterVersion: 1 };
 const A_YEAR = { ttlMs: 365 * 86_400_000 };

@@ -1,11 +1,11 @@
 import { beforeAll, describe, expect, test } from "vitest";
 
+import { checkRecord } from "../../../sim/index.js";
 import { parseOptions } from "../../../tools/demo/options.js";
 import { runDemo } from "../../../tools/demo/run.js";
 import { inspectorHtml } from "../../../tools/inspector/index.js";
-import { checkRecord } from "../../../sim/index.js";
 import { checkPlan } from "../../../tools/sweep/index.js";
-import { FakeOutside } from "../../harness/fake-outside.js";
+import { FakeOutside } from "../../harness/process/fake-outside.js";
 import { buildPage } from "./bundles.js";
 import { smallRecord } from "./records.js";
 

@@ -5,9 +5,9 @@ import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { packPackage } from "../../../tools/labs/own/tarball.js";
+import { packPackage } from "../../../tools/labs/student/tarball.js";
 import { ROOT } from "../../harness/documents.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 
 // This test has no registry, so tar takes the place of npm. `.ci/run` does the same with a real `npm install`.
 test("a project runs in another folder, from the copy of the package that it holds", () => {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 
 let folder = "";
 beforeEach(() => {

@@ -7,9 +7,9 @@ import { join } from "node:path";
 
 import { afterAll, describe, expect, test } from "vitest";
 
-import { NEEDS, subjectOf } from "../../../tools/labs/own/subject.js";
-import { chooseTests } from "../../../tools/labs/own/tests.js";
 import { runTest } from "../../../tools/labs/run.js";
+import { NEEDS, subjectOf } from "../../../tools/labs/student/subject.js";
+import { chooseTests } from "../../../tools/labs/student/tests.js";
 import type { Part } from "../../../tools/labs/test.js";
 import { readText, ROOT } from "../../harness/documents.js";
 import { type Edit, edited, ON_SHIPPED, type Skeleton, SOLUTIONS } from "./solutions-2025.js";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
-import { PROGRAM } from "../../harness/processes.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 import { type Edit, edited, ON_SHIPPED, type Skeleton, SOLUTIONS } from "./solutions-2025.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-project-"));

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 
 import type { Lab } from "../../../tools/labs/lab.js";
-import { subjectOf } from "../../../tools/labs/own/subject.js";
 import { recordOf } from "../../../tools/labs/recording.js";
 import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
+import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
 import { Suite, type LabTest } from "../../../tools/labs/test.js";
-import { runSuite } from "../../harness/runner.js";
-import { isFullSoak } from "../../harness/soak.js";
+import { runSuite } from "../../harness/runner/runner.js";
+import { isFullSoak } from "../../harness/runner/soak.js";
 import { firstFailure } from "./explained.js";
 import { planted, type Mistake } from "./shard-solution/mistakes.js";
 import * as solution from "./shard-solution/shardkv.js";

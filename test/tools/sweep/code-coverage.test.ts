@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { codeLines } from "../../../tools/cli/sweep-format.js";
+import { codeLines } from "../../../tools/cli/sweep/format.js";
 import { gapsIn } from "../../../tools/sweep/runner/unreached.js";
 
 /** 1 for each character that ran; those between the marks did not. */

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
-import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
+import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
+import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
-import { replayCommand } from "../../../tools/cli/sweep-format.js";
-import { isFullSoak, soakCount } from "../../harness/soak.js";
+import { isFullSoak, soakCount } from "../../harness/runner/soak.js";
 
 test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (let seed = 1; seed <= soakCount(8); seed++) {

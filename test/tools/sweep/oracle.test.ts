@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 
 import type { RaftEffect, RaftInput, RaftState } from "../../../raft/index.js";
 import type { Row, StoredState } from "../../../storage/index.js";
-import { Oracle } from "../../../tools/sweep/invariants/oracle.js";
 import type { Invariant } from "../../../tools/sweep/invariant-list.js";
-import { OracleStory } from "../../harness/oracle-story.js";
+import { Oracle } from "../../../tools/sweep/invariants/oracle.js";
+import { OracleStory } from "../../harness/core/oracle-story.js";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const entry = (term: number, text = `t${term}`): Row => [term, 0, bytes(text)];

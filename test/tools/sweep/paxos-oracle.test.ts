@@ -2,11 +2,11 @@ import { describe, expect, test } from "vitest";
 
 import { Members, makeEntry, type Entry } from "../../../consensus/index.js";
 import type { PaxosEffect, PaxosInput, PaxosState, Vote } from "../../../paxos/index.js";
-import type { Row } from "../../../storage/index.js";
-import { PaxosOracle } from "../../../tools/sweep/invariants/paxos-oracle.js";
-import type { Invariant } from "../../../tools/sweep/invariant-list.js";
-import { OracleStory } from "../../harness/oracle-story.js";
 import { SnapshotBlob } from "../../../runtime/index.js";
+import type { Row } from "../../../storage/index.js";
+import type { Invariant } from "../../../tools/sweep/invariant-list.js";
+import { PaxosOracle } from "../../../tools/sweep/invariants/paxos-oracle.js";
+import { OracleStory } from "../../harness/core/oracle-story.js";
 
 const value = (term: number, text = `v${term}`): Entry => makeEntry(term, 0, new TextEncoder().encode(text));
 const vote = (ballot: number, entry = value(ballot)): Row => [ballot, ...entry.toRow()];

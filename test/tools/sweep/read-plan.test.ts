@@ -4,6 +4,7 @@ import { join } from "node:path";
 
 import { afterAll, describe, expect, test } from "vitest";
 
+import { readPlan } from "../../../tools/cli/sweep/files.js";
 import {
   generatePlan,
   FAULT_KINDS,
@@ -13,9 +14,8 @@ import {
   type Intervention,
   type Plan,
 } from "../../../tools/sweep/index.js";
-import { readPlan } from "../../../tools/cli/sweep-files.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
-import { kvraft } from "../../harness/command-line.js";
+import { kvraft } from "../../harness/process/command-line.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-plans-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));

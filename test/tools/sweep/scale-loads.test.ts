@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 
 import { describe, expect, test } from "vitest";
 
-import { describePlan } from "../../../tools/cli/sweep-format.js";
+import { describePlan } from "../../../tools/cli/sweep/format.js";
 import { recordPlan } from "../../../tools/inspector/index.js";
 import {
   checkPlan,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 
+import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { generatePlan, ENGINE_NAMES, ENGINES, FAULT_KINDS, runPlan } from "../../../tools/sweep/index.js";
-import { replayCommand } from "../../../tools/cli/sweep-format.js";
-import { isFullSoak, soakCount } from "../../harness/soak.js";
+import { isFullSoak, soakCount } from "../../harness/runner/soak.js";
 
 const FIRST = 1;
 const COUNT = soakCount(120);

@@ -5,8 +5,8 @@ import { GroupStore, ShardKind, shardOf, type Slot } from "../../../shards/inter
 import { Arrival } from "../../../shards/server/transfer.js";
 import { Usage } from "../../../shards/server/usage.js";
 import { quietConditions } from "../../../sim/internal.js";
-import { parseSeedList } from "../../../tools/cli/seed-list.js";
-import { replayCommand } from "../../../tools/cli/sweep-format.js";
+import { replayCommand } from "../../../tools/cli/sweep/format.js";
+import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
 import { recordLines, recordPlan } from "../../../tools/inspector/index.js";
 import { checkPlan, ENGINE_NAMES, generateShardedPlan, INVARIANTS, runPlan } from "../../../tools/sweep/index.js";
 import type { Invariant, Plan } from "../../../tools/sweep/index.js";

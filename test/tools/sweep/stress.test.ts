@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { generatePlan, runPlan, type EngineName, type Plan } from "../../../tools/sweep/index.js";
 import type { Operation } from "../../../tools/sweep/plan/load.js";
-import { SOAK_ENGINES } from "../../harness/soak.js";
+import { SOAK_ENGINES } from "../../harness/runner/soak.js";
 
 // What bytes, distance and missing files do to a cluster.
 

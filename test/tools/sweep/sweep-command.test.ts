@@ -4,10 +4,10 @@ import { join } from "node:path";
 
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
+import { keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
 import { generatePlan, runPlan, type Plan } from "../../../tools/sweep/index.js";
-import { keepResults, readPlan } from "../../../tools/cli/sweep-files.js";
-import { kvraft, type Outcome } from "../../harness/command-line.js";
 import { isWindows, UNCREATABLE } from "../../harness/platform.js";
+import { kvraft, type Outcome } from "../../harness/process/command-line.js";
 
 const root = mkdtempSync(join(tmpdir(), "kvraft-sweep-command-"));
 afterAll(() => rmSync(root, { recursive: true, force: true }));

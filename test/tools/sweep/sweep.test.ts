@@ -4,13 +4,13 @@ import { join } from "node:path";
 
 import { afterAll, describe, expect, test } from "vitest";
 
+import { readPlan } from "../../../tools/cli/sweep/files.js";
+import { coverageLines, describeStop, failureLine } from "../../../tools/cli/sweep/format.js";
+import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
 import { generatePlan, PAXOS_MARKS, testOfPlan, type Outcome, type Plan } from "../../../tools/sweep/index.js";
-import { parseSeedList } from "../../../tools/cli/seed-list.js";
-import { readPlan } from "../../../tools/cli/sweep-files.js";
-import { coverageLines, describeStop, failureLine } from "../../../tools/cli/sweep-format.js";
 import { DETERMINISM, checkPlanRun, shrinkPlan, Tally, type Shrunk } from "../../../tools/sweep/runner/index.js";
 import { runSeeds } from "../../../tools/sweep/runner/pool.js";
-import { kvraft } from "../../harness/command-line.js";
+import { kvraft } from "../../harness/process/command-line.js";
 
 const folder = mkdtempSync(join(tmpdir(), "kvraft-sweep-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));

@@ -1,0 +1,221 @@
+// The time of day for a job, which survives a wrong wall clock on one machine.
+//
+// Each process keeps a filtered clock (`steady`): its wall clock without the jumps, which it detects with the monotonic clock. The
+// process that runs the job polls the filtered clocks of the others (job-poll.ts), and follows the majority. All clocks here are
+// offsets from this process's monotonic clock, so a reading stays valid as time passes.
+
+import { errorOf, type Runtime } from "../../../runtime/index.js";
+
+/** Passed to `onError` of a job that has seen a wrong wall clock. The job keeps running. Code `CLOCK_SKEW`. */
+export class ClockSkewError extends errorOf("CLOCK_SKEW") {}
+
+/** Clocks that differ by no more than this agree. */
+export const TOLERANCE_MS = 5000;
+/** If the wall clock moves more than this against the monotonic clock between two checks, that is a jump and not drift. */
+const MAX_DRIFT_MS = 2000;
+/** An unconfirmed jump of the wall clock is accepted after a wait equal to its size (an hour for an hour), capped at this time. */
+const MAX_PROBATION_MS = 24 * 3_600_000;
+export const POLL_INTERVAL_MS = 600_000;
+
+/** One process's wall clock, with its jumps filtered out (`steady`) and raw (`wall`), as offsets from the monotonic clock. */
+export interface Reading {
+  readonly steady: number;
+  readonly wall: number;
+}
+
+/** The time that a poll of the processes' clocks chose. `isConfirmed`: a majority of at least two processes has this time. */
+export interface Verdict {
+  readonly offset: number;
+  readonly isConfirmed: boolean;
+}
+
+/**
+ * The moment at which a job was first scheduled: `at` on this process's monotonic clock, and `timeMs` as the time of day that the
+ * scheduling process believed it to be.
+ */
+export interface Origin {
+  readonly at: number;
+  readonly timeMs: number;
+}
+
+const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
+
+const majorityOf = (votes: readonly number[]): number | undefined =>
+  votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
+
+export class JobClock {
+  /** Counts the jumps of the wall clock and of the filtered clock. After each one the other processes' clocks are polled again. */
+  jumps = 0;
+  /** Whether a majority has confirmed the time that `now` returns. */
+  isConfirmed = false;
+  /** Whether the job has already relied on this clock, so that a single process that disagrees must not change its time. */
+  isEstablished = false;
+  /**
+   * When the job was first scheduled. The processes exchange this in clock polls, because the stored progress cannot show whether
+   * the job is old or was created by a clock that was behind.
+   */
+  origin: Origin | undefined;
+  #hasPolled = false;
+  readonly #runtime: Runtime;
+  readonly #report: (what: string) => void;
+  #wall: number;
+  #steady: number;
+  /** The monotonic time at which the wall clock was last seen to match the filtered one. */
+  #matchedAt: number;
+  /** The time that the last clock poll chose, if it disagreed with this process's filtered clock. */
+  #overruled: { readonly offset: number; readonly at: number } | undefined;
+  /** A correction, in whole periods, that is added to this clock if it is behind the job's last recorded run. */
+  #shiftMs = 0;
+  #reportedMs = 0;
+
+  constructor(runtime: Runtime, report: (what: string) => void) {
+    this.#runtime = runtime;
+    this.#report = report;
+    this.#wall = this.#steady = this.#readWall();
+    this.#matchedAt = runtime.clock.now();
+  }
+
+  get reading(): Reading {
+    return { steady: this.#steady, wall: this.#wall };
+  }
+
+  get verdict(): Verdict {
+    return { offset: this.#overruled?.offset ?? this.#steady, isConfirmed: this.isConfirmed };
+  }
+
+  /** The difference between `now` and the monotonic clock. */
+  get offset(): number {
+    return this.verdict.offset + this.#shiftMs;
+  }
+
+  /** Returns the current time on the job's clock, in milliseconds since the Unix epoch. */
+  now(): number {
+    return this.#runtime.clock.now() + this.offset;
+  }
+
+  /** Reads the wall clock: follows its drift, and reports a jump. */
+  check(): void {
+    const now = this.#runtime.clock.now();
+    const wall = this.#readWall();
+    const jumpMs = wall - this.#wall;
+    const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
+    this.#wall = wall;
+    const gapMs = Math.abs(wall - this.#steady);
+    // Accept a wall clock jump at once if the time before it was behind the job's last run, and so is no more credible.
+    const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
+    if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
+    const overruled = this.#overruled;
+    if (overruled !== undefined && now - overruled.at > POLL_INTERVAL_MS + MAX_PROBATION_MS) {
+      this.#overruled = undefined;
+      this.isConfirmed = false;
+      this.jumps++;
+    }
+    if (!hasJumped) return;
+    this.jumps++;
+    this.#report(`the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`);
+  }
+
+  /** Picks the time from the readings of the other processes. `lastMs` is the start of the last period that is done. */
+  decide(others: readonly Reading[], lastMs: number | undefined): void {
+    if (others.length === 0) return;
+    const votes = [this.#steady, ...others.map(({ steady }) => steady)];
+    const agreed = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
+    // If no majority of clocks agrees, keep the job's time, or take the earliest clock that is not behind the last run. Running
+    // late is safer than running early.
+    const least = (lastMs ?? -Infinity) - TOLERANCE_MS - this.#runtime.clock.now();
+    const current = this.verdict.offset;
+    const fitting = this.isEstablished && current >= least ? [current] : votes.filter((vote) => vote >= least);
+    const offset = agreed ?? (fitting.length > 0 ? Math.min(...fitting) : current);
+    this.adopt({ offset, isConfirmed: agreed !== undefined || (this.isConfirmed && offset === current) }, votes);
+  }
+
+  /** Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `votes`, disagrees with it. */
+  adopt({ offset, isConfirmed }: Verdict, votes: readonly number[] = []): void {
+    if (isConfirmed || !agree(offset, this.verdict.offset)) this.#shiftMs = 0;
+    if (agree(offset, this.#wall)) this.#followWall();
+    const isOwn = agree(offset, this.#steady);
+    this.#overruled = isOwn ? undefined : { offset, at: this.#runtime.clock.now() };
+    this.isConfirmed = isConfirmed;
+    this.isEstablished = this.#hasPolled = true;
+    const wrong = isOwn ? votes.slice(1).find((vote) => !agree(vote, offset)) : this.#steady;
+    const skewMs = (wrong ?? offset) - offset;
+    const isNews = wrong !== undefined && !agree(skewMs, this.#reportedMs);
+    if (isNews || wrong === undefined) this.#reportedMs = skewMs;
+    if (!isNews) return;
+    const skew = `${describeMs(skewMs)} ${skewMs > 0 ? "ahead of" : "behind"}`;
+    const reference = isConfirmed ? "that of most processes" : "the time by which the job runs";
+    this.#report(`the clock of ${isOwn ? "another process" : "this machine"} is ${skew} ${reference}`);
+  }
+
+  /** Advances the job's clock to at least `timeMs`: adopts the wall clock if it has reached that time, or else adds whole periods. */
+  advanceTo(timeMs: number, periodMs: number): void {
+    if (this.#runtime.clock.now() + this.#wall >= timeMs) {
+      this.#followWall();
+      this.#overruled = undefined;
+    }
+    this.#shiftMs += Math.max(0, Math.ceil((timeMs - this.now()) / periodMs)) * periodMs;
+  }
+
+  /** Records the current time as the moment at which the job chose its first period. */
+  markOrigin(): void {
+    this.origin = { at: this.#runtime.clock.now(), timeMs: Math.round(this.now()) };
+  }
+
+  /** Merges another process's record of when the job began. The later one wins: a job starts again if its progress is deleted. */
+  learnOrigin(origin: Origin): void {
+    if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
+  }
+
+  /**
+   * Returns the job's true creation time if its creator's clock was behind, so that earlier periods are not run. `storedMs` is an
+   * earlier lock holder's estimate of that time. A resume from suspend looks the same as a corrected clock, so a process without
+   * peers returns undefined, and runs the missed periods.
+   */
+  correctedCreation(storedMs: number | undefined): number | undefined {
+    if (this.origin === undefined) {
+      return this.isConfirmed && storedMs !== undefined && storedMs <= this.now() ? storedMs : undefined;
+    }
+    const createdMs = this.origin.at + this.offset;
+    return this.#hasPolled && createdMs > this.origin.timeMs + TOLERANCE_MS ? createdMs : undefined;
+  }
+
+  /**
+   * The job's creation time, recalculated from a wall clock that has jumped forward. Undefined unless such a jump is still in
+   * doubt.
+   */
+  get createdByJump(): number | undefined {
+    if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;
+    return Math.round(this.origin.at + this.#wall);
+  }
+
+  dropShift(): void {
+    this.#shiftMs = 0;
+  }
+
+  #followWall(): void {
+    if (Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS) {
+      this.jumps++;
+      this.#shiftMs = 0;
+      this.isConfirmed &&= this.#overruled !== undefined;
+    }
+    this.#steady = this.#wall;
+    this.#matchedAt = this.#runtime.clock.now();
+  }
+
+  #readWall(): number {
+    const timeMs = this.#runtime.timeOfDay?.();
+    return timeMs === undefined ? 0 : timeMs - this.#runtime.clock.now();
+  }
+}
+
+/** Formats the size of a duration. */
+export function describeMs(durationMs: number): string {
+  const seconds = Math.abs(durationMs) / 1000;
+  const units = [
+    ["days", 86_400],
+    ["hours", 3600],
+    ["minutes", 60],
+  ] as const;
+  const [unit, size] = units.find(([, each]) => seconds >= 2 * each) ?? ["seconds", 1];
+  return `${Math.round(seconds / size)} ${unit}`;
+}

@@ -1,0 +1,380 @@
+import {
+  formatTimeOfDay,
+  AbortError,
+  Backoff,
+  InvalidArgumentError,
+  isCount,
+  KvraftError,
+  mustBe,
+  onAbort,
+} from "../../../runtime/index.js";
+import { refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
+import { checkCallback, closeOptionsOf } from "../arguments.js";
+import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../lease.js";
+import type { Waiter } from "../lock.js";
+import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
+import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
+import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./schedule.js";
+import type { Progress, Schedule } from "./schedule.js";
+import type { JobStore } from "./store.js";
+
+/** The argument of a job's function, which describes one run. */
+export interface JobRun {
+  /**
+   * The start of the run's period, in milliseconds since the Unix epoch. It is unique per period and stays the same when a run
+   * is repeated, so it can serve as an idempotency key.
+   */
+  readonly dueMs: number;
+  /**
+   * The fencing token. It increases whenever a process takes over the job. Resources that the job changes should reject lower
+   * tokens.
+   */
+  readonly token: number;
+  /** Aborts when another process may soon take over the job. The run should then stop. */
+  readonly signal: AbortSignal;
+}
+
+/** Options of `Clerk.every`. */
+export interface EveryOptions {
+  /**
+   * Shifts the schedule by this many milliseconds. Periods start at multiples of `periodMs` since the Unix epoch, plus this
+   * offset, so a daily job starts this long after midnight UTC. Default: 0.
+   */
+  readonly offsetMs?: number;
+  /** If the process that runs the job dies, another one takes over after this many milliseconds. Default: 10,000. */
+  readonly ttlMs?: number;
+  /** If true and several periods are due, only the latest one runs. Default: false, so all of them run in order. */
+  readonly skipMissed?: boolean;
+  /**
+   * Called with any error that the job throws. The run is retried after a backoff, possibly in another process. Without
+   * `onError`, this process stops running the job, and the error becomes an unhandled rejection, which ends a Node process.
+   *
+   * It is also called with a `ClockSkewError` (`CLOCK_SKEW`) when the job detects a wrong wall clock. Without `onError`, that
+   * is a process warning.
+   */
+  readonly onError?: (error: unknown) => void;
+}
+
+/** This process's handle on a periodic job, returned by `Clerk.every`. */
+export interface Job extends AsyncDisposable {
+  /**
+   * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes
+   * first, the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs` replaces that
+   * minute and may be Infinity. After a timeout or an abort the call rejects, and the run continues.
+   */
+  close(options?: CallOptions): Promise<void>;
+}
+
+const INITIAL_BACKOFF_MS = 500;
+const MAX_BACKOFF_MS = 60_000;
+/** `close` waits this long for a run, unless the caller sets a timeout. */
+const CLOSE_GRACE_MS = 60_000;
+/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and this many periods. */
+const LONG_OUTAGE_PERIODS = 100;
+/** Before it catches up after a short or a long outage, a process polls the other clocks this many times, at this interval. */
+const SHORT_OUTAGE_POLLS = 3;
+const OUTAGE_POLLS = 10;
+const OUTAGE_POLL_INTERVAL_MS = 2000;
+
+/** The time during which this process holds the job's lock. */
+interface Tenure {
+  readonly lock: Waiter;
+  /** Aborted when the lock is lost or the job is closed: no further run begins. */
+  readonly stop: AbortSignal;
+  /** The abort signal that is passed to each run of the job. */
+  readonly signal: AbortSignal;
+  /** Aborted when `close` stops waiting for the current run to end and for its progress to be stored. */
+  readonly abandoned: AbortSignal;
+}
+
+/**
+ * The next period to run, the version of the job's progress key (`.last`), and the job's creation time if a jump of the wall clock
+ * has put it in doubt.
+ */
+interface Plan extends Pick<Progress, "version" | "createdMs"> {
+  readonly nextMs: number;
+}
+
+/**
+ * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records each
+ * completed period. If the holder dies, the next one continues after that period. job-clock.ts decides when a period begins,
+ * and job-schedule.ts which one is next.
+ */
+export class JobRunner implements Job {
+  readonly #store: JobStore;
+  readonly #schedule: Schedule;
+  readonly #job: (run: JobRun) => unknown;
+  readonly #options: EveryOptions;
+  readonly #clock: JobClock;
+  readonly #poll: ClockPoll;
+  readonly #closing = new AbortController();
+  readonly #graceOver = new AbortController();
+  /**
+   * The job clock's offset from the monotonic clock when this process chose the job's first period, if no majority had confirmed
+   * that time. A later majority may show that the choice was wrong.
+   */
+  #guessedAt: number | undefined;
+  #outagePollsLeft = 0;
+  /**
+   * The version of the progress key (`.last`) for which a last run in the future was reported, so that the warning is not
+   * repeated.
+   */
+  #reportedVersion = 0;
+  readonly #ended: Promise<void>;
+
+  constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
+    const { ttlMs, offsetMs = 0, skipMissed = false } = options;
+    for (const [name, value, min] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
+      if (isCount(value) && value >= min) continue;
+      throw new InvalidArgumentError(`${name} must be an integer of at least ${min} (milliseconds), not ${value}`);
+    }
+    if (typeof job !== "function") throw mustBe("the job", "a function", job);
+    if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
+    checkCallback("onError", options.onError);
+    if (ttlMs !== undefined) checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
+    this.#store = store;
+    this.#schedule = { periodMs, offsetMs };
+    this.#job = job;
+    this.#options = options;
+    this.#clock = new JobClock(store.runtime, (what) => this.#reportSkew(`${what}; check the time synchronization`));
+    this.#poll = new ClockPoll(store, this.#clock);
+    this.#ended = this.#participate().finally(() => this.#closing.abort());
+    void this.#poll.serve(this.#closing.signal);
+    void this.#watchClock();
+  }
+
+  async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
+    const options = closeOptionsOf(passed, surplus) ?? {};
+    const refused = refusal("close", options);
+    if (refused) throw refused;
+    const { clock } = this.#store.runtime;
+    this.#closing.abort();
+    // The wait needs a limit: the job's current run may be waiting for its abort signal, or for this very `close` call.
+    const giveUp = (): void => this.#graceOver.abort();
+    const timer = options.timeoutMs === undefined ? clock.setTimeout(giveUp, CLOSE_GRACE_MS) : undefined;
+    try {
+      await withDeadline(clock, "close", options, this.#ended);
+    } finally {
+      if (timer !== undefined) clock.clearTimeout(timer);
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** Notices a jump of the wall clock while this process waits for the lock or runs the job. */
+  async #watchClock(): Promise<void> {
+    const { signal } = this.#closing;
+    while (!signal.aborted) {
+      this.#clock.check();
+      await this.#store.runtime.clock.sleep(CHECK_INTERVAL_MS, signal).catch(() => {});
+    }
+  }
+
+  #reportSkew(what: string): void {
+    const { onError } = this.#options;
+    const message = `job ${JSON.stringify(this.#store.name)}: ${what}`;
+    if (onError === undefined) this.#store.runtime.warn?.(message);
+    // `onError` may throw or close the job, so it is deferred and does not run in the middle of a scheduling decision.
+    else void Promise.resolve(new ClockSkewError(message)).then(onError);
+  }
+
+  async #participate(): Promise<void> {
+    const { runtime, queue } = this.#store;
+    const { ttlMs, onError } = this.#options;
+    const backoff = new Backoff(runtime.random, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
+    const { signal } = this.#closing;
+    while (!signal.aborted) {
+      try {
+        const lock = (await queue.acquire("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Waiter;
+        try {
+          await this.#lead(lock, () => backoff.reset());
+        } finally {
+          await lock.release();
+        }
+      } catch (caught) {
+        if (isEnd(caught, signal)) return;
+        const error = caught instanceof JobFailure ? caught.cause : caught;
+        if (onError === undefined) throw error;
+        onError(error);
+        await runtime.clock.sleep(backoff.next(), signal).catch(() => {});
+      }
+    }
+  }
+
+  /** Runs the job as long as this process holds the lock. */
+  async #lead(lock: Waiter, onDone: () => void): Promise<void> {
+    const [stop, run, abandon] = [new AbortController(), new AbortController(), new AbortController()];
+    const [closing, graceOver] = [this.#closing.signal, this.#graceOver.signal];
+    const onChange = (): void => {
+      stop.abort();
+      if (lock.isClosed) this.#closing.abort();
+      if (lock.signal.aborted) run.abort(lock.signal.reason);
+      else if (graceOver.aborted) run.abort(new AbortError("the job was closed", false, undefined));
+      if (closing.aborted && run.signal.aborted) abandon.abort();
+    };
+    if (lock.signal.aborted || closing.aborted) return;
+    const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, onChange));
+    const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
+    this.#poll.reset();
+    this.#guessedAt = undefined;
+    this.#outagePollsLeft = OUTAGE_POLLS;
+    try {
+      const work = this.#runDue(tenure, onDone);
+      await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
+    } catch (error) {
+      if (!isAborted(error, stop.signal)) throw error;
+    } finally {
+      for (const remove of listeners) remove();
+    }
+  }
+
+  async #runDue({ lock, stop, signal, abandoned }: Tenure, onDone: () => void): Promise<void> {
+    const { periodMs } = this.#schedule;
+    while (!stop.aborted) {
+      const progress = await readProgress(this.#store, stop);
+      await this.#poll.update(progress.lastMs, stop);
+      const plan = await this.#plan(progress, stop);
+      if (plan === null || !(await this.#until(plan.nextMs, progress, stop))) continue;
+      const { nextMs, version, createdMs } = plan;
+      if (await this.#awaitsSecondOpinion(nextMs, stop)) continue;
+      // A process that was paused may have lost the lock, and another process may have run this period.
+      if (!(await lock.isStillHeld(signal))) return;
+      if (stop.aborted) return;
+      const currentMs = periodStart(this.#schedule, this.#clock.now());
+      const dueMs = this.#options.skipMissed === true ? Math.max(nextMs, currentMs) : nextMs;
+      try {
+        await this.#job({ dueMs, token: lock.token, signal });
+      } catch (error) {
+        // A job may throw in response to its aborted signal. That is not a failure.
+        if (!signal.aborted) throw new JobFailure("the job has failed", { cause: error });
+      }
+      if (signal.aborted) return;
+      const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
+      await writeProgress(this.#store, version, done, abandoned);
+      onDone();
+    }
+  }
+
+  /** Stores a new or changed schedule. Returns null if another process has written first. */
+  async #plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
+    const [clock, schedule] = [this.#clock, this.#schedule];
+    const { periodMs } = schedule;
+    const { version } = progress;
+    let { lastMs } = progress;
+    let nextMs: number;
+    const wasWrongGuess =
+      clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
+    if (clock.isConfirmed) this.#guessedAt = undefined;
+    // A forward jump of the wall clock suggests that the job was created later than it seemed. Store that later time until a
+    // majority confirms the clock, because this process may exit before another one joins.
+    const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
+    const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
+    const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
+    const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
+    const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
+    if (lastMs === undefined || wasWrongGuess || predatesJob) {
+      // The job first runs in the next period: the one in which it was created began before it existed, so it counts as done.
+      clock.dropShift();
+      if (lastMs === undefined) clock.markOrigin();
+      if (!clock.isConfirmed) this.#guessedAt = clock.offset;
+      lastMs = periodStart(schedule, Math.min(clock.now(), predatesJob ? beganMs : Infinity));
+      nextMs = lastMs + periodMs;
+    } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
+      // Reschedule from the present, but store that only after the next run: another process may yet prove this clock wrong.
+      return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
+    } else {
+      nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
+      const isStored = Math.abs((createdMs ?? 0) - (progress.createdMs ?? 0)) <= TOLERANCE_MS;
+      if (isStored && isSameSchedule(schedule, progress.schedule)) return { nextMs, version, createdMs };
+    }
+    const written = await writeProgress(this.#store, version, { ...schedule, lastMs, nextMs, createdMs }, signal);
+    if (written === undefined) return null;
+    if ((predatesJob || wasWrongGuess) && pendingMs <= lastMs) this.#reportDropped(pendingMs, lastMs);
+    return { nextMs, version: written, createdMs };
+  }
+
+  #reportDropped(firstMs: number, lastMs: number): void {
+    const [first, last] = [firstMs, lastMs].map(formatTimeOfDay);
+    this.#reportSkew(
+      `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
+        "if that machine was suspended instead, run them by hand",
+    );
+  }
+
+  /**
+   * Handles a last run that is recorded for a future time. Returns true if that record is taken to be wrong, so that the job
+   * rewinds to the present, and false if this process's clock is taken to be wrong.
+   */
+  #rewinds(lastMs: number, { nextMs, version }: Progress): boolean {
+    const clock = this.#clock;
+    const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
+    // A client of an earlier release did not check its clock, so a future run that it recorded is less credible than this clock.
+    const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
+    if (rewinds && !clock.isConfirmed) {
+      this.#guessedAt = clock.offset;
+      clock.markOrigin();
+    }
+    if (!rewinds) clock.advanceTo(lastMs, this.#schedule.periodMs);
+    const remedy = rewinds
+      ? "the job continues from the present, so periods that ran early will run again"
+      : `the job continues from that run; if this clock is right, delete the key ${this.#store.prefix}.last`;
+    if (version !== this.#reportedVersion) this.#reportSkew(`${found}; ${remedy}`);
+    this.#reportedVersion = version;
+    return rewinds;
+  }
+
+  /**
+   * Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only other
+   * processes can tell these apart, so this one polls their clocks before it catches up. Returns whether it waited for them.
+   */
+  async #awaitsSecondOpinion(nextMs: number, signal: AbortSignal): Promise<boolean> {
+    const clock = this.#clock;
+    const { periodMs } = this.#schedule;
+    const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
+    const isCertain = clock.isConfirmed && clock.origin !== undefined;
+    const overdueMs = clock.now() - nextMs;
+    const isEarlyInWait = OUTAGE_POLLS - this.#outagePollsLeft < SHORT_OUTAGE_POLLS;
+    const doubtsOwnClock = overdueMs > TOLERANCE_MS && !clock.isEstablished && isEarlyInWait;
+    const doubtsOutage = overdueMs > longMs && !isCertain;
+    if (!(doubtsOwnClock || doubtsOutage) || this.#outagePollsLeft === 0) {
+      this.#outagePollsLeft = 0;
+      clock.isEstablished = true;
+      return false;
+    }
+    this.#outagePollsLeft--;
+    await this.#store.runtime.clock.sleep(OUTAGE_POLL_INTERVAL_MS, signal);
+    this.#poll.reset();
+    await this.#poll.update(nextMs - periodMs, signal);
+    return true;
+  }
+
+  /** Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be rescheduled. */
+  async #until(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
+    const clock = this.#clock;
+    const { offset, isConfirmed, jumps } = clock;
+    while (clock.now() < timeMs) {
+      clock.isEstablished = true;
+      // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
+      await this.#store.runtime.clock.sleep(Math.min(Math.ceil(timeMs - clock.now()), CHECK_INTERVAL_MS), signal);
+      await this.#poll.update(lastMs, signal);
+      if (clock.jumps !== jumps) return false;
+      if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;
+    }
+    return true;
+  }
+}
+
+function isAborted(error: unknown, signal: AbortSignal): boolean {
+  return signal.aborted && (error === signal.reason || (error instanceof KvraftError && error.code === "ABORTED"));
+}
+
+/** Wraps an error that the job's function threw, so that a `ClosedError` from another client is not taken for this clerk's own. */
+class JobFailure extends Error {}
+
+/** Whether the error means that the clerk was closed, or that closing the job aborted the wait for the lock. */
+function isEnd(error: unknown, closing: AbortSignal): boolean {
+  if (!(error instanceof KvraftError)) return false;
+  return error.code === "CLOSED" || error.code === "STOPPED" || (error.code === "ABORTED" && closing.aborted);
+}

@@ -1,0 +1,174 @@
+// How the processes of a job compare their clocks.
+//
+// The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`. The poll's
+// result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the
+// job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
+
+import { KvraftError } from "../../../runtime/index.js";
+import { isInQueue } from "../../commands.js";
+import type { Entry } from "../../entry.js";
+import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./clock.js";
+import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
+
+/** The interval at which a process checks its wall clock, and the lock holder looks for processes that have joined the job. */
+export const CHECK_INTERVAL_MS = 10_000;
+const MAX_VOTERS = 64;
+const REPLY_WAIT_MS = 1500;
+/** Asking the other processes for their time is retried if it takes longer than this: the delay makes their answers inexact. */
+const MAX_POLL_MS = 3000;
+const MAX_ATTEMPTS = 3;
+const KEY_TTL_MS = 10_000;
+
+export class ClockPoll {
+  readonly #store: JobStore;
+  readonly #clock: JobClock;
+  readonly #key: string;
+  #members = new Set<string>();
+  #listedAt = -Infinity;
+  #polledAt = -Infinity;
+  #seenJumps = 0;
+  #polls = 0;
+  /** The last poll that this process has replied to, and the monotonic time of that reply. */
+  #replied: { readonly poll: string; readonly at: number } | undefined;
+
+  constructor(store: JobStore, clock: JobClock) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#key = `${store.prefix}.poll`;
+  }
+
+  /** Whether the last `update` found no other process. */
+  get isAlone(): boolean {
+    return this.#members.size <= 1;
+  }
+
+  /** Makes the next `update` poll the other processes' clocks, even if the last poll is recent. */
+  reset(): void {
+    this.#listedAt = this.#polledAt = -Infinity;
+  }
+
+  /** Polls if a clock has jumped, a process has joined, or the last poll is old. Only the holder of the job's lock calls this. */
+  async update(lastMs: number | undefined, signal: AbortSignal): Promise<void> {
+    const { clerk, prefix, runtime } = this.#store;
+    this.#clock.check();
+    const { jumps } = this.#clock;
+    if (jumps !== this.#seenJumps) this.reset();
+    const now = runtime.clock.now();
+    if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
+    // List the job's processes, which are the keys in its lock's wait queue. `after` skips the metadata keys: "." sorts before "/".
+    const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
+    const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
+    if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
+      const others = Math.max(members.length - 1, more ? 1 : 0);
+      if (others > 0) await this.#poll(others, lastMs, signal).catch(ignoreStoreFull);
+      this.#polledAt = now;
+    }
+    this.#members = new Set(members);
+    this.#listedAt = now;
+    this.#seenJumps = jumps;
+  }
+
+  async #poll(expected: number, lastMs: number | undefined, signal: AbortSignal): Promise<void> {
+    const { clerk, id, runtime } = this.#store;
+    const options = { ttlMs: KEY_TTL_MS, signal };
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+      const poll = `${id}.${this.#polls++}`;
+      const beganAt = runtime.clock.now();
+      await clerk.put(this.#key, JSON.stringify({ poll }), options);
+      const replies = await this.#collect(poll, beganAt, expected, signal);
+      if (runtime.clock.now() - beganAt > MAX_POLL_MS) continue;
+      const at = (beganAt + runtime.clock.now()) / 2;
+      this.#clock.decide(
+        [...replies.values()].map(({ steady, wall }) => ({ steady: steady - at, wall: wall - at })),
+        lastMs,
+      );
+      const { offset, isConfirmed } = this.#clock.verdict;
+      const result = {
+        poll,
+        timeMs: Math.round(at + offset),
+        isConfirmed,
+        voters: [...replies.keys()],
+        ...this.#originFields(at),
+      };
+      if (replies.size > 0) await clerk.put(this.#key, JSON.stringify(result), options);
+      return;
+    }
+  }
+
+  /** Returns the times of day that the other processes have sent, by their ids. */
+  async #collect(poll: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reading>> {
+    const { clerk, prefix, runtime } = this.#store;
+    const folder = `${prefix}.clock.`;
+    const replies = new Map<string, Reading>();
+    const until = runtime.clock.now() + REPLY_WAIT_MS;
+    for (let backoffMs = 10; replies.size < expected && runtime.clock.now() < until; backoffMs *= 2) {
+      await runtime.clock.sleep(Math.min(backoffMs, until - runtime.clock.now()), signal);
+      for (const entry of (await clerk.list(folder, { limit: 2 * MAX_VOTERS, signal })).entries) {
+        const { poll: repliedTo, steady, wall } = fieldsOf(entry);
+        if (repliedTo !== poll || !isTime(steady) || !isTime(wall)) continue;
+        replies.set(entry.key.slice(folder.length), { steady, wall });
+        this.#learnOrigin(entry, beganAt);
+      }
+    }
+    return replies;
+  }
+
+  /** Replies to the polls of other processes until `signal` is aborted. */
+  async serve(signal: AbortSignal): Promise<void> {
+    const { clerk, runtime } = this.#store;
+    while (!signal.aborted) {
+      try {
+        let from = 0;
+        await this.#onPoll(
+          await clerk.entry(this.#key, { signal, onRevision: (revision) => (from = revision + 1) }),
+          signal,
+        );
+        for await (const { changes } of clerk.watch(this.#key, { from, signal })) {
+          for (const change of changes) if (change.type === "put") await this.#onPoll(change.entry, signal);
+        }
+      } catch (error) {
+        if (!(error instanceof KvraftError)) throw error;
+        // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail and report
+        // it.
+        await runtime.clock.sleep(error.code === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
+      }
+    }
+  }
+
+  async #onPoll(entry: Entry | null, signal: AbortSignal): Promise<void> {
+    const { clerk, id, prefix, runtime } = this.#store;
+    const { poll, timeMs, isConfirmed, voters } = fieldsOf(entry);
+    if (typeof poll !== "string" || poll.startsWith(`${id}.`)) return;
+    this.#clock.check();
+    if (isTime(timeMs)) {
+      // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took place.
+      if (this.#replied?.poll !== poll || !Array.isArray(voters) || !voters.includes(id)) return;
+      this.#learnOrigin(entry, this.#replied.at);
+      return this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
+    }
+    const at = runtime.clock.now();
+    const { steady, wall } = this.#clock.reading;
+    this.#replied = { poll, at };
+    const reply = JSON.stringify({
+      poll,
+      steady: Math.round(at + steady),
+      wall: Math.round(at + wall),
+      ...this.#originFields(at),
+    });
+    await clerk.put(`${prefix}.clock.${id}`, reply, { ttlMs: KEY_TTL_MS, signal });
+  }
+
+  /**
+   * Returns the job's age at the monotonic time `at`, and its recorded start. An age means the same on every machine, whatever
+   * its wall clock says.
+   */
+  #originFields(at: number): { ageMs?: number; originMs?: number } {
+    const { origin } = this.#clock;
+    return origin === undefined ? {} : { ageMs: Math.round(at - origin.at), originMs: origin.timeMs };
+  }
+
+  #learnOrigin(entry: Entry | null, at: number): void {
+    const { ageMs, originMs } = fieldsOf(entry);
+    if (isTime(ageMs) && isTime(originMs)) this.#clock.learnOrigin({ at: at - ageMs, timeMs: originMs });
+  }
+}

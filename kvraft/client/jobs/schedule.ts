@@ -1,0 +1,92 @@
+// The stored progress of a job.
+//
+// `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and write only
+// that key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a client has written
+// since.
+
+import type { TxnOp } from "../compare.js";
+import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./store.js";
+
+export interface Schedule {
+  readonly periodMs: number;
+  readonly offsetMs: number;
+}
+
+export interface Progress {
+  /** The version of `.last`, or 0 if the key is absent. */
+  readonly version: number;
+  /** The start of the last period that is done. It is undefined for a new job. */
+  readonly lastMs: number | undefined;
+  /** The schedule under which `lastMs` was written, if that is known. */
+  readonly schedule: Schedule | undefined;
+  /** The start of the next period under the stored schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
+  readonly nextMs: number | undefined;
+  /**
+   * The job's creation time, recalculated after the wall clock jumped forward. It is stored until a majority can verify the clock.
+   */
+  readonly createdMs?: number | undefined;
+}
+
+/** Returns the start of the period that contains `timeMs`. */
+export function periodStart({ periodMs, offsetMs }: Schedule, timeMs: number): number {
+  return Math.floor((timeMs - offsetMs) / periodMs) * periodMs + offsetMs;
+}
+
+export function isSameSchedule(one: Schedule, other: Schedule | undefined): boolean {
+  return one.periodMs === other?.periodMs && (one.offsetMs - other.offsetMs) % one.periodMs === 0;
+}
+
+/** Returns the start of the first period to run under `schedule`, which may differ from the stored one. */
+export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress, nowMs: number): number {
+  const { periodMs } = schedule;
+  const old = stored.schedule;
+  const after = (timeMs: number): number => periodStart(schedule, timeMs) + periodMs;
+  if (isSameSchedule(schedule, old)) return stored.nextMs ?? after(lastMs);
+  // If the schedule's offset has changed, a start within half a period of the last run is that same period, and is skipped.
+  const first = after(lastMs + Math.min(periodMs, old?.periodMs ?? periodMs) / 2);
+  if (old === undefined) {
+    const isChanged = periodStart(schedule, lastMs) !== lastMs;
+    return isChanged ? Math.max(first, periodStart(schedule, nowMs)) : first;
+  }
+  if (periodMs >= old.periodMs) return first;
+  // The job's period was shortened. The shorter periods are not run retroactively: one run covers all that the old schedule missed.
+  const hasMissed = (stored.nextMs ?? lastMs + old.periodMs) <= nowMs;
+  return Math.max(first, hasMissed ? periodStart(schedule, nowMs) : after(nowMs));
+}
+
+export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSignal): Promise<Progress> {
+  const [last, described] = await Promise.all([
+    clerk.entry(`${prefix}.last`, { signal }),
+    clerk.entry(`${prefix}.schedule`, { signal }),
+  ]);
+  const lastMs = typeof last?.value === "string" && /^-?\d+$/.test(last.value) ? Number(last.value) : undefined;
+  const { periodMs, offsetMs, nextMs, createdMs, lastMs: describedMs } = fieldsOf(described);
+  const schedule = isTime(periodMs) && periodMs > 0 && isTime(offsetMs) ? { periodMs, offsetMs } : undefined;
+  const version = last?.version ?? 0;
+  if (!isTime(lastMs)) return { version, lastMs: undefined, schedule: undefined, nextMs: undefined };
+  if (describedMs === lastMs && isTime(nextMs)) {
+    return { version, lastMs, schedule, nextMs, createdMs: isTime(createdMs) ? createdMs : undefined };
+  }
+  const isUnchanged = schedule !== undefined && periodStart(schedule, lastMs) === lastMs;
+  return { version, lastMs, schedule: isUnchanged ? schedule : undefined, nextMs: undefined };
+}
+
+/** Stores the progress, unless `.last` has changed since it had this version. Returns its new version, or undefined. */
+export async function writeProgress(
+  { clerk, prefix }: JobStore,
+  version: number,
+  progress: Schedule & Pick<Progress, "createdMs"> & { readonly lastMs: number; readonly nextMs: number },
+  signal: AbortSignal,
+): Promise<number | undefined> {
+  const write = async (...ops: TxnOp[]): Promise<number | undefined> =>
+    (await clerk.compare([[`${prefix}.last`, "version", "=", version]], ops, [], { signal })).results[0] as
+      | number
+      | undefined;
+  const last: TxnOp = ["put", `${prefix}.last`, String(progress.lastMs)];
+  try {
+    return await write(last, ["put", `${prefix}.schedule`, JSON.stringify(progress)]);
+  } catch (error) {
+    ignoreStoreFull(error);
+    return write(last);
+  }
+}

@@ -1,0 +1,55 @@
+import { KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
+import type { Changes, Entry } from "../../entry.js";
+import type { Comparison, TxnResult, TxnOp } from "../compare.js";
+import type { LockQueue } from "../lock.js";
+import type { WatchOptions } from "../watch.js";
+
+/** The calls of a clerk that a job needs. */
+export interface JobClerk {
+  entry(
+    key: string,
+    options: CallOptions & { readonly onRevision?: (revision: number) => void },
+  ): Promise<Entry | null>;
+  put(key: string, value: string, options: CallOptions & { readonly ttlMs: number }): Promise<void>;
+  list(
+    prefix: string,
+    options: CallOptions & { readonly limit: number; readonly after?: string },
+  ): Promise<{ entries: Entry[]; more: boolean }>;
+  compare(
+    comparisons: readonly Comparison[],
+    then: readonly TxnOp[],
+    otherwise: readonly TxnOp[],
+    options: CallOptions,
+  ): Promise<TxnResult>;
+  watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
+}
+
+export interface JobStore {
+  readonly runtime: Runtime;
+  readonly clerk: JobClerk;
+  readonly queue: LockQueue;
+  readonly name: string;
+  /** All keys of the job begin with this. */
+  readonly prefix: string;
+  /** Identifies this process among those that share the job. */
+  readonly id: string;
+}
+
+/** Returns the JSON object in an entry, or an empty one: any client may have written anything to the key. */
+export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>> {
+  try {
+    return Object(JSON.parse(String(entry?.value))) as Record<string, unknown>;
+  } catch {
+    return {};
+  }
+}
+
+/**
+ * Ignores STORE_FULL and VALUE_TOO_LARGE, and rethrows other errors. A job must write its progress key, but can do without its
+ * other keys.
+ */
+export function ignoreStoreFull(error: unknown): void {
+  if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
+}
+
+export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);

@@ -1,0 +1,190 @@
+// Read-only etcd transactions on one replica, outside of the log.
+//
+// A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between slices, so it
+// sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
+
+import { Failure, StepKind } from "../../etcd-commands.js";
+import type {
+  Branches,
+  ByteString,
+  EtcdStep,
+  EtcdTxnResult,
+  Failed,
+  RangeStep,
+  StepResult,
+} from "../../etcd-commands.js";
+import type { Past } from "../history.js";
+import type { VisibleItems } from "../item-map.js";
+import type { Item } from "../items.js";
+import { SortedList } from "../ordered-map.js";
+import type { StoreView } from "../reads.js";
+import { boundsOfRange, choosePath, readRange, type Keys, type Work } from "./ranges.js";
+
+/** One slice visits this many keys, which takes a few milliseconds. */
+export const SLICE_WORK = 8192;
+/** Scanning a change of the history takes this fraction of the time for visiting a key. */
+const SCAN_WORK = 1 / 8;
+const SCAN_LUMP = 2048;
+
+/** Adds up the work of reads, in the units of `SLICE_WORK`. */
+export interface WorkMeter {
+  work: number;
+}
+
+/** The state that one read sees. */
+interface Source {
+  readonly keys: Keys;
+  readonly revision: number;
+  /** The oldest revision that can be read. */
+  readonly oldest: number;
+  /** The changes after the oldest revision that the transaction reads. */
+  readonly changes: readonly Past[];
+}
+
+/**
+ * Runs a transaction that has only ranges and nested transactions. The generator yields between slices, and the caller may apply
+ * commands in between. The read sees the store as it is at the first call of `next`. `meter` counts the work of that call.
+ */
+export function* readTxn(
+  view: StoreView,
+  txn: Branches,
+  meter: WorkMeter = { work: 0 },
+): Generator<void, EtcdTxnResult | Failed, void> {
+  const { compacted, history, items, revision } = view;
+  const oldest = Math.max(compacted, history.oldest - 1);
+  const first = rangesIn([...txn[1], ...txn[2]]).reduce(
+    (min, step) => (step[4] >= oldest && step[4] > 0 ? Math.min(min, step[4]) : min),
+    revision,
+  );
+  const source = { keys: keysOf(items), revision, oldest, changes: first < revision ? history.after(first) : [] };
+  meter.work += source.changes.length * SCAN_WORK;
+  const quick = slice(run(source, txn), meter);
+  if (quick !== undefined) return quick;
+  for (const work = run({ ...source, keys: keysOf(items.copy(revision)) }, txn); ;) {
+    yield;
+    const result = slice(work);
+    if (result !== undefined) return result;
+  }
+}
+
+/** Returns a view in which skipping the tombstones of a revoked lease counts as work. */
+function keysOf(items: VisibleItems): Keys {
+  return {
+    get: (key) => items.get(key),
+    from: (key) => items.scanFrom(key),
+    countIn: (from, to) => items.countIn(from, to),
+  };
+}
+
+/** Runs one slice, and returns the result if the work is done. */
+function slice<T>(work: Work<T>, meter?: WorkMeter): T | undefined {
+  for (let done = 0; done < SLICE_WORK;) {
+    const next = work.next();
+    if (next.done === true) return next.value;
+    done += next.value + 1;
+    if (meter !== undefined) meter.work += next.value + 1;
+  }
+  return undefined;
+}
+
+function rangesIn(steps: readonly EtcdStep[]): RangeStep[] {
+  return steps.flatMap((step) =>
+    step[0] === StepKind.txn ? rangesIn([...step[2], ...step[3]]) : step[0] === StepKind.range ? [step] : [],
+  );
+}
+
+function* run(source: Source, txn: Branches): Work<EtcdTxnResult | Failed> {
+  const path: boolean[] = [];
+  yield* choosePath(source.keys, txn, path);
+  return yield* runBranch(source, txn, path.reverse());
+}
+
+function* runBranch(source: Source, [, success, failure]: Branches, path: boolean[]): Work<EtcdTxnResult | Failed> {
+  const { oldest, revision } = source;
+  const succeeded = path.pop() as boolean;
+  const results: StepResult[] = [];
+  for (const step of (succeeded ? success : failure) as readonly (
+    | RangeStep
+    | (EtcdStep & { 0: typeof StepKind.txn })
+  )[]) {
+    if (step[0] === StepKind.txn) {
+      const result = yield* runBranch(source, [step[1], step[2], step[3]], path);
+      if ("failure" in result) return result;
+      results.push(result);
+      continue;
+    }
+    const at = step[4] || revision;
+    if (at > revision) return { failure: Failure.futureRevision };
+    if (at < oldest) return { failure: Failure.compacted };
+    const keys = at === revision ? source.keys : yield* keysAt(source, at, ...boundsOfRange(step[1], step[2]));
+    results.push([revision, ...(yield* readRange(keys, step))]);
+    yield 1;
+  }
+  return [revision, succeeded, results];
+}
+
+/** A key that has changed since the revision that is read. */
+interface Changed {
+  readonly key: ByteString;
+  readonly modified: 0;
+  /** The key at that revision, or null if it was absent. */
+  item: Item | null;
+  /** If the next change was an append, the length of the value, until a later change or the store supplies the text. Else -1. */
+  length: number;
+}
+
+/** Returns the keys in [from, to) as they were at `revision`. The result knows no other range. */
+function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, to: ByteString): Work<Keys> {
+  const byKey = new Map<ByteString, Changed>();
+  const sorted = new SortedList<Changed>();
+  let count = keys.countIn(from, to);
+  for (let i = 0; i < changes.length; i++) {
+    if (i % SCAN_LUMP === SCAN_LUMP - 1) yield SCAN_LUMP * SCAN_WORK;
+    const { key, before, appendedAt, revision: changedAt } = changes[i] as Past;
+    if (changedAt <= revision || key < from || (to !== "" && key >= to)) continue;
+    const known = byKey.get(key);
+    if (known === undefined) {
+      const changed: Changed = { key, modified: 0, item: before, length: appendedAt };
+      byKey.set(key, changed);
+      sorted.add(changed);
+      count += Number(before !== null) - Number(keys.get(key) !== undefined);
+      yield 4;
+    } else if (appendedAt < 0 && before !== null) completeText(known, before);
+  }
+  const itemOf = (changed: Changed): Item | undefined => {
+    if (changed.length >= 0) completeText(changed, keys.get(changed.key) as Item);
+    return changed.item ?? undefined;
+  };
+  return {
+    get: (key) => (byKey.has(key) ? itemOf(byKey.get(key) as Changed) : keys.get(key)),
+    countIn: () => count,
+    from: (key) => merge(keys.from(key), sorted.from(key), itemOf),
+  };
+}
+
+/** An append records only the old length, so the old text is a prefix of the key's next value that is stored whole. */
+function completeText(changed: Changed, later: Item): void {
+  if (changed.length < 0) return;
+  changed.item = { ...(changed.item as Item), value: later.value.slice(0, changed.length) };
+  changed.length = -1;
+}
+
+/** Merges the present items with the changed keys, which replace them. Yields null for a key that did not exist yet. */
+function* merge(
+  present: Iterable<Item | null>,
+  changed: Iterator<Changed, void>,
+  itemOf: (changed: Changed) => Item | undefined,
+): Generator<Item | null> {
+  const items = present[Symbol.iterator]() as Iterator<Item | null, void>;
+  let [item, other] = [items.next().value, changed.next().value];
+  while (item !== undefined || other !== undefined) {
+    if (other === undefined || item === null || (item !== undefined && item.key < other.key)) {
+      yield item ?? null;
+      item = items.next().value;
+      continue;
+    }
+    yield itemOf(other) ?? null;
+    if (item?.key === other.key) item = items.next().value;
+    other = changed.next().value;
+  }
+}

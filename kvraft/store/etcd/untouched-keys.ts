@@ -1,0 +1,76 @@
+// A view of the keys that the earlier steps of a transaction have neither put nor deleted. It predicts what later steps will read,
+// without changing the store.
+
+import type { ByteString } from "../../etcd-commands.js";
+import { bisect } from "../history.js";
+import type { Item } from "../items.js";
+import type { Keys } from "./ranges.js";
+
+type Range = readonly [from: ByteString, to: ByteString];
+
+/** This sorts after every byte string. */
+const END = "\u0100";
+
+export class UntouchedKeys implements Keys {
+  readonly #keys: Keys;
+  readonly #onSeek: () => void;
+  /** The touched ranges, sorted and disjoint. */
+  readonly #touched: Range[] = [];
+
+  /** `onSeek` is called each time that a read skips a touched range. */
+  constructor(keys: Keys, onSeek: () => void) {
+    this.#keys = keys;
+    this.#onSeek = onSeek;
+  }
+
+  /** Hides the keys in [from, to). An empty `to` means unbounded. */
+  touch(from: ByteString, to: ByteString): void {
+    let [start, end] = [from, to || END];
+    if (end <= start) return;
+    const first = this.#firstEndingAfter(from);
+    let last = first;
+    for (let range = this.#touched[last]; range !== undefined && range[0] <= end; range = this.#touched[++last]) {
+      if (range[0] < start) start = range[0];
+      if (range[1] > end) end = range[1];
+    }
+    this.#touched.splice(first, last - first, [start, end]);
+  }
+
+  isTouched(key: ByteString): boolean {
+    const range = this.#touched[this.#firstEndingAfter(key)];
+    return range !== undefined && range[0] <= key;
+  }
+
+  get(key: ByteString): Item | undefined {
+    return this.isTouched(key) ? undefined : this.#keys.get(key);
+  }
+
+  *from(key: ByteString): Generator<Item | null> {
+    for (const [start, end] of this.#untouchedIn(key, END)) {
+      for (const item of this.#keys.from(start)) {
+        if (item !== null && item.key >= end) break;
+        yield item;
+      }
+    }
+  }
+
+  countIn(from: ByteString, to: ByteString): number {
+    let count = 0;
+    for (const range of this.#untouchedIn(from, to || END)) count += this.#keys.countIn(...range);
+    return count;
+  }
+
+  *#untouchedIn(from: ByteString, to: ByteString): Generator<Range> {
+    for (let [start, at] = [from, this.#firstEndingAfter(from)]; start < to; at++) {
+      const range = this.#touched[at];
+      if (range === undefined || range[0] >= to) return yield [start, to];
+      if (start < range[0]) yield [start, range[0]];
+      this.#onSeek();
+      start = range[1];
+    }
+  }
+
+  #firstEndingAfter(key: ByteString): number {
+    return bisect(0, this.#touched.length, (at) => (this.#touched[at] as Range)[1] > key);
+  }
+}

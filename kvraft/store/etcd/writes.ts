@@ -1,0 +1,262 @@
+// Applies the commands of etcd-commands.ts.
+//
+// A transaction first evaluates all comparisons, including nested ones, on the state before its first step. It then checks the
+// chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have a budget of keys and
+// bytes, so that no command blocks the thread or fills the sessions.
+
+import { Refused, type Refusal } from "../../commands.js";
+import { EtcdKind, Failure, MAX_TXN_RESULT_BYTES, MAX_TXN_WORK, PutFlag, StepKind } from "../../etcd-commands.js";
+import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
+import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
+import type { Value } from "../../values.js";
+import { sizeOf, type Item } from "../items.js";
+import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
+import type { WriteContext } from "../refusals.js";
+import { boundsOfRange, choosePath, etcdRowOf, readRange, type Keys, type Work } from "./ranges.js";
+import { UntouchedKeys } from "./untouched-keys.js";
+
+/** The store, as an etcd command sees it. */
+export interface EtcdTarget {
+  readonly keys: Keyspace;
+  revision(): number;
+  put(key: string, item: Item | undefined, value: Value, lease: Int64, context: WriteContext): number | Refusal;
+  deleteRange(from: string, to: string, context: WriteContext): number;
+  grant(lease: Int64, ttlMs: number, owner: string, context: WriteContext): number | Refusal;
+  revoke(lease: Int64, context: WriteContext): number;
+  /** Returns a function that undoes all writes of the current command. */
+  undo(context: WriteContext): () => void;
+}
+
+/** An upper bound on the bytes of a row in a result, without its key and value. */
+const ROW_BYTES = 48;
+/** Putting a key takes about this many times as long as visiting one, and deleting it in a range this many. */
+const WRITE_WORK = 4;
+const DELETE_WORK = 8;
+
+export function applyEtcd(op: EtcdOp, context: WriteContext, store: EtcdTarget): number | EtcdTxnResult | Failed {
+  const { keys } = store;
+  switch (op[0]) {
+    case EtcdKind.etcdTxn:
+      return new Txn(store, context).apply([op[1], op[2], op[3]]);
+    case EtcdKind.compact:
+      if (op[1] <= keys.compacted) return { failure: Failure.compacted };
+      if (op[1] > store.revision()) return { failure: Failure.futureRevision };
+      keys.compacted = op[1];
+      return store.revision();
+    case EtcdKind.etcdGrant:
+      if (keys.leaseOf(op[1]) !== undefined) return { failure: Failure.leaseExists };
+      return store.grant(op[1], op[2], op[3], context) === 1 ? store.revision() : { failure: Failure.noSpace };
+    case EtcdKind.etcdRevoke:
+      return store.revoke(op[1], context) === 1 ? store.revision() : { failure: Failure.leaseNotFound };
+  }
+}
+
+type SimpleStep = Exclude<EtcdStep, TxnStep>;
+/** A key that a dry run has put. */
+type Written = Pick<Item, "bytes" | "lease">;
+
+/** Unwinds a failed transaction. It is no `Error`, because capturing a stack would cost more than the command. */
+class Abort {
+  readonly failure: Failure;
+
+  constructor(failure: Failure) {
+    this.failure = failure;
+  }
+}
+
+function abort(failure: Failure): never {
+  // eslint-disable-next-line typescript/only-throw-error -- `Txn.apply` catches it
+  throw new Abort(failure);
+}
+
+class Txn {
+  readonly #store: EtcdTarget;
+  readonly #keys: Keyspace;
+  readonly #context: WriteContext;
+  /** The outcomes of the comparisons, in pre-order. */
+  readonly #path: boolean[] = [];
+  #work = 0;
+  #bytes = 0;
+
+  constructor(store: EtcdTarget, context: WriteContext) {
+    this.#store = store;
+    this.#keys = store.keys;
+    this.#context = context;
+  }
+
+  apply(txn: Branches): EtcdTxnResult | Failed {
+    const undo = this.#store.undo(this.#context);
+    this.#keys.leases.beginTransaction();
+    try {
+      this.#spend(choosePath(this.#keys.items, txn, this.#path));
+      const steps = flatten(txn, this.#path.toReversed(), []);
+      for (const step of steps) if (step[0] === StepKind.put) this.#checkPut(step);
+      for (const step of steps) if (step[0] === StepKind.range) this.#checkRange(step);
+      if (steps.length > 1) this.#checkAfterLargeDelete(steps);
+      return this.#run(txn, this.#path.reverse());
+    } catch (error) {
+      if (!(error instanceof Abort)) throw error;
+      undo();
+      return { failure: error.failure };
+    } finally {
+      this.#keys.leases.endTransaction();
+    }
+  }
+
+  #checkPut([, key, value, lease, flags]: PutStep): void {
+    const keeps = (flags & (PutFlag.ignoreValue | PutFlag.ignoreLease)) !== 0;
+    const item = this.#keys.items.get(key);
+    if (keeps && item === undefined) abort(Failure.keyNotFound);
+    if (lease !== 0 && this.#keys.leaseOf(lease) === undefined) abort(Failure.leaseNotFound);
+    if (sizeOf(value) > Math.max(this.#context.limits.valueBytes, item?.bytes ?? 0)) abort(Failure.valueTooLarge);
+  }
+
+  #checkRange([, , , , revision]: RangeStep): void {
+    if (revision > this.#store.revision()) abort(Failure.futureRevision);
+    if (revision > 0 && revision < this.#keys.compacted) abort(Failure.compacted);
+  }
+
+  /**
+   * Undoing deletes costs a step per key, so no step should fail after many keys are deleted. This dry run refuses such a step
+   * beforehand. It charges each read for the keys that earlier steps leave untouched, and for all that they put into its range.
+   */
+  #checkAfterLargeDelete(steps: readonly SimpleStep[]): void {
+    const { items } = this.#keys;
+    const isLarge = (): boolean => {
+      let count = 0;
+      const sizeOfDelete = ([, key, end]: DeleteStep): number => this.#count(items.countIn(...boundsOfRange(key, end)));
+      return steps.some(
+        (step) => step[0] === StepKind.delete && step[2] !== "" && (count += sizeOfDelete(step)) > MAX_EAGER_DELETES,
+      );
+    };
+    if (!isLarge()) return;
+    const [work, bytes] = [this.#work, this.#bytes];
+    const untouched = new UntouchedKeys(items, () => this.#charge(WRITE_WORK, 0));
+    const written = new Map<string, Written>();
+    const read = (step: RangeStep): void => {
+      this.#rows(step, untouched);
+      this.#charge(written.size / 16, 0);
+      for (const [key, { bytes: valueBytes }] of written) {
+        if (isInRange(key, step[1], step[2])) this.#charge(1, bytesOfRow(key, "") + valueBytes);
+      }
+    };
+    for (const step of steps) {
+      if (step[0] === StepKind.put) {
+        written.set(step[1], this.#dryPut(step, untouched, written));
+        untouched.touch(...boundsOfRange(step[1], ""));
+      } else if (step[0] === StepKind.delete) {
+        const bounds = boundsOfRange(step[1], step[2]);
+        if (step[3]) read(rangeOf(step));
+        this.#chargeDelete(untouched, bounds);
+        untouched.touch(...bounds);
+        this.#charge(written.size / 16, 0);
+        for (const key of written.keys()) if (isInRange(key, step[1], step[2])) written.delete(key);
+      } else if (step[4] === 0) read(step);
+    }
+    // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work.
+    [this.#work, this.#bytes] = [work - MAX_TXN_WORK, bytes];
+  }
+
+  /** Checks and charges a put as `#put` would after the earlier steps, and returns what it would write. */
+  #dryPut([, key, value, lease, flags]: PutStep, untouched: UntouchedKeys, written: Map<string, Written>): Written {
+    const stateOf = (other: string): Written | undefined => written.get(other) ?? untouched.get(other);
+    const old = stateOf(key);
+    if (old === undefined && (flags & ~PutFlag.prevKv) !== 0) abort(Failure.keyNotFound);
+    // A lease that is dedicated to one key ends with that key.
+    const granted = this.#keys.leaseOf(lease);
+    if (granted?.isOwn === true && stateOf(granted.keyFrom("") ?? "")?.lease !== lease) abort(Failure.leaseNotFound);
+    const oldBytes = old?.bytes ?? 0;
+    if (sizeOf(value) > Math.max(this.#context.limits.valueBytes, oldBytes)) abort(Failure.valueTooLarge);
+    const keepsValue = (flags & PutFlag.ignoreValue) !== 0;
+    this.#charge(WRITE_WORK + (keepsValue ? oldBytes / 1024 : 0), 0);
+    if (old !== undefined && (flags & PutFlag.prevKv) !== 0) this.#charge(0, bytesOfRow(key, "") + oldBytes);
+    const keepsLease = (flags & PutFlag.ignoreLease) !== 0;
+    return { bytes: keepsValue ? oldBytes : sizeOf(value), lease: keepsLease ? (old as Written).lease : lease };
+  }
+
+  #run([, success, failure]: Branches, path: boolean[]): EtcdTxnResult {
+    const succeeded = path.pop() as boolean;
+    const results = (succeeded ? success : failure).map((step): StepResult => {
+      if (step[0] === StepKind.txn) return this.#run([step[1], step[2], step[3]], path);
+      if (step[0] === StepKind.put) return this.#put(step);
+      if (step[0] === StepKind.delete) return this.#delete(step);
+      return step[4] > 0 ? [this.#store.revision(), null, false, 0] : [this.#store.revision(), ...this.#rows(step)];
+    });
+    return [this.#store.revision(), succeeded, results];
+  }
+
+  #put(step: PutStep): StepResult {
+    const [, key, value, lease, flags] = step;
+    // An earlier step may have deleted the key, or the only key of a dedicated lease.
+    this.#checkPut(step);
+    const item = this.#keys.items.get(key);
+    const previous = item !== undefined && (flags & PutFlag.prevKv) !== 0 ? etcdRowOf(item) : null;
+    const next = (flags & PutFlag.ignoreValue) === 0 ? value : (item as Item).value;
+    // Keeping a value copies it.
+    const copied = (flags & PutFlag.ignoreValue) === 0 ? 0 : (item as Item).bytes / 1024;
+    this.#charge(WRITE_WORK + copied, previous === null ? 0 : bytesOfRow(key, previous[1]));
+    const nextLease = (flags & PutFlag.ignoreLease) === 0 ? lease : (item as Item).lease;
+    const result = this.#store.put(key, item, next, nextLease, this.#context);
+    if (typeof result !== "number") abort(result[0] === Refused.valueBytes ? Failure.valueTooLarge : Failure.noSpace);
+    return [this.#store.revision(), previous];
+  }
+
+  #delete(step: DeleteStep): StepResult {
+    const previous = step[3] ? this.#rows(rangeOf(step))[0] : [];
+    const bounds = boundsOfRange(step[1], step[2]);
+    this.#chargeDelete(this.#keys.items, bounds);
+    const deleted = this.#store.deleteRange(...bounds, this.#context);
+    return [this.#store.revision(), deleted, previous];
+  }
+
+  #chargeDelete(keys: Keys, bounds: readonly [from: string, to: string]): void {
+    this.#charge(DELETE_WORK * Math.min(this.#count(keys.countIn(...bounds)), MAX_EAGER_DELETES), 0);
+  }
+
+  #rows(step: RangeStep, keys: Keys = this.#keys.items): [rows: EtcdRow[], more: boolean, count: number] {
+    const result = this.#spend(readRange(keys, step));
+    for (const [key, value] of result[0]) this.#charge(0, bytesOfRow(key, value));
+    return result;
+  }
+
+  /** Charges the work of counting this many keys by blocks. */
+  #count(keys: number): number {
+    this.#charge(keys / 1024, 0);
+    return keys;
+  }
+
+  #spend<T>(work: Work<T>): T {
+    for (let next = work.next(); ; next = work.next()) {
+      if (next.done === true) return next.value;
+      this.#charge(next.value, 0);
+    }
+  }
+
+  #charge(work: number, bytes: number): void {
+    this.#work += work;
+    this.#bytes += bytes;
+    if (this.#work > MAX_TXN_WORK || this.#bytes > MAX_TXN_RESULT_BYTES) abort(Failure.readsTooMuch);
+  }
+}
+
+/** Lists the steps of the chosen branches in the order in which they run. `path` is reversed, and is used up. */
+function flatten([, success, failure]: Branches, path: boolean[], into: SimpleStep[]): SimpleStep[] {
+  for (const step of path.pop() === true ? success : failure) {
+    if (step[0] === StepKind.txn) flatten([step[1], step[2], step[3]], path, into);
+    else into.push(step);
+  }
+  return into;
+}
+
+function rangeOf([, key, rangeEnd]: DeleteStep): RangeStep {
+  return [StepKind.range, key, rangeEnd, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+}
+
+function isInRange(key: string, start: string, rangeEnd: string): boolean {
+  return rangeEnd === "" ? key === start : key >= start && (rangeEnd === "\0" || key < rangeEnd);
+}
+
+/** A byte of a key above 0x7f takes two in a result. */
+function bytesOfRow(key: string, value: Value): number {
+  return ROW_BYTES + 2 * key.length + sizeOf(value);
+}

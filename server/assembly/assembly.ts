@@ -1,0 +1,387 @@
+// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener, etcd port and HTTP server,
+// then seeks admission. It stops the etcd port first, while its calls can still finish, and the others in the opposite order.
+
+import type { EventEmitter } from "node:events";
+
+import type { Member } from "../../consensus/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../../runtime/index.js";
+import type { Disk, Runtime, Sockets } from "../../runtime/index.js";
+import { nodeDisk } from "../../storage/index.js";
+import { Memory, resolveLimits, silentLogger } from "../../transport/index.js";
+import type { Logger, TransportLimits, TransportServer } from "../../transport/index.js";
+import { NodeBackups } from "../backup/node-backups.js";
+import { addressText } from "../config/address-text.js";
+import { clientFlagsOf } from "../config/client-flags.js";
+import type { ResolvedNode } from "../config/config.js";
+import { USERS_GROUP } from "../config/settings.js";
+import { addServices } from "../deprecated-options.js";
+import type { GroupClient } from "../group/client.js";
+import { clusterViewOf } from "../group/cluster-view.js";
+import { groupConfigOf } from "../group/config.js";
+import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import { AdmissionFilter, RemovedError } from "../identity/admission.js";
+import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
+import type { ClusterMembers } from "../membership/cluster-members.js";
+import { Joining, type JoiningCluster } from "../membership/joining.js";
+import { System } from "../membership/system.js";
+import { SystemState } from "../membership/system-state.js";
+import { serveHttp, type HttpServer } from "../monitoring/http.js";
+import { NodeMetrics } from "../monitoring/metrics.js";
+import type { Sample } from "../monitoring/rates.js";
+import { awaitName } from "../peers/await-name.js";
+import { Peers } from "../peers/peers.js";
+import type { NodeStatus } from "../protocol/status.js";
+import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
+import { Access } from "../users/access.js";
+import type { UserStore } from "../users/users.js";
+import { loadEtcdPort } from "./etcd-port.js";
+import { EventRelay } from "./node-events.js";
+import { listenFor } from "./node-listener.js";
+import type { NodeEvents, NodeOptions } from "./node-options.js";
+import type { EtcdPort, NodeParts } from "./node-parts.js";
+import type { NodeActions } from "./node-service.js";
+import { clusterStatus } from "./node-status.js";
+import { OwnClients } from "./own-clients.js";
+
+const DRAIN_FRACTION = 0.3;
+const CLERK_CLOSE_MS = 500;
+const DISK_CLOSE_MS = 5000;
+/** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
+const REPLACE_TIMEOUT_MS = 10_000;
+
+/** The methods of `KvNode` that its parts call. */
+interface Facade extends NodeActions, EventEmitter<NodeEvents> {
+  readonly members: ClusterMembers;
+  rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A>;
+}
+
+export class Assembly implements NodeParts {
+  readonly id: number;
+  readonly #node: Facade;
+  readonly config: ResolvedNode;
+  readonly options: NodeOptions;
+  /** The state machines of the groups that are not key/value stores. */
+  readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
+  /** The replicated users, or null if the cluster has no authentication. */
+  readonly users: UserStore | null;
+  readonly access: Access;
+  readonly system: System;
+  readonly backups: NodeBackups;
+  isRemoved = false;
+  readonly runtime: Runtime;
+  readonly #sockets: Sockets | undefined;
+  readonly logger: Logger;
+  readonly #limits: Partial<TransportLimits> | undefined;
+  /** The memory budget that all connections share, inbound and outbound. */
+  readonly #memory: Memory;
+  readonly #disk: Disk;
+  readonly startedAt: number;
+  readonly groups = new Map<string, Group>();
+  readonly listed = new Map<string, Group>();
+  readonly #clusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
+  #peers: Peers | undefined;
+  #ownClients: OwnClients | undefined;
+  readonly metrics: NodeMetrics | undefined;
+  #identity: Identity | undefined;
+  /** Aborted by close(). */
+  readonly #shutdown = new AbortController();
+  readonly events: EventRelay;
+  #transport: TransportServer | undefined;
+  http: HttpServer | undefined;
+  etcd: EtcdPort | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(node: Facade, config: ResolvedNode, options: NodeOptions) {
+    this.id = config.myid;
+    this.#node = node;
+    this.config = config;
+    this.options = options;
+    this.runtime = options.runtime ?? realRuntime();
+    this.#sockets = options.sockets;
+    this.logger = options.logger ?? silentLogger;
+    this.#limits = options.limits;
+    this.#memory = new Memory(resolveLimits(options.limits).maxBufferedBytes);
+    this.#disk = options.disk ?? nodeDisk;
+    this.startedAt = this.runtime.clock.now();
+    const isCurrent = (): boolean => this.groups.get(USERS_GROUP)?.service.isCurrent === true;
+    const users = new SystemState((name) => this.#onUserChange(name), isCurrent);
+    this.users = config.secret === undefined && config.tls === undefined ? null : users;
+    this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
+    this.system = new System(this, users);
+    this.access = new Access(users, this.runtime.clock, this.logger);
+    const { listed: groups, access, runtime } = this;
+    this.backups = new NodeBackups({ config, groups, access, runtime, limits: this.#limits, peers: () => this.#peers });
+    if (options.measure ?? config.http !== undefined) this.metrics = new NodeMetrics(() => node.status());
+    this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
+  }
+
+  get peers(): Peers {
+    return this.#peers as Peers;
+  }
+
+  get identity(): Identity {
+    return this.#identity as Identity;
+  }
+
+  get shutdown(): AbortSignal {
+    return this.#shutdown.signal;
+  }
+
+  get isClosing(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  get clients(): OwnClients {
+    this.#ownClients ??= new OwnClients({
+      peers: this.peers,
+      runtime: this.runtime,
+      maxBytes: resolveLimits(this.#limits).maxClientFrameBytes,
+      link: linkOptionsOf(this),
+      onWaiting: (group, waiting) => {
+        this.logger.warn({ group, ...waiting }, "calls have no reply yet; still retrying");
+        this.events.emit("waiting", { group, ...waiting });
+      },
+    });
+    return this.#ownClients;
+  }
+
+  async start(hasPort: boolean): Promise<void> {
+    const config = this.config;
+    try {
+      if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
+      const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd));
+      const identity = await Identity.open(config, this.runtime, this.#disk);
+      this.#identity = identity;
+      this.#peers = new Peers(config, this.transportOptions, identity);
+      // A store without a port has no use for members.
+      const names = [...config.groups, ...Object.keys(this.#stateMachines)].filter(
+        (name) => hasPort || this.#isListed(name),
+      );
+      // If `replaceLostData` is set but nothing is lost, throw only after the groups open: a corrupt-log error is more useful.
+      const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.runtime) : null;
+      const admission = new AdmissionFilter(identity);
+      // Wait for all groups even if one fails, so that those that did open can be closed.
+      const opened = await Promise.allSettled(names.map((group) => this.#open(group, admission)));
+      for (const each of opened) if (each.status === "fulfilled") this.groups.set(each.value.name, each.value);
+      for (const [name, group] of this.groups) if (this.#isListed(name)) this.listed.set(name, group);
+      throwFirst(opened);
+      if (nothingLost !== null) throw nothingLost;
+      addServices(this.options, this.listed, (group) => this.#node.rsm(group));
+      const { clock } = this.runtime;
+      const replicated = this.#joiningCluster();
+      this.system.starts.update();
+      this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
+      const joining = new Joining({
+        identity,
+        config,
+        peers: this.#peers,
+        admission,
+        cluster: replicated,
+        clock,
+        logger: this.logger,
+      });
+      const waitFor = ({ host }: { host: string }) => ({
+        host,
+        timeoutMs: config.resolveTimeout,
+        clock,
+        logger: this.logger,
+      });
+      if (hasPort) this.#transport = await awaitName(waitFor(config.bind), () => listenFor(this, this.#node, joining));
+      // This port opens after the listener, whose handler for a full memory budget it extends.
+      if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
+      if (config.http !== undefined) {
+        const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
+        const status = (): NodeStatus => this.#node.status();
+        const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
+        const samples = (): Promise<Sample[]> => clusterStatus(this);
+        const clientFlags = clientFlagsOf(this.options);
+        const http = { ...config.http, names: hosts, status, cluster: samples, clientFlags, metrics };
+        this.http = await awaitName(waitFor(http), () => serveHttp(http));
+      }
+      this.system.start();
+      if (hasPort) startMovers(this);
+      // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
+      if (hasPort) {
+        joining.join(this.#shutdown.signal).catch((error: unknown) => {
+          if (error instanceof RemovedError) return this.#onRemoved(error);
+          for (const group of this.groups.values()) group.fail(error as Error);
+        });
+      }
+    } catch (error) {
+      await this.etcd?.close(0);
+      await this.#ownClients?.close(0);
+      await this.#stop(0);
+      throw error;
+    }
+    this.events.release();
+    const address = hasPort ? addressText(this.transport.address) : null;
+    const etcd = this.etcd && { etcd: this.etcd.url };
+    this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
+  }
+
+  #joiningCluster(): JoiningCluster {
+    const groups = [...this.groups.values()];
+    const begun = (): Group[] => groups.filter((group) => !this.system.starts.isWaiting(group));
+    return {
+      get logs() {
+        return begun().map(({ raft }) => raft);
+      },
+      groups: [...this.groups.keys()],
+      version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
+      desired: () => this.system.desired(),
+      hear: (desired) => this.system.hear(desired),
+      probe: (node) => this.system.call(node),
+      replace: async (node) => {
+        await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });
+      },
+    };
+  }
+
+  #onRemoved({ message: reason }: RemovedError): void {
+    this.isRemoved = true;
+    this.logger.warn({ node: this.id }, reason);
+    this.events.emit("removed", { reason });
+    this.close(this.config.closeTimeout).catch((err: unknown) => this.logger.error({ err }, "closing has failed"));
+  }
+
+  /** Without users, the system group stays out of a program's sight: earlier releases have no such group then. */
+  #isListed(group: string): boolean {
+    return group !== USERS_GROUP || this.users !== null;
+  }
+
+  /** Drops the calls of an unlisted group below the cluster version that has members, because a peer may lack the group. */
+  #fromMembersVersion(end: ClientEnd): ClientEnd {
+    const isAwake = (): boolean => this.#clusterView.reachedVersion() >= MEMBERS_VERSION;
+    return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
+  }
+
+  #listenerOf(name: string): GroupListener {
+    const { events } = this;
+    const isListed = this.#isListed(name);
+    return {
+      onElection: (...args) => void (isListed && events.onElection(...args)),
+      onLeader: (...args) => void (isListed && events.onLeader(...args)),
+      onSnapshot: (group, index, bytes, isInstalled) => {
+        if (isInstalled) this.backups.releaseGroup(group);
+        if (isListed) events.onSnapshot(group, index, bytes, isInstalled);
+      },
+      // A failure of the whole node is reported once for each group that the program knows.
+      onFailure: (group, error) => {
+        if (isListed || ![...this.listed.values()].some(({ failure }) => failure === error))
+          events.onFailure(group, error);
+      },
+    };
+  }
+
+  #warnOfLoss(): void {
+    this.logger.warn(
+      { node: this.id },
+      "enableDataPersistence is off: this node keeps everything in memory. Whenever it stops, it loses its " +
+        "data and its vote, so a cluster in which such nodes restart can lose acknowledged writes",
+    );
+  }
+
+  get transportOptions() {
+    const [runtime, sockets, logger] = [this.runtime, this.#sockets, this.logger];
+    return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
+  }
+
+  #open(group: string, admission: AdmissionFilter): Promise<Group> {
+    const { identity, peers } = this;
+    const isListed = this.#isListed(group);
+    const endOf = (member: Member): ClientEnd =>
+      admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
+    const isFenced = (): boolean => this.system.starts.isFenced(group);
+    return Group.open({
+      ...groupConfigOf(group, this.config, this.runtime),
+      ids: identity.founders,
+      members: {
+        endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
+        incarnation: identity.memberIncarnation,
+        // A node that replaces its lost data learns only from its peers whether it will be added again.
+        isJoining: identity.isJoining || (() => identity.isJoining || isFenced()),
+      },
+      isFenced,
+      ends: peers.endsOf(group),
+      runtime: this.runtime,
+      maxRaftState: this.options.maxRaftStates?.[group] ?? this.config.maxRaftState,
+      maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
+      clusterView: this.#clusterView,
+      witness: identity.witnessOf(group),
+      disk: this.#disk,
+      stateMachine: this.#stateMachines[group],
+      guard: this.users === null ? undefined : this.access.guard,
+      settings: this.options.groupSettings?.[group],
+      observer: isListed ? this.metrics?.observerOf(group) : undefined,
+      watcher: isListed ? this.options.watch?.(group) : undefined,
+      admission,
+      logger: this.logger,
+      listener: this.#listenerOf(group),
+    });
+  }
+
+  /** Closes a changed user's connections. It waits for a timer, because it is called while a log entry is being applied. */
+  #onUserChange(name: string): void {
+    const dismiss = (): void => this.#transport?.dismiss(({ role, name: own }) => role !== "node" && own === name);
+    this.runtime.clock.setTimeout(dismiss, 0);
+  }
+
+  group(name: string): Group {
+    const group = this.listed.get(name);
+    if (group !== undefined) return group;
+    const known = [...this.listed.keys()].map((each) => `"${each}"`).join(", ");
+    throw new InvalidArgumentError(`there is no group "${name}"; known are ${known}`);
+  }
+
+  /** @throws KvraftError (NOT_STARTED) */
+  get transport(): TransportServer {
+    if (this.#transport === undefined) throw new KvraftError("NOT_STARTED", "the node has not started");
+    return this.#transport;
+  }
+
+  close(timeoutMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+    this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);
+    return this.#closing;
+  }
+
+  async #close(timeoutMs: number, diskTimeoutMs: number): Promise<void> {
+    this.logger.info({ node: this.id }, "the node is closing");
+    this.#shutdown.abort();
+    this.system.stop();
+    const { clock } = this.runtime;
+    const end = clock.now() + timeoutMs;
+    const left = (): number => Math.max(0, end - clock.now());
+    if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, CLERK_CLOSE_MS));
+    await this.clients.close(Math.min(left(), CLERK_CLOSE_MS));
+    const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
+    const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
+    await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
+    await this.#stop(left(), diskTimeoutMs);
+    this.logger.info({ node: this.id }, "the node has closed");
+  }
+
+  async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+    // Drain: requests that wait for other nodes still get their replies. Those that cannot finish in time are dropped.
+    const drained = this.#transport?.close({ timeoutMs: drainMs });
+    for (const group of this.groups.values()) group.kv?.releaseWatches();
+    await drained;
+    await this.http?.close();
+    this.backups.close();
+    this.access.close();
+    const closing = [...this.groups.values()].map((group) => group.close(diskTimeoutMs));
+    if (this.#identity !== undefined) closing.push(this.#closeIdentity(this.#identity, diskTimeoutMs));
+    const results = await Promise.allSettled(closing);
+    await this.#peers?.close();
+    throwFirst(results);
+  }
+
+  #closeIdentity(identity: Identity, timeoutMs: number): Promise<void> {
+    const late = (): Error => new CloseTimeoutError(identity.directory, timeoutMs);
+    return withDeadline(this.runtime.clock, "close", { timeoutMs }, identity.close(), late);
+  }
+}
+
+function throwFirst(results: readonly PromiseSettledResult<unknown>[]): void {
+  for (const result of results) if (result.status === "rejected") throw result.reason as Error;
+}

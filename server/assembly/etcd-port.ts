@@ -1,0 +1,88 @@
+// A node's port for etcd's API. This is the only file that loads the module etcd/, and it does so only if the port is set.
+
+import type { Front, HostMember } from "../../etcd/index.js";
+import type { KVServer } from "../../kvraft/internal.js";
+import { UnsafeBindError, type Memory } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import { LOOPBACK, type ResolvedNode } from "../config/config.js";
+import { isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
+import { awaitName } from "../peers/await-name.js";
+import { authHostOf } from "./etcd-auth.js";
+import { EtcdMembers } from "./etcd-members.js";
+import type { EtcdPort, NodeParts } from "./node-parts.js";
+
+/**
+ * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once the groups
+ * and the listener are open, and that throws ListenError.
+ * @throws UnsafeBindError
+ */
+export async function loadEtcdPort(
+  config: ResolvedNode,
+  etcd: ResolvedEtcd,
+): Promise<(parts: NodeParts) => Promise<EtcdPort>> {
+  const { tls, secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
+  const { host, port } = etcd;
+  const mayBeReachable = tls !== undefined || secret !== undefined || config.allowUnauthenticated;
+  if (!mayBeReachable && !LOOPBACK.test(host)) throw new UnsafeBindError(host);
+  const { openFront } = await import("../../etcd/index.js");
+  return async (parts) => {
+    const { runtime, logger, identity } = parts;
+    if (config.maxClusterVersion === 1) {
+      const what = "etcdPort is set, but maxClusterVersion is 1: etcd's API refuses reads and writes";
+      logger.warn({ node: parts.id }, `${what} until that setting is removed from all nodes`);
+    }
+    const group = parts.group(etcd.group);
+    const others = new EtcdMembers(parts.peers, group.name, runtime.clock);
+    const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, !!tls);
+    const members = async (): Promise<HostMember[]> => {
+      await others.refresh();
+      const urls = { ...others.urls, [parts.id]: urlOf(await opening) };
+      const list = parts.peers.complete(group.raft.members().committed, parts.transport.advertised);
+      return list.members.map(({ id, isVoter, address }) => {
+        const peerUrl = address === "" ? undefined : `kvraft://${address}`;
+        return { id, isVoter, peerUrl, clientUrl: urls[id] };
+      });
+    };
+    const options = {
+      ...{ host, port, tls, runtime, logger, maxWatches, electionTimeoutMs },
+      names: [config.address.host, ...(etcd.url === undefined ? [] : [new URL(etcd.url).hostname])],
+      server: group.kv as KVServer,
+      client: parts.clients.pooledOf(group),
+      memory: parts.transportOptions.memory as Memory,
+      auth: authHostOf(parts),
+      cluster: { id: parts.id, members },
+      storeName: `${config.clusterId} ${group.name}`,
+      instanceId: () => identity.instanceId ?? "",
+    };
+    const wait = { host, timeoutMs: config.resolveTimeout, clock: runtime.clock, logger };
+    const opening = awaitName(wait, () => openFront(options));
+    const front = await opening.catch((error: unknown) => {
+      others.close();
+      throw error;
+    });
+    const refuseIfSharded = (): void => {
+      if (group.kv?.group.isSharded === true) front.refuseSharded();
+    };
+    group.onShards(refuseIfSharded);
+    refuseIfSharded();
+    const url = urlOf(front);
+    return {
+      address: front.address,
+      url,
+      status: () => ({
+        ...{ address: addressText(front.address), url, group: group.name },
+        ...{ connections: front.connections, watches: front.watches, calls: front.calls(), peerUrls: others.urls },
+      }),
+      close: (timeoutMs) => {
+        others.close();
+        return front.close(timeoutMs);
+      },
+    };
+  };
+}
+
+/** Returns the URL to advertise for a port that was bound as `port`. `nodeHost` is the node's own advertised host. */
+export function advertisedUrl(etcd: ResolvedEtcd, port: number, nodeHost: string, hasTls: boolean): string {
+  const host = isWildcard(etcd.host) ? nodeHost : etcd.host;
+  return etcd.url ?? `${hasTls ? "https" : "http"}://${addressText({ host, port })}`;
+}

@@ -1,0 +1,35 @@
+import { Server } from "../../labrpc/internal.js";
+import { listen, type TransportServer } from "../../transport/index.js";
+import { NODE_GROUP } from "../config/settings.js";
+import type { Joining } from "../membership/joining.js";
+import { makePeerService } from "../protocol/admin.js";
+import { groupServices } from "../protocol/group-routes.js";
+import { makeMembersService } from "../protocol/members.js";
+import type { NodeParts } from "./node-parts.js";
+import { makeNodeService, type NodeActions } from "./node-service.js";
+
+/** Opens a node's port, with the services of its groups and those of the node itself. */
+export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
+  const { address, bind, myid, clusterId, engine, secret, tls, allowUnauthenticated } = parts.config;
+  const node = { peer: new Server(), client: new Server() };
+  for (const server of [node.peer, node.client]) server.addService(makeNodeService(actions, parts.access));
+  for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
+  node.peer.addService(joining.service);
+  node.peer.addService(makePeerService((...who) => joining.meet(...who)));
+  node.client.addService(makeMembersService(parts.peers, { clock: parts.runtime.clock, signal: parts.shutdown }));
+  const groups = {
+    get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
+    keys: () => [NODE_GROUP, ...parts.listed.keys()],
+  };
+  const client = groupServices(groups, "client");
+  const { host, port } = address;
+  return listen({
+    ...{ ...bind, advertise: port === 0 ? { host } : { host, port } },
+    ...{ clusterId, nodeId: String(myid), engine, secret, tls, allowUnauthenticated },
+    ...parts.transportOptions,
+    ...parts.peers.listenOptions,
+    users: parts.users ?? undefined,
+    server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
+    roundTripMs: () => parts.peers.roundTripMs(),
+  });
+}

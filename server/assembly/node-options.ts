@@ -1,0 +1,52 @@
+import type { Disk, Runtime, Sockets } from "../../runtime/index.js";
+import type { Waiting } from "../../service/internal.js";
+import type { Logger, TransportLimits } from "../../transport/index.js";
+import type { NodeConfig } from "../config/settings.js";
+import type { DeprecatedNodeOptions, OpaqueOnePieceMachine } from "../deprecated-options.js";
+import type { AnyStateMachine, GroupSettings } from "../group/group.js";
+import type { GroupWatcher } from "../monitoring/observer.js";
+
+/** The settings of a configuration file, plus the options that only a program can pass. */
+export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
+  /** The groups with a custom state machine, by name. Every node needs the same names. */
+  readonly stateMachines?: Readonly<Record<string, AnyStateMachine | OpaqueOnePieceMachine>>;
+  /** The settings of the groups in `stateMachines`, by name. */
+  readonly groupSettings?: Readonly<Record<string, GroupSettings>>;
+  /** Whether to measure latencies for `metrics()`. The default is true if `httpPort` is set. */
+  readonly measure?: boolean;
+  /** A pino-compatible logger. By default nothing is logged. */
+  readonly logger?: Logger;
+  readonly runtime?: Runtime;
+  /** The disk implementation. The default is the real file system. */
+  readonly disk?: Disk;
+  /** The socket implementation. The default is real TCP. */
+  readonly sockets?: Sockets;
+  readonly limits?: Partial<TransportLimits>;
+  /** For tests: returns hooks into the storage, engine and state machine of the named group. */
+  readonly watch?: (group: string) => GroupWatcher | undefined;
+}
+
+/** The events that a `KvNode` emits, with the arguments of their listeners. */
+export interface NodeEvents {
+  /** A group's leader has changed. `leader` is its node id, or null while no leader is known. */
+  leader: [{ group: string; leader: number | null; term: number }];
+  /** A group has a new snapshot: its own (`isInstalled` false), or the leader's. */
+  snapshot: [{ group: string; index: number; bytes: number; isInstalled: boolean }];
+  /**
+   * Calls of this node's own clients have had no reply for three seconds. The event has the reason; the calls are still retried.
+   */
+  waiting: [{ group: string } & Waiting];
+  /** The node is no longer a member of the cluster, and closes by itself. `reason` says so in words. */
+  removed: [{ reason: string }];
+  /**
+   * A group has stopped because its disk failed, its state machine threw or its data were lost. Other groups keep running. As
+   * usual in Node.js, an "error" event without a listener crashes the process.
+   */
+  error: [error: Error, group: string];
+}
+
+/** How long a closing node waits, in ms: `timeoutMs` for the leadership transfer and requests, `diskTimeoutMs` for the disk. */
+export interface CloseOptions {
+  readonly timeoutMs?: number;
+  readonly diskTimeoutMs?: number;
+}

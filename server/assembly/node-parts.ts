@@ -1,0 +1,56 @@
+import type { DesiredMembers } from "../../consensus/index.js";
+import type { Runtime } from "../../runtime/index.js";
+import type { ConnectOptions, Logger, TransportServer } from "../../transport/index.js";
+import type { NodeBackups } from "../backup/node-backups.js";
+import type { ResolvedNode } from "../config/config.js";
+import type { Group } from "../group/group.js";
+import type { Identity } from "../identity/identity.js";
+import type { HttpServer } from "../monitoring/http.js";
+import type { NodeMetrics } from "../monitoring/metrics.js";
+import type { Peers } from "../peers/peers.js";
+import type { EtcdStatus } from "../protocol/status.js";
+import type { Access } from "../users/access.js";
+import type { UserStore } from "../users/users.js";
+import type { EventRelay } from "./node-events.js";
+import type { OwnClients } from "./own-clients.js";
+
+/** A node's open port for etcd's API. */
+export interface EtcdPort {
+  readonly address: { readonly host: string; readonly port: number };
+  /** The advertised URL. */
+  readonly url: string;
+  status(): EtcdStatus;
+  /** Refuses new calls, and gives those in flight `timeoutMs` to finish. */
+  close(timeoutMs: number): Promise<void>;
+}
+
+/** The parts of a started node, for the code that works with several of them. `Assembly` owns them. */
+export interface NodeParts {
+  readonly id: number;
+  readonly config: ResolvedNode;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  readonly startedAt: number;
+  readonly isClosing: boolean;
+  readonly identity: Identity;
+  readonly peers: Peers;
+  readonly isRemoved: boolean;
+  readonly groups: ReadonlyMap<string, Group>;
+  /** The groups that programs see. They include the system group only if the cluster has users. */
+  readonly listed: ReadonlyMap<string, Group>;
+  readonly system: { desired(): DesiredMembers | null; isChanging(group: Group): boolean };
+  readonly backups: NodeBackups;
+  readonly metrics: NodeMetrics | undefined;
+  /** Aborted when the node begins to close. */
+  readonly shutdown: AbortSignal;
+  readonly clients: OwnClients;
+  readonly users: UserStore | null;
+  readonly access: Access;
+  readonly events: EventRelay;
+  readonly transport: TransportServer;
+  readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">;
+  readonly http: HttpServer | undefined;
+  readonly etcd: EtcdPort | undefined;
+  /** @throws InvalidArgumentError if there is no such group. */
+  group(name: string): Group;
+}

@@ -1,0 +1,102 @@
+import { makeService, type Service } from "../../labrpc/internal.js";
+import { NotLeaderError } from "../../raft/internal.js";
+import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
+import { checkGroup } from "../../shards/internal.js";
+import { describeRequest, isMemberRequest, type MemberRequest } from "../membership/member-change.js";
+import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
+import type { NodeStatus } from "../protocol/status.js";
+import type { Admission, AdmitRequest } from "../shards/protocol.js";
+import type { Access } from "../users/access.js";
+import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserRecord } from "../users/users.js";
+
+/** The operations that the admin service needs from its node. */
+export interface NodeActions {
+  status(): NodeStatus;
+  /** Lists the users of the cluster. */
+  users(): Promise<readonly UserRecord[]>;
+  /** Resolves to whether the change was made. @throws KvraftError if the cluster has no authentication, and so no users. */
+  changeUsers(command: UserCommand): Promise<boolean>;
+  /** Checks and stores a change of members, if this node leads the system group. */
+  changeMembers(request: MemberRequest): Promise<MemberReply>;
+  /** Checks a group that should join a sharded store, and prepares it. */
+  admitGroup(request: AdmitRequest): Promise<Admission>;
+  /** Returns the id of the group's leader, or null if none is known. */
+  leaderOf(group: string): number | null;
+  /** @throws NotLeaderError, TransferError */
+  transferLeadership(group: string, target?: number): Promise<void>;
+  snapshot(group: string): Promise<void>;
+}
+
+/** Creates the admin service, which checks the caller of each RPC and passes it on to the node. */
+export function makeNodeService(node: NodeActions, access: Access): Service {
+  const toReply = async (
+    group: string | null,
+    act: () => Promise<{ users: readonly UserRecord[] } | { change: MemberReply } | { admission: Admission } | void>,
+  ): Promise<AdminReply> => {
+    try {
+      const result = (await act()) ?? {};
+      return { ok: true, status: node.status(), ...result };
+    } catch (error) {
+      if (!(error instanceof KvraftError)) throw error;
+      const leader = error instanceof NotLeaderError && group !== null ? node.leaderOf(group) : null;
+      return { ok: false, code: error.code, message: error.message, leader };
+    }
+  };
+  return makeService(NODE_SERVICE, {
+    Status: (): AdminReply => ({ ok: true, status: node.status() }),
+    Transfer: (args: unknown, caller) => {
+      const [group, target] = parse(args);
+      const what = `transfer leadership of group ${group} to ${target === null ? "another node" : `node ${target}`}`;
+      const act = (): Promise<void> => node.transferLeadership(group, target ?? undefined);
+      return toReply(group, () => access.operate(caller, what, act));
+    },
+    Snapshot: (args: unknown, caller) => {
+      const [group] = parse(args);
+      return toReply(group, () =>
+        access.operate(caller, `take a snapshot of group ${group}`, () => node.snapshot(group)),
+      );
+    },
+    Users: (_args: unknown, caller) =>
+      toReply(null, async () => {
+        await access.checkOperator(caller, "list the users");
+        return { users: await node.users() };
+      }),
+    ChangeMembers: (args: unknown, caller) => {
+      if (!isMemberRequest(args)) throw new InvalidArgumentError("malformed request: expected a change of members");
+      const act = (): Promise<MemberReply> => node.changeMembers(args);
+      return toReply(null, async () => ({
+        change: await access.operate(caller, describeRequest(args), act, { isCheap: true }),
+      }));
+    },
+    AdmitGroup: (args: unknown, caller) => {
+      const [mapGroup, given, dryRun] = Array.isArray(args) ? (args as unknown[]) : [];
+      if (typeof mapGroup !== "string" || typeof dryRun !== "boolean")
+        throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
+      const group = checkGroup(given);
+      const what = `${dryRun ? "check" : "admit"} shard group ${group.name} at ${JSON.stringify(group.servers).slice(0, 500)}`;
+      // An admission waits for another cluster, so it passes through the queue of operator commands without holding it.
+      return toReply(null, async () => {
+        await access.operate(caller, `begin to ${what}`, () => Promise.resolve(), { isCheap: true });
+        return { admission: await node.admitGroup([mapGroup, group, dryRun]) };
+      });
+    },
+    ChangeUsers: (args: unknown, caller) => {
+      if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: expected a user command");
+      const command = args as UserCommand;
+      return toReply(null, () =>
+        access.operate(caller, describeChange(command), async () => {
+          const isDone = await node.changeUsers(command);
+          if (!isDone) throw new KvraftError("NO_SUCH_USER", describeFailure(command));
+        }),
+      );
+    },
+  });
+}
+
+function parse(args: unknown): [group: string, node: number | null] {
+  const [group, node = null] = Array.isArray(args) ? (args as unknown[]) : [];
+  if (typeof group !== "string" || !(node === null || Number.isSafeInteger(node))) {
+    throw new InvalidArgumentError("malformed request: expected a group name, and a node id or null");
+  }
+  return [group, node as number | null];
+}

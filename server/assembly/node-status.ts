@@ -1,0 +1,68 @@
+import { CLUSTER_VERSION } from "../../service/internal.js";
+import { addressText } from "../config/address-text.js";
+import { RELEASE } from "../config/release.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { Group } from "../group/group.js";
+import { MEMBERS_VERSION } from "../identity/identity.js";
+import type { Sample } from "../monitoring/rates.js";
+import { hasItsPlace } from "../protocol/standing.js";
+import type { GroupStatus, NodeStatus } from "../protocol/status.js";
+import type { NodeParts } from "./node-parts.js";
+
+/** An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion. */
+function isAdmitted({ id, identity, groups, system }: NodeParts): boolean {
+  if (!identity.isAdmitted || identity.joinedAt === null) return identity.isAdmitted;
+  // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in effect.
+  const lists = Array.from(groups.values(), ({ raft }) => {
+    const { latest, committed } = raft.members();
+    return raft.status().members.includes(id) ? latest : committed;
+  });
+  return hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
+}
+
+export function nodeStatus(parts: NodeParts): NodeStatus {
+  const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = parts.config;
+  const transport = parts.transport;
+  const peers = parts.peers.status();
+  const connections = transport.connections();
+  const queued = [...peers, ...connections].reduce((sum, { queuedBytes }) => sum + queuedBytes, 0);
+  const statusOf = (group: Group): GroupStatus => ({
+    ...group.status(),
+    isChangingMembers: parts.system.isChanging(group),
+  });
+  const clusterVersion = Math.min(...Array.from(parts.listed.values(), ({ service }) => service.versions.cluster));
+  const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
+  const isUsed = unlisted !== undefined && (clusterVersion >= MEMBERS_VERSION || unlisted.failure !== null);
+  return {
+    id: parts.id,
+    clusterId,
+    release: RELEASE,
+    clusterVersion,
+    maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),
+    address: addressText(transport.address),
+    advertised: addressText(transport.advertised),
+    http: parts.http === undefined ? null : addressText(parts.http.address),
+    ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
+    pid: parts.runtime.pid ?? 0,
+    uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
+    persistent: enableDataPersistence,
+    engine: parts.config.engine,
+    isAdmitted: isAdmitted(parts),
+    isClosing: parts.isClosing,
+    groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
+    ...(isUsed && { system: statusOf(unlisted) }),
+    desired: parts.system.desired(),
+    isRemoved: parts.isRemoved,
+    peers,
+    clients: connections.filter(({ role }) => role === "client").length,
+    queuedBytes: queued,
+  };
+}
+
+/** Returns the status of every node, sorted by id. The peers are queried over the existing connections. */
+export async function clusterStatus(parts: NodeParts): Promise<Sample[]> {
+  const { host, port } = parts.config.address;
+  const address = port === 0 ? addressText(parts.transport.address) : addressText({ host, port });
+  const own: Sample = { id: parts.id, address, status: nodeStatus(parts), error: null };
+  return [own, ...(await parts.peers.statuses())].sort((a, b) => a.id - b.id);
+}

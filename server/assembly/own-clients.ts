@@ -1,0 +1,127 @@
+import { KV_SERVICE, KVClerk, type Clerk } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
+import {
+  ClosedError,
+  type CallRouter,
+  type ChangingServers,
+  type ClientOptions,
+  type Waiting,
+} from "../../service/internal.js";
+import type { LinkOptions } from "../client/link.js";
+import { GroupClient } from "../group/client.js";
+import { GROUP_SERVICE, type Group } from "../group/group.js";
+import { withFailFast, untilClosed } from "../peers/local-end.js";
+import type { Peers } from "../peers/peers.js";
+import { StoreRoutes } from "../shards/store-routes.js";
+import { PooledClient } from "./pooled-client.js";
+
+export interface OwnClientsOptions {
+  readonly peers: Peers;
+  readonly runtime: Runtime;
+  readonly maxBytes: number;
+  /** The node's own credentials, for the connections to the other clusters of a sharded store. */
+  readonly link: LinkOptions;
+  readonly onWaiting: (group: string, waiting: Waiting) => void;
+}
+
+/** A node's in-process clients, one per group. They try this node first, then its peers. */
+export class OwnClients {
+  readonly #options: OwnClientsOptions;
+  readonly #clerks = new Map<string, Clerk>();
+  readonly #groupClients = new Map<string, GroupClient<unknown, unknown, unknown>>();
+  readonly #pooled = new Map<string, PooledClient>();
+  readonly #routes = new Map<string, StoreRoutes>();
+  #isClosing = false;
+  /** A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to finish. */
+  readonly #owner = { name: "the node", isClosed: false };
+
+  constructor(options: OwnClientsOptions) {
+    this.#options = options;
+  }
+
+  clerkOf(group: Group): Clerk {
+    return getOrMake(this.#clerks, group.name, () => {
+      if (group.kv === null) {
+        throw new InvalidArgumentError(`group "${group.name}" is not a key/value group; use rsm("${group.name}")`);
+      }
+      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => KVClerk.loseLeases(clerk, isLost));
+      const own = { name: KV_SERVICE, servers: this.#ends(group), makeRouter };
+      const clerk: KVClerk = new KVClerk({ ...this.#common(group), ...own });
+      return clerk;
+    });
+  }
+
+  /** Returns the routes to the sharded store whose map a group holds. */
+  routesOf(group: Group): StoreRoutes {
+    if (this.#owner.isClosed) throw new ClosedError();
+    return getOrMake(this.#routes, group.name, () => {
+      const { maxBytes, onWaiting } = this.#common(group);
+      // A call that is pending when the node begins to close may still need the map.
+      const servers = (): ChangingServers => this.#follow(group);
+      return new StoreRoutes({ link: this.#options.link, servers, maxBytes: maxBytes as number, onWaiting });
+    });
+  }
+
+  /** Returns the client of a key/value group that the independent callers of etcd's API share. */
+  pooledOf(group: Group): PooledClient {
+    return getOrMake(this.#pooled, group.name, () => new PooledClient(this.#ends(group), this.#common(group)));
+  }
+
+  clientOf(group: Group): GroupClient<unknown, unknown, unknown> {
+    return getOrMake(this.#groupClients, group.name, () => {
+      if (group.own === null) {
+        throw new InvalidArgumentError(`group "${group.name}" is a key/value group; use clerkOf("${group.name}")`);
+      }
+      const gate = {
+        minRules: (command: unknown) => group.stateMachine?.minRules?.(command),
+        localRules: () => group.service.versions.rules,
+      };
+      const own = { name: GROUP_SERVICE, servers: this.#ends(group), gate };
+      return new GroupClient(group, { ...this.#common(group), ...own });
+    });
+  }
+
+  /** Closes all clients. Calls still pending after `timeoutMs` fail with STOPPED. A session left open is evicted eventually. */
+  async close(timeoutMs: number): Promise<void> {
+    this.#isClosing = true;
+    const clients = [...this.#clerks.values(), ...this.#groupClients.values(), ...this.#pooled.values()];
+    await Promise.all(clients.map((client) => closeWithin(client, timeoutMs)));
+    this.#owner.isClosed = true;
+    await Promise.all(Array.from(this.#routes.values(), (routes) => routes.close()));
+  }
+
+  /** Returns the options that all these clients share. They have the same request size limit as remote clients. */
+  #common({ name }: Group): Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting"> {
+    const { runtime, maxBytes, onWaiting } = this.#options;
+    return { runtime, maxBytes, onWaiting: (waiting) => onWaiting(name, waiting) };
+  }
+
+  #ends(group: Group): ChangingServers {
+    if (this.#isClosing) throw new ClosedError();
+    return this.#follow(group);
+  }
+
+  /** Returns the endpoints of this node and its peers, as a list that follows the members. */
+  #follow(group: Group): ChangingServers {
+    const { peers } = this.#options;
+    const ends = peers.endsOf(group.name);
+    // Calls in flight keep their list, in which a node may have moved or left since.
+    const endOf = (id: number): ClientEnd => ({
+      call: (method, args, hint) => ends.get(id)?.call(method, args, hint) ?? Promise.resolve(null),
+      about: () => ends.get(id)?.about?.() ?? { name: `node ${id}`, trouble: "it is no longer a member" },
+    });
+    const list = (): ChangingServers => {
+      const others = peers.ids.map((id) => withFailFast(endOf(id), () => peers.refusal()));
+      const servers = [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
+      const ids = [peers.myid, ...peers.ids];
+      const onChange: ChangingServers["onChange"] = (listener) => {
+        peers.onChange(() => listener(list()));
+        // The clerk of a shard map subscribes only with its first call.
+        if (String(ids.slice(1)) !== String(peers.ids)) listener(list());
+      };
+      return Object.assign(servers, { ids, onChange });
+    };
+    return list();
+  }
+}

@@ -1,0 +1,60 @@
+// A client of a key/value group for many independent callers, as etcd's API has them.
+//
+// A `Client` keeps its commands in order, so it has one request in flight at a time. These callers need no order. Each command
+// therefore borrows a client of its own, and all of those share one batcher pool, as the clerks of a process do.
+
+import { KV_SERVICE, sizeOf, VERSION_GATE, type StoreClient } from "../../kvraft/internal.js";
+import type { Query, QueryResult, WriteOp, WriteResult } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from "../../service/internal.js";
+
+/** With one batcher, all calls that arrive during a round trip share the next request. More batchers cost more CPU time. */
+const BATCHERS = 1;
+const MAX_IDLE_CLIENTS = 1024;
+/**
+ * Commands of at least this size queue in a few clients. That bounds the bytes on the connection to the leader behind which a
+ * keep-alive or a small command may have to wait.
+ */
+const LARGE_BYTES = 32 << 10;
+const LARGE_CLIENTS = 4;
+
+/** Commands are not copied, so a caller must not change one after submitting it. Concurrent commands apply in any order. */
+export class PooledClient extends Client<WriteOp, WriteResult, Query, QueryResult> {
+  readonly #clock: Clock;
+  readonly #pool: BatcherPool;
+  readonly #make: () => StoreClient;
+  readonly #idle: StoreClient[] = [];
+  readonly #large: readonly StoreClient[];
+  #roundRobin = 0;
+
+  constructor(servers: readonly ClientEnd[], common: Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">) {
+    const options = { ...common, name: KV_SERVICE, servers, gate: VERSION_GATE, sizeOf };
+    const pool = new BatcherPool(options, BATCHERS);
+    super(options, pool);
+    this.#clock = common.runtime.clock;
+    this.#pool = pool;
+    this.#make = () => new Client(options, pool);
+    this.#large = Array.from({ length: LARGE_CLIENTS }, this.#make);
+  }
+
+  override submit(command: WriteOp, options?: ServiceCallOptions): Promise<WriteResult> {
+    return this.track(async () => {
+      if (sizeOf(command) >= LARGE_BYTES) {
+        return (this.#large[this.#roundRobin++ % LARGE_CLIENTS] as StoreClient).submit(command, options);
+      }
+      const client = this.#idle.pop() ?? this.#make();
+      try {
+        return await client.submit(command, options);
+      } finally {
+        if (this.#idle.length < MAX_IDLE_CLIENTS) this.#idle.push(client);
+      }
+    });
+  }
+
+  /** Waits for the pending calls, and then ends the pool's sessions. */
+  override close(options: CallOptions = {}): Promise<void> {
+    const closed = super.close().then(() => this.#pool.close());
+    return withDeadline(this.#clock, "close", options, closed);
+  }
+}

@@ -1,0 +1,136 @@
+import { checkOptions, InvalidArgumentError, KvraftError, type Runtime } from "../../runtime/index.js";
+import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { AdminReply } from "../protocol/admin.js";
+import type { NodeStatus } from "../protocol/status.js";
+import { spreadUser, type UsersClient } from "../shards/store-users.js";
+import { isUserCommand, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
+
+/** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
+export interface UserSettings {
+  /** An operator may also transfer leadership, take snapshots and manage users. A new user is a "client" by default. */
+  readonly role?: UserRecord["role"];
+  /** The key prefixes that the user may read; "" matches all keys. A new user has none by default. */
+  readonly read?: readonly string[];
+  /** The key prefixes that the user may write. */
+  readonly write?: readonly string[];
+  /** Generates a new secret for an existing user, which invalidates the old one. */
+  readonly newSecret?: boolean;
+}
+
+interface Limit {
+  readonly timeoutMs?: number;
+}
+
+interface Cluster {
+  readonly runtime: Runtime;
+  readonly secret: Secret | undefined;
+  readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
+  /** Returns the statuses of the nodes that reply. */
+  readonly statuses: () => Promise<readonly NodeStatus[]>;
+  /** Returns a new client of one of this cluster's key/value groups. Without it, changes reach this cluster only. */
+  readonly clientOf?: (group: string) => UsersClient;
+}
+
+const DEFAULT_TIMEOUT_MS = 5000;
+const USER_SETTINGS = ["role", "read", "write", "newSecret"];
+const POLL_INTERVAL_MS = 10;
+/** A change waits at most this long for all nodes to apply it. A slower node applies it after the call has returned. */
+const PROPAGATION_TIMEOUT_MS = 1000;
+
+/**
+ * Manages the users of a cluster. All calls throw RequestRefusedError with the node's code: NOT_PERMITTED if this client is not
+ * an operator, NO_SUCH_USER, or NO_USERS if the cluster has neither a secret nor TLS.
+ *
+ * If the cluster holds a shard map, a change applies to all clusters of that store. If it misses one, the error names the group, and
+ * the call can be repeated.
+ */
+export class ClusterUsers {
+  readonly #cluster: Cluster;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Lists the users, sorted by name. */
+  async list(options: Limit = {}): Promise<readonly UserRecord[]> {
+    const timeoutMs = timeoutOf("users.list", options);
+    return (await this.read(timeoutMs)).users;
+  }
+
+  /** @internal Returns the users of this cluster, and the status of the node that has listed them. */
+  async read(timeoutMs: number): Promise<{ users: readonly UserRecord[]; status: NodeStatus }> {
+    const { users = [], status } = await this.#cluster.ask("Users", [], timeoutMs);
+    return { users, status };
+  }
+
+  /**
+   * Adds a user, or updates the given fields of an existing one. Resolves to the user's new secret, which cannot be retrieved
+   * later. Resolves to null if the user keeps its secret, or if the cluster authenticates users by certificate.
+   */
+  async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
+    checkOptions("users.set", settings, USER_SETTINGS);
+    const timeoutMs = timeoutOf("users.set", options);
+    const { runtime, secret: own, clientOf } = this.#cluster;
+    const { users, status } = await this.read(timeoutMs);
+    const known = users.find((user) => user.name === name);
+    const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
+    const needsSecret = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);
+    const generated = needsSecret ? randomUserSecret(runtime, name, own) : null;
+    const record = { name, role, read, write, verifier: generated?.verifier ?? known?.verifier ?? null };
+    const command = setUser(record);
+    if (!isUserCommand(command)) {
+      throw new InvalidArgumentError(
+        'a user needs a name of 1 to 64 letters, digits, ".", "_", "@" and "-", not only digits; the role "operator" or ' +
+          '"client"; and at most 100 prefixes of keys to read and to write',
+      );
+    }
+    const change = { name, record, timeoutMs, needsAll: false };
+    // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call generates another.
+    if (clientOf && generated !== null) await spreadUser({ ...change, needsAll: true }, [status], clientOf);
+    const statuses = await this.apply(command, timeoutMs);
+    // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An operator who
+    // has replaced its own secret can no longer connect.
+    if (clientOf && (generated === null || parseUserSecret(own)?.name !== name))
+      await spreadUser(change, statuses, clientOf);
+    return generated?.secret ?? null;
+  }
+
+  /** Removes a user and closes its connections. */
+  async remove(name: string, options: Limit = {}): Promise<void> {
+    const change = { name, record: null, timeoutMs: timeoutOf("users.remove", options), needsAll: false };
+    const { statuses, clientOf } = this.#cluster;
+    let changed: readonly NodeStatus[];
+    try {
+      changed = await this.apply(removeUser(name), change.timeoutMs);
+    } catch (error) {
+      // An earlier call may have missed another cluster of the store.
+      const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
+      if (isUnknown && clientOf && (await spreadUser(change, await statuses(), clientOf))) return;
+      throw error;
+    }
+    if (clientOf) await spreadUser(change, changed, clientOf);
+  }
+
+  /** @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their statuses. */
+  async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
+    const { ask, statuses, runtime } = this.#cluster;
+    const { status } = await ask("ChangeUsers", command, timeoutMs);
+    let all: readonly NodeStatus[] = [];
+    const { clock } = runtime;
+    const until = clock.now() + Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS);
+    for (let index = 0; clock.now() < until; await clock.sleep(POLL_INTERVAL_MS)) {
+      all = await statuses();
+      const groups = all.flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
+      index ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
+      if (groups.every(({ appliedIndex }) => appliedIndex >= index)) break;
+    }
+    return [status, ...all];
+  }
+}
+
+/** Checks the options of an admin call, and returns its timeout. @throws InvalidArgumentError */
+export function timeoutOf(call: string, options: Limit): number {
+  checkOptions(call, options, ["timeoutMs"]);
+  return options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+}

@@ -1,0 +1,308 @@
+// Member discovery: a client connects to its seeds, asks them for the members, and then connects to those too.
+//
+// An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local cluster with
+// the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
+// node has reported for that member. From then on it is trusted like a seed.
+//
+// The client follows the members with one long poll, and asks again whenever it loses a connection. If a trusted address leads to
+// a later instance of the cluster, which a restore has made, the client moves there for good.
+
+import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import type { TcpEnd } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import type { SeedAddress } from "../config/seeds.js";
+import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
+import { CurrentInstance } from "../protocol/instance.js";
+import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
+import { Link, type LinkOptions } from "./link.js";
+
+const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
+const POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
+const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
+/** The least time between two refreshes of the member list. */
+const REFRESH_MS = 250;
+/** While a connected address stays unproven, the time between refreshes doubles up to this. */
+const MAX_RECHECK_MS = 30_000;
+
+/** The members of a cluster as a client knows them, and its links to them. */
+export class Discovery {
+  /** The members, sorted by id. Until a node has listed them, these are the seeds whose ids are known. */
+  members: readonly NodeAddress[] = [];
+  /** The links that lead to one certain node come first. */
+  links: readonly Link[];
+  readonly seeds: readonly Link[];
+  /** How often the client has moved to a restored cluster. */
+  restores = 0;
+  readonly #instance = new CurrentInstance();
+  /** The boot ids of the nodes whose release has no long poll for the members. */
+  readonly #withoutPoll = new Set<string>();
+  readonly #connected = new WeakSet<Link>();
+  #polls = 0;
+  #polled: Link | undefined;
+  #pollTimer: TimerHandle | undefined;
+  readonly #options: LinkOptions;
+  readonly #clock: Clock;
+  readonly #listeners = new Set<() => void>();
+  readonly #learned = new Map<number, Link>();
+  readonly #asking = new Set<Link>();
+  #listed: Membership | null = null;
+  #refreshedAtMs = -Infinity;
+  #recheckMs = REFRESH_MS;
+  #recheckTimer: TimerHandle | undefined;
+  #isClosed = false;
+
+  /**
+   * The members that `status` reports. A program that names its nodes by id gets only those, so that it can examine a single
+   * node. Once the members have changed, such a list is out of date, and counts only as seeds.
+   */
+  get reported(): readonly NodeAddress[] {
+    const given = this.seeds.flatMap(({ address }) =>
+      address.id === undefined ? [] : [{ ...address, id: address.id }],
+    );
+    const isSelection = given.length === this.seeds.length && (this.#listed?.generation ?? 0) === 0;
+    return isSelection ? given.sort((a, b) => a.id - b.id) : this.members;
+  }
+
+  constructor(seeds: readonly SeedAddress[], options: LinkOptions) {
+    this.#options = options;
+    this.#clock = options.runtime.clock;
+    this.links = this.seeds = seeds.map((seed) => new Link(seed, true, options, this.#onLinkChange));
+    this.#update();
+  }
+
+  /** The newest list of members that a node has sent, or null. */
+  get listed(): Membership | null {
+    return this.#listed;
+  }
+
+  /** The addresses with which another client can reach this cluster now. */
+  get addresses(): string[] {
+    return [...new Set(this.links.flatMap(({ isTrusted, address }) => (isTrusted ? addressText(address) : [])))];
+  }
+
+  /** The connections that are known to lead to this cluster. */
+  get trustedEnds(): TcpEnd[] {
+    return this.links.flatMap(({ isTrusted, isRemoved, end }) => (isTrusted && !isRemoved ? [end] : []));
+  }
+
+  /** Calls `listener` whenever the client has moved to a restored cluster. */
+  onRestored(listener: () => void): void {
+    let { restores } = this;
+    this.onChange(() => {
+      if (restores === this.restores) return;
+      restores = this.restores;
+      listener();
+    });
+  }
+
+  /** Whether no better member list is to be expected soon. */
+  get isSettled(): boolean {
+    const isPending = ({ address, wasTried }: Link): boolean => address.id === undefined && !wasTried;
+    if (this.#listed !== null) return true;
+    if (this.#asking.size > 0 || this.seeds.some(isPending)) return false;
+    return this.seeds.some(({ isUsable }) => isUsable) || this.seeds.every(({ wasTried }) => wasTried);
+  }
+
+  /** Calls `listener` after each change of the members or of a link. Returns the function that unsubscribes it. */
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** Resolves once `condition` holds after a change, the time is up, or the client is closed. */
+  until(condition: () => boolean, timeoutMs: number): Promise<void> {
+    if (this.#isClosed || condition()) return Promise.resolve();
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#clock.clearTimeout(timer);
+        unsubscribe();
+        resolve();
+      };
+      const timer = this.#clock.setTimeout(end, timeoutMs);
+      const unsubscribe = this.onChange(() => {
+        if (this.#isClosed || condition()) end();
+      });
+    });
+  }
+
+  /** Asks the reachable nodes for the members again, unless that was done a moment ago. */
+  refresh(): void {
+    const nowMs = this.#clock.now();
+    if (nowMs - this.#refreshedAtMs < REFRESH_MS) return;
+    this.#refreshedAtMs = nowMs;
+    for (const link of this.links) this.#ask(link);
+  }
+
+  /** Waits until the client has its own links to these living members, so that it can do without the nodes that it knew before. */
+  async reach(ids: readonly number[], timeoutMs: number): Promise<void> {
+    const isPending = (id: number): boolean => {
+      const link = this.#learned.get(id);
+      if (link === undefined) return !this.members.some((member) => member.id === id);
+      // Behind a tunnel, an advertised address may never answer.
+      return !link.isUsable && link.end.state().error === null && this.#clock.now() - link.openedAtMs < timeoutMs;
+    };
+    if (!ids.some(isPending)) return;
+    for (const link of this.links) this.#ask(link);
+    await this.until(() => !ids.some(isPending), timeoutMs);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const timer of [this.#recheckTimer, this.#pollTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    for (const listener of this.#listeners) listener();
+    await Promise.all(this.links.map(({ end }) => end.close()));
+  }
+
+  readonly #onLinkChange = (link: Link): void => {
+    this.#checkInstances();
+    if (link.end.isResponsive) this.#ask(link);
+    else if (this.#connected.has(link)) this.refresh();
+    if (link.end.isResponsive) this.#connected.add(link);
+    else this.#connected.delete(link);
+    this.#update();
+  };
+
+  /** Moves to the latest instance that a trusted link leads to, and shuts out the links to other instances. */
+  #checkInstances(): void {
+    const met = this.links.filter(({ end }) => end.state().status === "ready");
+    for (const { isTrusted, end } of met) {
+      // A node that was empty at the handshake names no instance. It may since have begun a cluster, which a restore can end.
+      if (!isTrusted || !this.#instance.meet(end.instanceId ?? null)) continue;
+      // A restored cluster counts its generations anew.
+      this.#listed = null;
+      this.restores++;
+      for (const other of met) if (other.end.instanceId === undefined) other.end.reconnect();
+    }
+    const { id } = this.#instance;
+    for (const link of met) {
+      const { instanceId = id } = link.end;
+      link.isOutdated = link.isTrusted && instanceId !== id;
+    }
+  }
+
+  #onList(link: Link, reply: Membership | null): void {
+    if (reply === null || link.isOutdated) return;
+    if (reply.generation >= (this.#listed?.generation ?? 0)) this.#listed = reply;
+  }
+
+  /** Keeps one long poll for the members in flight. */
+  #poll(): void {
+    if (this.#isClosed || this.#polled?.isUsable === true || this.#pollTimer !== undefined) return;
+    const able = this.links.filter(
+      (each) => each.isUsable && each.canForward && !this.#withoutPoll.has(each.end.bootId),
+    );
+    // The nodes take turns, because one that is cut off from the others never hears of a change.
+    const link = (this.#polled = able[this.#polls++ % able.length]);
+    if (link === undefined) return;
+    const { bootId } = link.end;
+    const sentAtMs = this.#clock.now();
+    const onReply = (reply: Membership | null): void => {
+      if (this.#isClosed) return;
+      this.#onList(link, reply);
+      if (this.#polled === link) this.#polled = undefined;
+      // A node that is closing answers at once, so the next poll may have to wait.
+      this.#pollTimer ??= this.#clock.setTimeout(
+        () => {
+          this.#pollTimer = undefined;
+          this.#poll();
+        },
+        Math.max(0, sentAtMs + REFRESH_MS - this.#clock.now()),
+      );
+      this.#update();
+    };
+    link.end.call<Membership>(POLL, [], LONG_POLL).then(onReply, (error: unknown) => {
+      if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
+      onReply(null);
+    });
+  }
+
+  #ask(link: Link): void {
+    if (!link.isUsable || !link.canForward || this.#asking.has(link)) return;
+    this.#asking.add(link);
+    const onReply = (reply: Membership | null): void => {
+      this.#asking.delete(link);
+      this.#onList(link, reply);
+      this.#update();
+    };
+    link.end.call<Membership>(LIST, [], "urgent").then(onReply, () => onReply(null));
+  }
+
+  #update(): void {
+    if (this.#isClosed) return;
+    const listed = this.#listed?.members;
+    if (listed !== undefined) this.#relink(listed);
+    const all = [...this.seeds, ...this.#learned.values()];
+    const isCertain = ({ address }: Link): boolean => address.id !== undefined;
+    this.links = [...all.filter(isCertain), ...all.filter((link) => !isCertain(link))];
+    const members = new Map<number, NodeAddress>();
+    for (const { id, host, port } of listed ?? []) members.set(id, { id, host, port });
+    for (const { nodeId: id, address } of this.seeds) {
+      if (id === undefined) continue;
+      // A member is shown at the address that the program gave for it, while the client uses that one.
+      const isOwn = address.id === id && members.has(id) && !this.#learned.has(id);
+      if (listed === undefined || isOwn || members.get(id)?.port === 0) members.set(id, { ...address, id });
+    }
+    this.members = [...members.values()].sort((a, b) => a.id - b.id);
+    this.#checkInstances();
+    this.#markRemoved();
+    this.#recheckLater();
+    this.#poll();
+    for (const listener of this.#listeners) listener();
+  }
+
+  /** Closes the links to addresses that are no longer listed, opens the missing ones, and checks their boot ids. */
+  #relink(listed: readonly Member[]): void {
+    for (const [id, link] of this.#learned) {
+      if (listed.some((member) => member.id === id && link.isAt(member))) continue;
+      this.#learned.delete(id);
+      void link.end.close();
+    }
+    for (const { id, host, port, bootId } of listed) {
+      const link = this.#learned.get(id);
+      if (link !== undefined) link.isTrusted ||= bootId !== "" && link.end.bootId === bootId;
+      else if (port !== 0 && !this.#hasSeedFor({ id, host, port })) {
+        this.#learned.set(id, new Link({ id, host, port }, false, this.#options, this.#onLinkChange));
+      }
+    }
+  }
+
+  /**
+   * Drops a seed's connection to a removed node. The seed keeps dialling: a load balancer then picks another node, and the
+   * address may come to serve a new member or a restored cluster.
+   */
+  #markRemoved(): void {
+    const listed = this.#listed;
+    for (const seed of this.seeds) {
+      const { isRemoved: wasRemoved, nodeId } = seed;
+      const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
+      seed.isRemoved = hasChanged && !listed.members.some(({ id }) => id === nodeId);
+      if (seed.isRemoved && !wasRemoved && seed.end.isResponsive && seed.address.id === undefined) seed.end.reconnect();
+    }
+  }
+
+  #hasSeedFor(member: NodeAddress): boolean {
+    return this.seeds.some((seed) =>
+      seed.isAt(member)
+        ? (seed.address.id ?? member.id) === member.id
+        : seed.address.id === member.id && seed.end.state().error === null && !seed.isOutdated,
+    );
+  }
+
+  /** Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been starting. */
+  #recheckLater(): void {
+    const isOpen = (link: Link): boolean =>
+      link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null);
+    if (!this.links.some(isOpen)) {
+      if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
+      this.#recheckTimer = undefined;
+      this.#recheckMs = REFRESH_MS;
+      return;
+    }
+    this.#recheckTimer ??= this.#clock.setTimeout(() => {
+      this.#recheckTimer = undefined;
+      this.#recheckMs = Math.min(2 * this.#recheckMs, MAX_RECHECK_MS);
+      for (const link of this.links) this.#ask(link);
+    }, this.#recheckMs);
+  }
+}

@@ -1,0 +1,91 @@
+import { RemoteError, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
+import { getOrMake, type Clock } from "../../runtime/index.js";
+import { ADDRESS_MARK, connectTo, type ConnectOptions, type NodeEnd } from "../../transport/index.js";
+import type { SeedAddress } from "../config/seeds.js";
+import { groupEnd } from "../protocol/group-routes.js";
+
+export type LinkOptions = Omit<ConnectOptions, "host" | "port" | "as" | "expectNodeId" | "onChange">;
+
+/** A link reconnects once this many calls have got no reply over this time, with no longer gap between two of them. */
+const REDIAL_FAILURES = 5;
+const REDIAL_MS = 2000;
+
+export const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, or restart this client";
+
+/** A client's connections to one address. */
+export class Link {
+  readonly address: SeedAddress;
+  readonly end: NodeEnd;
+  readonly openedAtMs: number;
+  /** Whether the address is known to lead to the client's cluster. A seed is by definition; a learned address needs proof. */
+  isTrusted: boolean;
+  /** The id of the node behind the main connection, once it is known. */
+  nodeId: number | undefined;
+  /** Whether the first connection attempt has ended. */
+  wasTried = false;
+  /** Whether the node behind the address belongs to the cluster as it was before a restore. It then gets no request. */
+  isOutdated = false;
+  /** Whether the members have changed, and the node behind the address is not among them. */
+  isRemoved = false;
+  readonly #clock: Clock;
+  readonly #addressed = new Map<number, ClientEnd>();
+  #failures = { count: 0, firstAtMs: 0, lastAtMs: -Infinity };
+
+  constructor(address: SeedAddress, isSeed: boolean, options: LinkOptions, onChange: (link: Link) => void) {
+    const { id, host, port } = address;
+    this.address = address;
+    this.isTrusted = isSeed;
+    this.nodeId = id;
+    this.#clock = options.runtime.clock;
+    this.openedAtMs = this.#clock.now();
+    const changed = (): void => {
+      const { node } = this.end.state();
+      if (node !== null) this.nodeId = Number(node.nodeId);
+      this.wasTried = true;
+      onChange(this);
+    };
+    this.end = connectTo({ ...options, host, port, as: "client", expectNodeId: String(id ?? ""), onChange: changed });
+  }
+
+  get isUsable(): boolean {
+    return this.isTrusted && !this.isOutdated && this.end.isResponsive;
+  }
+
+  /** Whether the node lists the members and forwards requests. A node of release 0.1.0 does neither. */
+  get canForward(): boolean {
+    return this.end.bootId !== "";
+  }
+
+  isAt({ host, port }: SeedAddress): boolean {
+    return this.address.host === host && this.address.port === port;
+  }
+
+  /** Calls node `id`. Behind an address without an id, each connection may reach another node, so such calls name their target. */
+  call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
+    if (this.isOutdated) return Promise.resolve(null);
+    if (this.address.id === id || (!this.canForward && this.nodeId === id)) return this.end.call(method, args, hint);
+    const end = getOrMake(this.#addressed, id, () => groupEnd(this.end, `${ADDRESS_MARK}${id}`));
+    return end.call<R>(method, args, hint).catch(ignoreOldNode);
+  }
+
+  /**
+   * Records a forwarded call without a reply. If that goes on, a load balancer may have picked a node that is cut off from the
+   * leader, and only a new connection gets another one.
+   */
+  noteFailure(): void {
+    if (this.address.id !== undefined) return;
+    const nowMs = this.#clock.now();
+    if (nowMs - this.#failures.lastAtMs > REDIAL_MS) this.#failures = { count: 0, firstAtMs: nowMs, lastAtMs: nowMs };
+    const failures = this.#failures;
+    failures.lastAtMs = nowMs;
+    if (++failures.count < REDIAL_FAILURES || nowMs - failures.firstAtMs < REDIAL_MS) return;
+    failures.lastAtMs = -Infinity;
+    this.end.reconnect();
+  }
+}
+
+/** A node of release 0.1.0 behind a load balancer takes the target for a group. That counts as no reply. */
+function ignoreOldNode(error: unknown): null {
+  if (error instanceof RemoteError && error.message.startsWith(`no group "${ADDRESS_MARK}`)) return null;
+  throw error;
+}

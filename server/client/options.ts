@@ -1,0 +1,57 @@
+import type { Runtime, Sockets } from "../../runtime/index.js";
+import type { Waiting } from "../../service/internal.js";
+import type { ShardGroup } from "../../shards/internal.js";
+import type { Logger, TransportLimits } from "../../transport/index.js";
+import { findCluster } from "../config/find-cluster.js";
+import type { Seeds } from "../config/seeds.js";
+import { clusterSettings, type ClusterConfig } from "../config/settings.js";
+import type { LinkOptions } from "./link.js";
+
+/** The options of `connect`: the cluster's settings, plus those of this client. */
+export interface ClientOptions extends ClientSettings, Pick<ClusterConfig, "nodes"> {}
+
+/** Like `ClientOptions`, but the addresses may be strings, and need no ids. */
+export interface SeedOptions extends ClientSettings {
+  readonly nodes: Seeds;
+}
+
+/** The options of `connect` other than the addresses. */
+export interface ClientSettings extends Omit<ClusterConfig, "nodes"> {
+  /** The key/value group to talk to. Default "kv". */
+  readonly group?: string;
+  /**
+   * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is 5000; with
+   * Infinity they wait for a node. Once a node has been reached, only a call's own options limit how long it waits.
+   */
+  readonly connectTimeoutMs?: number;
+  /**
+   * Called with the reason when calls have had no reply for three seconds. They are still retried. `logger` gets a warning too.
+   */
+  readonly onWaiting?: (waiting: Waiting) => void;
+  readonly logger?: Logger;
+  readonly runtime?: Runtime;
+  /** The socket implementation. The default is real TCP. */
+  readonly sockets?: Sockets;
+  readonly limits?: Partial<TransportLimits>;
+}
+
+export const CLIENT_OPTIONS = [
+  ...Object.keys(clusterSettings),
+  ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
+];
+
+/** Returns the options for a client of a group in any cluster, with the credentials of an existing client or node. */
+export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name">): SeedOptions {
+  const { runtime, sockets, secret, tls, logger, limits } = link;
+  const { servers: nodes, clusterId = link.clusterId } = group;
+  const options = { nodes, group: group.group, clusterId, runtime, sockets, secret, tls, logger, limits };
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
+}
+
+/** Adds the settings that the command line would find. A secret in `options` replaces one found in either form. */
+export function withFoundCluster(options: ClientSettings): SeedOptions {
+  const { secret, secretFile, ...found } = findCluster();
+  const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+  const hasSecret = "secret" in given || "secretFile" in given;
+  return { ...found, ...(!hasSecret && { secret, secretFile }), ...given };
+}

@@ -1,0 +1,153 @@
+// A client's way to each member: a direct link if one answers, and otherwise a node that forwards the call. The choice is made
+// for each call, so the client returns to direct calls as soon as it can. Finding the leader and retrying stay with the caller.
+
+import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
+import { getOrMake, type Clock } from "../../runtime/index.js";
+import { Method, Status, type ChangingServers, type Reply } from "../../service/internal.js";
+import { addressText } from "../config/address-text.js";
+import { NODE_GROUP } from "../config/settings.js";
+import type { Discovery } from "./discovery.js";
+import { OUTDATED, type Link } from "./link.js";
+
+/** A call waits this long after a link was opened for its first connection, before it is forwarded instead. */
+const GRACE_MS = 100;
+/** A call waits this long for the first member to become known, and then counts as unanswered. */
+const DISCOVERY_MS = 100;
+
+/** Whether a call only probes for the leader. A probe of a dead node says nothing about the node that forwarded it. */
+const isProbe = (method: string): boolean => method.endsWith(Method.endSession) || method.endsWith(Method.rules);
+
+export class Router {
+  readonly #discovery: Discovery;
+  readonly #clock: Clock;
+  /** For each member, how often its forwarding node has failed. The count selects the next one. */
+  readonly #failures = new Map<number, number>();
+
+  constructor(discovery: Discovery, clock: Clock) {
+    this.#discovery = discovery;
+    this.#clock = clock;
+  }
+
+  /** Calls `"group/Service.Method"` on member `id`, as `ClientEnd.call` does. */
+  call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
+    const direct = this.#directLink(id);
+    if (direct !== undefined) return direct.call(id, method, args, hint);
+    const opening = this.#discovery.links.find((link) => link.nodeId === id && !link.wasTried);
+    const graceMs = opening === undefined ? 0 : opening.openedAtMs + GRACE_MS - this.#clock.now();
+    if (opening === undefined || graceMs <= 0) return this.#send(id, method, args, hint);
+    return this.#discovery.until(() => opening.wasTried, graceMs).then(() => this.#send(id, method, args, hint));
+  }
+
+  /** Whether a call to member `id` would go to it directly. */
+  isDirect(id: number): boolean {
+    return this.#directLink(id) !== undefined;
+  }
+
+  /** The usable links whose nodes can forward. A removed node is the last resort. */
+  get gateways(): Link[] {
+    const usable = this.#discovery.links.filter((link) => link.isUsable && link.canForward);
+    const members = usable.filter(({ isRemoved }) => !isRemoved);
+    return members.length > 0 ? members : usable;
+  }
+
+  /** Returns a member's name, and the problem of the client's own link to it, for error messages. */
+  about(id: number): { readonly name: string; readonly trouble: string | null } {
+    const { members, links } = this.#discovery;
+    const member = members.find((each) => each.id === id);
+    const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
+    const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
+    const own = link?.isOutdated === true ? OUTDATED : (link?.end.about().trouble ?? null);
+    // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
+    const down = this.#discovery.seeds.filter(
+      (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
+    );
+    if (link?.isUsable === true || this.gateways.length > 0 || down.length === 0) return { name, trouble: own };
+    const reasons = down.map(({ end }) => end.about()).map((seed) => `${seed.name}: ${seed.trouble ?? "no answer"}`);
+    return { name, trouble: `${own ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
+  }
+
+  /**
+   * Returns one endpoint per member for the replicated service in `group`, as a list that follows the members. A call without a
+   * reply throws the error from `fatalError`, if there is one, instead of being retried.
+   */
+  servers(group: string, fatalError: () => Error | null): ChangingServers {
+    const discovery = this.#discovery;
+    const routes = new Map<string, string>();
+    const check = (reply: Reply | null): Reply | null => {
+      if (reply !== null && reply[0] !== Status.notLeader) return reply;
+      if (reply === null || !discovery.members.some(({ id }) => id === reply[2])) discovery.refresh();
+      const error = reply === null ? fatalError() : null;
+      if (error !== null) throw error;
+      return reply;
+    };
+    const endOf = (id: number): ClientEnd => ({
+      call: <R>(method: string, args: unknown, hint?: CallHint) => {
+        const route = routes.get(method) ?? getOrMake(routes, method, () => `${group}/${method}`);
+        return this.call<Reply>(id, route, args, hint).then(check) as Promise<R | null>;
+      },
+      about: () => this.about(id),
+    });
+    const listeners: ((servers: ChangingServers) => void)[] = [];
+    const anyNode: ClientEnd = {
+      call: async <R>(method: string, args: unknown, hint?: CallHint) => {
+        await discovery.until(() => current.ids.length > 0, DISCOVERY_MS);
+        return current.ids.length > 0 ? (current[0] as ClientEnd).call<R>(method, args, hint) : (check(null) as null);
+      },
+      about: () => this.#aboutSeeds(),
+    };
+    const list = (): ChangingServers => {
+      // The search for the leader starts at a node that is connected already.
+      const ids = discovery.members.map(({ id }) => id);
+      ids.sort((a, b) => Number(this.isDirect(b)) - Number(this.isDirect(a)));
+      const onChange: ChangingServers["onChange"] = (listener) => {
+        listeners.push(listener);
+        // The clerk of a shard map subscribes only with its first call.
+        if (servers !== current) listener(current);
+      };
+      const servers = Object.assign(ids.length === 0 ? [anyNode] : ids.map(endOf), { ids, onChange });
+      return servers;
+    };
+    let current = list();
+    let { restores } = discovery;
+    discovery.onChange(() => {
+      const { members } = discovery;
+      // Calls that are in flight keep their old list. If that had one node, they could not fail over, so wait for the whole list.
+      if (current.ids.length === 0 && !discovery.isSettled && this.gateways.length > 0) return;
+      const isSame = members.length === current.ids.length && members.every(({ id }) => current.ids.includes(id));
+      // A new list also makes the client forget the cluster version, which a restore may have lowered.
+      if (isSame && restores === discovery.restores) return;
+      restores = discovery.restores;
+      current = list();
+      for (const listener of listeners) listener(current);
+    });
+    return current;
+  }
+
+  #aboutSeeds(): { readonly name: string; readonly trouble: string | null } {
+    const seeds = this.#discovery.seeds.map(({ end }) => end.about());
+    const troubles = seeds.flatMap(({ trouble }) => trouble ?? []);
+    return { name: seeds.map(({ name }) => name).join(", "), trouble: troubles.join("; ") || null };
+  }
+
+  #directLink(id: number): Link | undefined {
+    for (const link of this.#discovery.links) if (link.nodeId === id && link.isUsable) return link;
+    return undefined;
+  }
+
+  async #send<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
+    const direct = this.#directLink(id);
+    const gateways = direct === undefined ? this.gateways : [];
+    const failures = this.#failures.get(id) ?? 0;
+    const gateway = gateways[failures % gateways.length];
+    if (gateway === undefined) {
+      // A link that is connecting or silent may still deliver the call.
+      const own = direct ?? this.#discovery.links.find((link) => link.nodeId === id && link.isTrusted);
+      return own === undefined ? null : own.call(id, method, args, hint);
+    }
+    const reply = await gateway.call<R>(id, method, args, hint);
+    if (reply !== null) return reply;
+    this.#failures.set(id, failures + 1);
+    if (!isProbe(method) && !method.startsWith(`${NODE_GROUP}/`)) gateway.noteFailure();
+    return null;
+  }
+}

@@ -1,0 +1,51 @@
+import { resolve } from "node:path";
+
+import { resolveSettings } from "../../runtime/index.js";
+import { clusterSettings, type ClusterConfig } from "./settings.js";
+
+/** The settings that a `kvraft` command needs, besides the addresses, to be accepted by a node. */
+export interface ClientFlags {
+  /** The flags, quoted for a shell. They name the files with the credentials, and never hold their contents. */
+  readonly flags: string;
+  /** An instruction for the user, or an empty string. */
+  readonly note: string;
+}
+
+/**
+ * Returns a function that gives the flags for a node with these settings. Only a local user is shown the node's files, because
+ * their paths are of no use on another machine.
+ */
+export function clientFlagsOf(
+  config: Omit<ClusterConfig, "nodes">,
+  platform = process.platform,
+): (isLocal: boolean) => ClientFlags {
+  const given = { clusterId: config.clusterId, secretFile: config.secretFile, tls: config.tls };
+  const { clusterId, secretFile, tls } = resolveSettings(clusterSettings, given);
+  const named = clusterId === clusterSettings.clusterId.defaultValue ? [] : [`--cluster-id ${clusterId}`];
+  const files = new Map<string, string | undefined>();
+  if (config.secret !== undefined || secretFile !== undefined) files.set("--secret-file", secretFile);
+  if (tls !== undefined)
+    for (const part of ["ca", "cert", "key"] as const) files.set(`--tls-${part}-file`, tls[`${part}File`]);
+  const describe = (isLocal: boolean): ClientFlags => {
+    const [flags, missing]: [string[], string[]] = [[...named], []];
+    for (const [flag, path] of files) {
+      if (isLocal && path !== undefined) flags.push(`${flag} ${quoted(resolve(path), platform)}`);
+      else missing.push(flag === "--secret-file" ? "KVRAFT_SECRET" : variableOf(flag));
+    }
+    const notes = [
+      ...(flags.length > named.length ? ["Run it on this node's machine, as a user who may read these files."] : []),
+      ...(missing.length > 0 ? [`First set ${missing.join(", ")} in the environment.`] : []),
+    ];
+    return { flags: flags.join(" "), note: notes.join(" ") };
+  };
+  // Both are computed now, because relative paths change their meaning if the program changes its directory.
+  const [local, remote] = [describe(true), describe(false)];
+  return (isLocal) => (isLocal ? local : remote);
+}
+
+const variableOf = (flag: string): string => `KVRAFT_${flag.slice(2).replaceAll("-", "_").toUpperCase()}`;
+
+function quoted(path: string, platform: string): string {
+  if (/^[\w/.:-]+$/.test(path)) return path;
+  return platform === "win32" ? `"${path}"` : `'${path.replaceAll("'", "'\\''")}'`;
+}

@@ -1,0 +1,58 @@
+// Validates the settings of a node's port for etcd's API.
+
+import { mustBe, type Check } from "../../runtime/index.js";
+import { ConfigError } from "./error.js";
+
+export interface EtcdSettings {
+  readonly etcdPort: number | undefined;
+  readonly etcdHost: string | undefined;
+  readonly etcdUrl: string | undefined;
+  readonly etcdGroup: string | undefined;
+}
+
+interface Address {
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface ResolvedEtcd extends Address {
+  /** The advertised URL, if it was given. */
+  readonly url: string | undefined;
+  readonly group: string;
+}
+
+export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
+
+/** Validates a URL as etcd advertises it: a scheme, a host and a port. */
+export const clientUrl: Check<string> = (value, field) => {
+  const url = typeof value === "string" ? value.trim().replace(/\/$/, "") : "";
+  const [, host, port] = /^https?:\/\/(\[[\da-fA-F:.]+\]|[\w.-]+):(\d{1,5})$/.exec(url) ?? [];
+  if (host === undefined || Number(port) === 0 || !URL.canParse(url)) {
+    throw mustBe(field, "one URL with a host and a port, such as http://10.0.0.1:2379", value);
+  }
+  if (isWildcard(host)) throw mustBe(field, "a URL with a host that clients can connect to", value);
+  return url;
+};
+
+/** Returns undefined if the port is not set. `others` are the node's other listeners, by name. @throws naming the field. */
+export function resolveEtcd(
+  settings: EtcdSettings,
+  groups: readonly string[],
+  others: Readonly<Record<string, Address | undefined>>,
+): ResolvedEtcd | undefined {
+  const { etcdPort: port, etcdHost: host = "127.0.0.1", etcdUrl: url, etcdGroup: group = groups[0] } = settings;
+  if (port === undefined) {
+    const given = (["etcdHost", "etcdUrl", "etcdGroup"] as const).find((name) => settings[name] !== undefined);
+    if (given !== undefined) throw mustBe("etcdPort", `a port number, because ${given} is given`, undefined);
+    return undefined;
+  }
+  if (/^[^:]*:[^:]*$|[/[]/.test(host)) throw mustBe("etcdHost", "a host name or an IP address, without a port", host);
+  if (group === undefined) throw new ConfigError("groups", "etcdPort needs a key/value group; name one in groups");
+  if (!groups.includes(group)) throw mustBe("etcdGroup", `one of the key/value groups (${groups.join(", ")})`, group);
+  for (const [name, other] of Object.entries(others)) {
+    if (port === 0 || other?.port !== port) continue;
+    if (other.host !== host && !isWildcard(host) && !isWildcard(other.host)) continue;
+    throw new ConfigError("etcdPort", `etcdPort ${port} is already used by ${name}; choose another port, such as 2379`);
+  }
+  return { host, port, url, group };
+}

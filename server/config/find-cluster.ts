@@ -1,0 +1,61 @@
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+
+import { ConfigError, configured } from "./error.js";
+import { resolveSeeds, type SeedAddress } from "./seeds.js";
+import { clusterSettings, DEFAULT_DATA_DIR, splitNodes, type ClusterConfig } from "./settings.js";
+import { clusterPart, combine, readConfigFile, unknownVariables, type Environment } from "./sources.js";
+
+/** The client configuration that `kvraft cluster` writes into its data directory. */
+export const CLUSTER_FILE = "cluster.json";
+
+/** The settings with which a client reaches a cluster. An address has an id only if the user gave one. */
+export type FoundCluster = Omit<ClusterConfig, "nodes"> & { readonly nodes: readonly SeedAddress[] };
+
+export interface ClusterSources {
+  /** The default is `process.env`. */
+  readonly environment?: Environment;
+  /** The command line's unparsed flags by setting path, including `config`. A program has none. */
+  readonly flags?: Readonly<Record<string, string>>;
+  /** Receives the warnings about misspelt variables. By default each becomes one process warning. */
+  readonly warn?: (message: string) => void;
+}
+
+const warned = new Set<string>();
+
+function warnOnce(message: string): void {
+  if (!warned.has(message)) process.emitWarning(message);
+  warned.add(message);
+}
+
+/**
+ * Returns the options for `connect`. Flags override `KVRAFT_*` variables, which override the file that `--config` or
+ * `KVRAFT_CONFIG` names. If none of them names a file or nodes, the file is that of a `kvraft cluster` in the working directory.
+ * @throws ConfigError if a setting is invalid or no cluster is found.
+ */
+export function findCluster({ environment = process.env, flags, warn = warnOnce }: ClusterSources = {}): FoundCluster {
+  // Names that resemble no setting are left alone: scripts have their own, and Kubernetes sets KVRAFT_PORT for a Service.
+  for (const { meant, message } of unknownVariables(environment)) if (meant !== undefined) warn(message);
+  const local = join(DEFAULT_DATA_DIR, CLUSTER_FILE);
+  const { nodes: inFlag, ...otherFlags } = flags ?? {};
+  const typed = inFlag ?? (environment["KVRAFT_NODES"] || undefined);
+  const named = flags?.["config"] ?? (environment["KVRAFT_CONFIG"] || undefined);
+  const path = named ?? (typed === undefined && existsSync(local) ? local : undefined);
+  const { nodes: inFile, ...file } = path === undefined ? {} : clusterPart(readConfigFile(path));
+  // The addresses bypass the setting `nodes`, which would number those without an id.
+  const variables = { ...environment, KVRAFT_NODES: undefined };
+  const others = combine(clusterSettings, { file, environment: variables, flags: otherFlags });
+  const nodes = typed ?? inFile;
+  if (nodes !== undefined) {
+    const source = inFlag !== undefined ? "--nodes: " : typed !== undefined ? "KVRAFT_NODES: " : "";
+    return {
+      ...others,
+      nodes: configured(() => resolveSeeds(typeof nodes === "string" ? splitNodes(nodes) : nodes), source),
+    };
+  }
+  const how =
+    flags === undefined
+      ? 'pass an address, as in connect("127.0.0.1:7001"), set KVRAFT_NODES or KVRAFT_CONFIG'
+      : "pass --nodes host:port,host:port or --config FILE";
+  throw new ConfigError("nodes", `no cluster was given; ${how}, or start one: kvraft cluster`);
+}

@@ -1,0 +1,421 @@
+import { MAX_SERVER_ID } from "../../consensus/index.js";
+import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
+import {
+  allOf,
+  hidden,
+  InvalidArgumentError,
+  listOf,
+  mustBe,
+  nonEmpty,
+  number,
+  oneOf,
+  portNumber,
+  setting,
+  someOf,
+  integer,
+  boolean,
+} from "../../runtime/index.js";
+import type { Check, Checked, Settings } from "../../runtime/index.js";
+import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../../service/internal.js";
+import { clientUrl } from "./etcd-config.js";
+
+// Every setting of a node is declared here, once. The types, validation, defaults, flags and environment variables derive from
+// these tables. So does the configuration reference in the manual, which quotes the doc comments below.
+
+export const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
+/** The lowest severity that `kvraft serve` logs, or "silent" for no log. */
+export type LogLevel = (typeof LOG_LEVELS)[number];
+
+/** The names of the consensus algorithms; see engines.ts. */
+export const ENGINE_NAMES = ["raft", "paxos"] as const;
+export type EngineName = (typeof ENGINE_NAMES)[number];
+export const DEFAULT_ENGINE: EngineName = "raft";
+
+export const DEFAULT_DATA_DIR = "kvraft-data";
+export const DEFAULT_GROUP = "kv";
+/** The reserved group name under which a node serves its admin RPCs; see admin.ts. */
+export const NODE_GROUP = "node";
+/** The reserved group that replicates the cluster's users; see users.ts. */
+export const USERS_GROUP = "users";
+
+const MAX_NODES = 9;
+const MAX_TIMEOUT_MS = 60_000;
+const MIN_STATE_BYTES = 1000;
+const MIB = 1024 * 1024;
+const MAX_NAME_LENGTH = 64;
+
+// ---- validators ---------------------------------------------------------------------------------------------------------
+
+/** Validates the name of a group or cluster. Names end up in paths, RPC routes and metric labels. */
+export const nameCheck: Check<string> = (value, field) => {
+  if (typeof value === "string" && value.length <= MAX_NAME_LENGTH && /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(value))
+    return value;
+  throw mustBe(field, `a name of 1 to ${MAX_NAME_LENGTH} letters, digits, ".", "_" and "-"`, value);
+};
+
+const milliseconds = (least: number): Check<number> => integer(least, MAX_TIMEOUT_MS, "milliseconds");
+
+/** A member of the cluster. Other nodes and clients reach it at this host and port. */
+export interface NodeAddress {
+  readonly id: number;
+  readonly host: string;
+  readonly port: number;
+}
+
+export const nodeId = integer(0, MAX_SERVER_ID);
+/** As text, a node's own id may also be the host name of a StatefulSet's pod, which ends in the pod's ordinal. */
+const ownId: Check<number> = Object.assign((value: unknown, field: string): number => nodeId(value, field), nodeId, {
+  fromText: (text: string): unknown =>
+    nodeId.fromText!(/^[a-z][a-z0-9-]*-(\d+)(?:\.[a-z][a-z0-9.-]*)?$/i.exec(text.trim())?.[1] ?? text),
+});
+const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: portNumber });
+const addressList = listOf(address, "{id, host, port}");
+
+function checkNodes(value: unknown, field: string): readonly NodeAddress[] {
+  const isText = typeof value === "string" || (Array.isArray(value) && value.every((item) => typeof item === "string"));
+  const nodes = addressList(isText ? nodesFrom(String(value)) : value, field);
+  if (nodes.length === 0 || nodes.length > MAX_NODES) throw mustBe(field, `a list of 1 to ${MAX_NODES} nodes`, value);
+  for (const [i, { id, host, port }] of nodes.entries()) {
+    const same = nodes.findIndex((other) => other.id === id || (other.host === host && other.port === port));
+    if (same < i) {
+      const what = nodes[same]?.id === id ? `id ${id}` : `address ${host}:${port}`;
+      const message = `${field}[${i}] has the same ${what} as ${field}[${same}]; each node needs its own`;
+      throw new InvalidArgumentError(message, field);
+    }
+    if (port === 0 && nodes.length > 1) throw mustBe(`${field}[${i}].port`, "a port from 1 to 65535", port);
+  }
+  // Sort by id, so that nodes agree even if their files list the members in different orders.
+  return [...nodes].sort((a, b) => a.id - b.id);
+}
+
+/** Splits a list of addresses at commas, blanks and line ends. */
+export function splitNodes(text: string): string[] {
+  return text
+    .replace(/\s*=\s*/g, "=")
+    .split(/[\s,]+/)
+    .filter((item) => item !== "");
+}
+
+/** Parses "1=127.0.0.1:7001,2=127.0.0.1:7002". Nodes without an id are numbered from 1. */
+function nodesFrom(text: string): unknown {
+  return splitNodes(text).map((item, i) => {
+    const match = /^(?:(\d+)=)?(?:\[([^\]]+)\]|([^:=[\]]+)):(\d+)$/.exec(item);
+    if (/^(\d+=)?https?:\/\//i.test(item)) {
+      throw mustBe(
+        `nodes[${i}]`,
+        "host:port with a node's own port (a URL names its HTTP port, which serves only status)",
+        item,
+      );
+    }
+    if (match === null) throw mustBe(`nodes[${i}]`, "id=host:port or host:port", item);
+    const [, id, host6, host, port] = match;
+    return { id: id === undefined ? i + 1 : Number(id), host: host6 ?? host, port: Number(port) };
+  });
+}
+
+const secrets = allOf({ peer: nonEmpty, client: nonEmpty });
+const secret: Check<string | ReturnType<typeof secrets>> = (value, field) =>
+  typeof value === "object" ? secrets(value, field) : nonEmpty(value, field);
+
+const stateBytes = integer(MIN_STATE_BYTES, Number.MAX_SAFE_INTEGER, "bytes");
+const neverOrBytes: Check<number> = Object.assign(
+  (value: unknown, field: string): number => {
+    if (value === -1 || (Number.isSafeInteger(value) && (value as number) >= MIN_STATE_BYTES)) return value as number;
+    throw mustBe(field, `an integer of at least ${MIN_STATE_BYTES} bytes, or -1 for no snapshots`, value);
+  },
+  { fromText: stateBytes.fromText! },
+);
+
+const nameList = listOf(nameCheck, "names");
+const groupNames: Check<readonly string[]> = Object.assign((value: unknown, field: string): readonly string[] => {
+  const groups = nameList(value, field);
+  for (const [i, group] of groups.entries()) checkGroupName(group, `${field}[${i}]`, groups.slice(0, i));
+  return groups;
+}, nameList);
+
+export function checkGroupName(group: string, field: string, others: readonly string[]): void {
+  if (group === NODE_GROUP || group === USERS_GROUP) {
+    throw new InvalidArgumentError(`${field} must not be "${group}", which the node itself uses`, field);
+  }
+  if (others.includes(group)) {
+    throw new InvalidArgumentError(`${field} must be unique: group "${group}" already exists`, field);
+  }
+}
+
+// ---- the tables -----------------------------------------------------------------------------------------------------------
+
+/** The settings that both nodes and clients need in order to talk to a cluster. */
+export const clusterSettings = {
+  /**
+   * The first members of the cluster, 1 to 9, in any order and the same on each node: `[{id, host, port}]`, or
+   * `1=host:port,2=host:port`. These are the advertised addresses, to which other nodes and clients connect. Once the cluster
+   * exists, the list only gives a node its own address and says where to ask for the members.
+   */
+  nodes: setting(
+    Object.assign(checkNodes, { fromText: nodesFrom }),
+    undefined,
+    "<list>",
+    "all members: 1=host:port,2=host:port,...",
+  ),
+  /** The name of the cluster. A node refuses peers and clients that give a different name. */
+  clusterId: setting(
+    nameCheck,
+    "kvraft",
+    "<name>",
+    "name of the cluster; peers and clients with a different one are refused",
+  ),
+  /**
+   * The secret that nodes and clients share, at least 16 bytes; nodes accept it with or without a trailing line end. A file also
+   * accepts `{"peer": ..., "client": ...}`. There is no flag, because other users of the machine could see it.
+   */
+  secret: setting(hidden(secret), undefined, "<secret>", "secret that nodes and clients share"),
+  /** A file that holds the secret. It is UTF-8 or UTF-16; leading and trailing whitespace is ignored. */
+  secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
+  /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
+  tls: setting(
+    someOf({
+      /** A PEM file with the certificates of the CA that signed those of all nodes and clients. */
+      caFile: setting(nonEmpty, undefined, "<path>", "CA certificate (PEM)"),
+      /** A PEM file with the certificate of this node or client. A node's certificate must name its id. */
+      certFile: setting(nonEmpty, undefined, "<path>", "certificate of this node or client (PEM)"),
+      /** A PEM file with the private key of the certificate, without a passphrase. */
+      keyFile: setting(hidden(nonEmpty), undefined, "<path>", "private key of the certificate (PEM)"),
+      /** The PEM text inline, instead of `tls.caFile`. */
+      ca: setting(nonEmpty, undefined),
+      /** The PEM text inline, instead of `tls.certFile`. */
+      cert: setting(nonEmpty, undefined),
+      /** The PEM text inline, instead of `tls.keyFile`. */
+      key: setting(hidden(nonEmpty), undefined),
+    }),
+    undefined,
+  ),
+};
+
+/** The settings of one node. Times are in milliseconds, sizes in bytes. */
+export const nodeSettings = {
+  ...clusterSettings,
+  /**
+   * The `id` of this node. The flag and the variable also take a host name that ends in the id, as those of a StatefulSet do:
+   * `kvraft-2` is node 2.
+   */
+  myid: setting(ownId, undefined, "<id>", "id of this node, or a host name that ends in it (kvraft-2)"),
+  /**
+   * Makes a node without data wait until it is added to a running cluster, instead of starting a new one. `nodes` then needs only
+   * this node and one member. It has no effect once the node is a member.
+   */
+  join: setting(boolean, false, "", "wait to be added to a running cluster; never start a new one"),
+  /** The address to listen on, if it differs from the advertised one in `nodes`. */
+  bind: setting(
+    someOf({
+      /** The host to listen on, such as `0.0.0.0` behind NAT or in a container. Default: the host in `nodes`. */
+      host: setting(nonEmpty, undefined, "<host>", "host to listen on (default: the one in nodes)"),
+      /** The port to listen on; 0 picks a free one. Default: the port in `nodes`. */
+      port: setting(
+        portNumber,
+        undefined,
+        "<port>",
+        "port to listen on; 0 picks a free one (default: the one in nodes)",
+      ),
+    }),
+    undefined,
+  ),
+  /**
+   * How long a starting node waits for the host name that it listens on to resolve to this machine. 0 fails at once. The names of
+   * peers are retried without limit.
+   */
+  resolveTimeout: setting(integer(0, 3_600_000, "milliseconds"), 60_000, "<ms>", "wait for this node's host name"),
+  /**
+   * Allows listening on a non-loopback address without a secret or TLS, which is otherwise an error. Anyone who can connect can
+   * then read, write and act as a node.
+   */
+  allowUnauthenticated: setting(boolean, false, "", "allow a non-loopback address without a secret or TLS"),
+  /**
+   * A follower starts an election after one to two times this long without a message from the leader. 20 to 60000. Set it above
+   * the longest pause of process, disk or network; failover time grows with it. Deprecated name: `timeout` (`--timeout`,
+   * `KVRAFT_TIMEOUT`).
+   */
+  electionTimeout: setting(milliseconds(20), 500, "<ms>", "election timeout", "timeout"),
+  /**
+   * How often an idle leader sends a heartbeat. 1 to half of `electionTimeout`. Deprecated name: `learningInterval`
+   * (`--learning-interval`, `KVRAFT_LEARNING_INTERVAL`). Default: a fifth of `electionTimeout`.
+   */
+  heartbeatInterval: setting(
+    milliseconds(1),
+    undefined,
+    "<ms>",
+    "heartbeat interval (default: a fifth of the election timeout)",
+    "learningInterval",
+  ),
+  /**
+   * The leader batches its messages to a nearby follower that the majority does not need, and sends them at this interval. This
+   * applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long. Capped at
+   * `heartbeatInterval`; 0 turns it off. Deprecated name: `followerRest` (`--follower-rest`, `KVRAFT_FOLLOWER_REST`).
+   */
+  followerBatchMs: setting(
+    milliseconds(0),
+    20,
+    "<ms>",
+    "batch messages to followers that the majority does not need",
+    "followerRest",
+  ),
+  /** The node keeps its data in `<dataDir>/node-<myid>/<group>`. It must be on a local file system. */
+  dataDir: setting(
+    nonEmpty,
+    DEFAULT_DATA_DIR,
+    "<path>",
+    "data directory; a group is stored in <path>/node-<myid>/<group>",
+  ),
+  /**
+   * `false` keeps everything in memory, for experiments. A node that stops then loses its data and its vote, so the cluster can
+   * lose acknowledged writes.
+   */
+  enableDataPersistence: setting(boolean, true, "<yes|no>", "store data on disk; no keeps everything in memory"),
+  /**
+   * If this node has lost its data, it asks the cluster to take it back with a fresh copy. Remove what is left of the data
+   * first.
+   */
+  replaceLostData: setting(boolean, false, "", "after a data loss, ask the cluster for a fresh copy"),
+  /**
+   * The consensus algorithm of all groups, `raft` or `paxos` (Multi-Paxos). Nodes with different engines refuse each other, and
+   * the engine of existing data cannot be changed.
+   */
+  engine: setting(oneOf(ENGINE_NAMES), DEFAULT_ENGINE, "<name>", "consensus algorithm, the same on all nodes"),
+  /**
+   * The names of the key/value groups, the same on each node. Each group is an independent store with its own log, and all share
+   * one port. The first is the default.
+   */
+  groups: setting(groupNames, [DEFAULT_GROUP] as readonly string[], "<names>", "key/value groups"),
+  /**
+   * A group takes a snapshot when its log reaches about this size. At least 1000; -1 disables snapshots, so the log grows without
+   * bound.
+   */
+  maxRaftState: setting(neverOrBytes, 64 * MIB, "<bytes>", "log size that triggers a snapshot; -1 for never"),
+  /**
+   * Backpressure: a group delays writes while this many bytes are uncommitted, and clients retry automatically. At least 1000.
+   */
+  maxPendingBytes: setting(
+    stateBytes,
+    DEFAULT_MAX_PENDING_BYTES,
+    "<bytes>",
+    "delay writes above this many uncommitted bytes",
+  ),
+  /**
+   * The maximum number of client sessions, and so of clients that write at the same time. Further clients wait until a session is
+   * released.
+   */
+  maxSessions: setting(integer(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "maximum client sessions per group"),
+  /**
+   * The maximum number of watches and lock waiters on a group's leader, over all clients. Further ones fail with
+   * `TOO_MANY_WATCHES`. Default: 250,000, or one per 4 KiB of a smaller heap.
+   */
+  maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "maximum watches and lock waiters per group"),
+  /**
+   * The maximum size of a value in UTF-8 bytes, up to 15 MiB. The leader's limits apply to all nodes. A write that exceeds a
+   * limit fails and changes nothing; deletes still work.
+   */
+  maxValueBytes: setting(integer(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "maximum size of a value"),
+  /**
+   * The maximum size of a group's state, counted as described in [limits](limits.md). Default: an equal share of a third of the
+   * heap, see `--max-old-space-size` of Node.js.
+   */
+  maxStateBytes: setting(
+    stateBytes,
+    undefined,
+    "<bytes>",
+    "maximum state size per group (default: its share of a third of the heap)",
+  ),
+  /** The maximum number of keys in a group. Default: as many as `maxStateBytes` allows. */
+  maxKeys: setting(integer(1), undefined, "<count>", "maximum keys per group"),
+  /**
+   * The size of the history of recent changes that a group keeps, in bytes. Watches resume from it, and lists and transactions
+   * use it to read at one revision. 0 keeps no history.
+   */
+  maxHistoryBytes: setting(
+    integer(0, Number.MAX_SAFE_INTEGER, "bytes"),
+    DEFAULT_HISTORY_BYTES,
+    "<bytes>",
+    "size of the change history from which watches resume",
+  ),
+  /**
+   * Holds the cluster version at or below this value, so that nodes can be rolled back to an older release. Setting it on one
+   * node is enough. Default: no hold.
+   */
+  maxClusterVersion: setting(integer(1), undefined, "<version>", "keep the cluster version from rising above this"),
+  /** The port of the HTTP server for health, status and metrics; 0 picks a free one. Default: no HTTP server. */
+  httpPort: setting(portNumber, undefined, "<port>", "HTTP port for health, status and metrics (default: none)"),
+  /**
+   * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires `exposeMetrics`, or
+   * `allowUnauthenticated` for the status page too. Default: `127.0.0.1`, or `0.0.0.0` with `exposeMetrics`.
+   */
+  httpHost: setting(nonEmpty, undefined, "<host>", "host of the HTTP server (default: 127.0.0.1)"),
+  /**
+   * Serves `/healthz`, `/readyz` and `/metrics` to other machines. The other paths answer only on loopback, and the node's own port
+   * still needs a secret or TLS.
+   */
+  exposeMetrics: setting(boolean, false, "", "serve probes and metrics to other machines"),
+  /** The port of etcd's v3 API, for gRPC and JSON; 0 picks a free one. Default: no such API. */
+  etcdPort: setting(portNumber, undefined, "<port>", "port of etcd's v3 API (default: none)"),
+  /**
+   * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With `tls`,
+   * this port uses TLS too. Default: `127.0.0.1`.
+   */
+  etcdHost: setting(nonEmpty, undefined, "<host>", "host of etcd's API (default: 127.0.0.1)"),
+  /**
+   * The URL that etcd's member list advertises for this node, such as `http://10.0.0.1:2379`. Default: `etcdHost` and the port,
+   * with the host in `nodes` in place of `0.0.0.0` or `::`.
+   */
+  etcdUrl: setting(clientUrl, undefined, "<url>", "advertised URL of etcd's API (default: from its host and port)"),
+  /** The key/value group that etcd's API serves. Default: the first in `groups`. */
+  etcdGroup: setting(nameCheck, undefined, "<name>", "group that etcd's API serves (default: the first)"),
+  /**
+   * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in flight. 0 to
+   * 60000.
+   */
+  closeTimeout: setting(milliseconds(0), 5000, "<ms>", "graceful shutdown timeout"),
+  /** The log level of `kvraft serve`: `debug`, `info`, `warn`, `error` or `silent`. */
+  logLevel: setting(oneOf(LOG_LEVELS), "info", "<level>", "log level"),
+};
+
+/** The settings of table `S` as a user gives them: those named in `R` are required, the rest optional. */
+export type Given<S extends Settings, R extends keyof S> = Readonly<Checked<Pick<S, R>> & Partial<Checked<Omit<S, R>>>>;
+
+/** The settings that both nodes and clients need in order to talk to a cluster. */
+export type ClusterConfig = Given<typeof clusterSettings, "nodes">;
+/** The settings for mutual TLS: the CA certificate, the certificate and the private key, as files or inline PEM text. */
+export type TlsConfig = NonNullable<ClusterConfig["tls"]>;
+/** The settings of one node, as written in a configuration file. Times are in milliseconds, sizes in bytes. */
+export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid"> & Partial<DeprecatedNodeSettings>;
+
+/** A duration with a unit, such as "500ms", "10s", "5m", "2h", "30d" or "1h30m". */
+export type Duration = `${number}${string}${"s" | "m" | "h" | "d" | "w"}`;
+/** A size with a unit, such as "64MiB" (powers of 1024) or "100MB" (powers of 1000). */
+export type Size = `${number}${string}B`;
+
+/** The options `T`, in which each duration and size may also be a string with a unit. */
+export type WithUnits<T> = {
+  [N in keyof T]: N extends "limits"
+    ? WithUnits<T[N]>
+    : N extends "groupSettings"
+      ? { [G in keyof NonNullable<T[N]>]: WithUnits<NonNullable<T[N]>[G]> }
+      : N extends `${string}${"Ms" | "Timeout" | "Interval"}` | "timeout" | "followerRest"
+        ? T[N] | Duration
+        : N extends `${string}Bytes` | "maxRaftState"
+          ? T[N] | Size
+          : T[N];
+};
+
+/** The deprecated names in `nodeSettings`. They are declared here so that editors can mark them. */
+export type DeprecatedNodeSettings = {
+  /** @deprecated Use `electionTimeout`. */
+  readonly timeout: number;
+  /** @deprecated Use `heartbeatInterval`. */
+  readonly learningInterval: number;
+  /** @deprecated Use `followerBatchMs`. */
+  readonly followerRest: number;
+};
+
+/** The settings with which a `PaxosClient` batches items. */
+export const sendSettings = {
+  sendBufferSize: setting(integer(1), 8),
+  flushIntervalMs: setting(number(0, 60_000), 5),
+};

@@ -1,0 +1,188 @@
+import { readFileSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+
+import {
+  mustBe,
+  nearest,
+  sourcesOf,
+  readText,
+  someOf,
+  toCurrentNames,
+  withDeprecatedNames,
+} from "../../runtime/index.js";
+import type { Settings } from "../../runtime/index.js";
+import { parse, printParseErrorCode, visit, type ParseError } from "../vendor/jsonc-parser.js";
+import { ConfigError, configured } from "./error.js";
+import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
+import { decodeText, expandHome } from "./typed-files.js";
+
+/** Settings as the user wrote them, before validation. */
+export type RawConfig = Readonly<Record<string, unknown>>;
+
+/** The usual causes of the parser's errors. The message cannot quote the file, which may hold a secret. */
+const HINTS: Readonly<Record<string, string>> = {
+  InvalidSymbol: '; put names, text and values with a unit in double quotes, as in "closeTimeout": "10s"',
+  InvalidEscapeCharacter: "; write a Windows path with / or with doubled backslashes",
+};
+
+/** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
+export function readConfigFile(given: string): RawConfig {
+  const path = expandHome(given);
+  let content: string;
+  try {
+    content = decodeText(readFileSync(path));
+  } catch (cause) {
+    throw new ConfigError(
+      "config",
+      `the configuration file ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`,
+    );
+  }
+  if (content.trim() === "") throw new ConfigError("config", `the configuration file ${path} is empty`);
+  const errors: ParseError[] = [];
+  const value: unknown = parse(content, errors, { allowTrailingComma: true });
+  const [first] = errors;
+  if (first !== undefined) {
+    const at = positionOf(first.offset, content);
+    const problem = printParseErrorCode(first.error);
+    const words = problem.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
+    throw new ConfigError("config", `${path} is not JSON (with comments) at ${at}: ${words}${HINTS[problem] ?? ""}`);
+  }
+  rejectDuplicateKeys(path, content);
+  if (typeof value !== "object" || value === null || Array.isArray(value)) {
+    throw new ConfigError("config", mustBe(path, "an object", value).message);
+  }
+  return fromFile(withoutSchema(value) as RawConfig, dirname(path));
+}
+
+/** Drops `$schema`, which tells an editor how to check a JSON file and is not a setting. */
+export function withoutSchema(values: object): object {
+  if (typeof values !== "object" || values === null || !("$schema" in values)) return values;
+  const { $schema: _, ...settings } = values;
+  return settings;
+}
+
+function positionOf(offset: number, content: string): string {
+  const before = content.slice(0, offset).split("\n");
+  return `line ${before.length}, column ${(before.at(-1) as string).length + 1}`;
+}
+
+/** Rejects duplicate keys, because the parser would use the last one while a person who reads the file sees the first. */
+function rejectDuplicateKeys(path: string, content: string): void {
+  const open: Set<string>[] = [];
+  visit(
+    content,
+    {
+      onObjectBegin: () => void open.push(new Set()),
+      onObjectEnd: () => void open.pop(),
+      onObjectProperty: (name, offset) => {
+        const names = open.at(-1) as Set<string>;
+        if (names.has(name)) {
+          throw new ConfigError(name, `${path} has ${name} twice: the second is at ${positionOf(offset, content)}`);
+        }
+        names.add(name);
+      },
+    },
+    { allowTrailingComma: true },
+  );
+}
+
+/** Resolves the relative paths in a configuration file against the file's folder. */
+function fromFile(values: RawConfig, folder: string): RawConfig {
+  const result = { ...values };
+  for (const { path, setting } of sourcesOf(nodeSettings)) {
+    const value = valueAt(result, path);
+    if (setting.argument === "<path>" && typeof value === "string" && value !== "")
+      put(result, path, resolve(folder, expandHome(value, folder)));
+  }
+  return result;
+}
+
+/** Returns the value at a path such as "dataDir" or "tls.caFile". */
+function valueAt(config: RawConfig, path: string): unknown {
+  const [first, second] = path.split(".") as [string, string | undefined];
+  const value = config[first];
+  return second === undefined ? value : (value as Record<string, unknown> | null | undefined)?.[second];
+}
+
+function put(config: Record<string, unknown>, path: string, value: unknown): void {
+  const [first, second] = path.split(".") as [string, string | undefined];
+  config[first] = second === undefined ? value : { ...(config[first] as object | undefined), [second]: value };
+}
+
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+const PREFIX = "KVRAFT_";
+
+/**
+ * Recognizes the variables that Kubernetes sets for each Service. Those of a Service named `kvraft` look like misspelt settings, and
+ * one named `kvraft-http` even sets KVRAFT_HTTP_PORT, to "tcp://10.0.0.1:80".
+ */
+function isServiceLink(variable: string, environment: Environment): boolean {
+  if (variable.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(environment[variable] ?? "")) return true;
+  return /_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?$/.test(variable);
+}
+
+/** A `KVRAFT_` variable that has no effect. `meant` is the variable with a similar name, if there is one. */
+export interface UnknownVariable {
+  readonly variable: string;
+  readonly meant: string | undefined;
+  readonly message: string;
+}
+
+/** Lists the variables that look like settings but are none. */
+export function unknownVariables(environment: Environment): UnknownVariable[] {
+  const settings = sourcesOf(withDeprecatedNames(nodeSettings)).filter(({ setting }) => setting.help !== "");
+  const names = ["CONFIG", ...settings.map(({ variable }) => variable.slice(PREFIX.length))];
+  return Object.keys(environment).flatMap((variable) => {
+    const [, name] = /^KV_?RAFT_(.*)/i.exec(variable) ?? [];
+    // `kvraft lock` passes KVRAFT_TOKEN to its command.
+    if (name === undefined || variable === "KVRAFT_TOKEN" || isServiceLink(variable, environment)) return [];
+    // Windows ignores the letter case of variables, so there a name in lower case has its effect.
+    const isRead = variable.toUpperCase() === PREFIX + name.toUpperCase() && variable.toUpperCase() in environment;
+    if (isRead && names.includes(name.toUpperCase())) return [];
+    const isSame = (each: string): boolean => each.replaceAll("_", "") === name.toUpperCase().replace(/[-_]/g, "");
+    const near = names.find(isSame) ?? nearest(name, names);
+    const meant = near && PREFIX + near;
+    const suggestion = meant === undefined ? "" : `; did you mean ${meant}?`;
+    const hint = name === "GROUP" ? "; give a client --group, and a node KVRAFT_GROUPS" : suggestion;
+    return [{ variable, meant, message: `${variable} is in the environment, but there is no such setting${hint}` }];
+  });
+}
+
+/**
+ * Merges the sources of settings: flags override the environment, which overrides the file. Each source is validated separately,
+ * so that an error names the setting as it was written: `myid`, `KVRAFT_MYID` or `--myid`. `flags` holds unparsed strings by
+ * setting path. The result has no deprecated names.
+ * @throws ConfigError
+ */
+export function combine(
+  settings: Settings,
+  sources: { file?: RawConfig; environment?: Environment; flags?: Readonly<Record<string, string>> },
+): Partial<NodeConfig> {
+  const { file = {}, environment = {}, flags = {} } = sources;
+  const inFile = configured(() => someOf(withDeprecatedNames(nodeSettings))(file, ""));
+  const config = configured(() => toCurrentNames(nodeSettings, inFile));
+  const all = sourcesOf(withDeprecatedNames(settings));
+  for (const source of ["variable", "flag"] as const) {
+    const given: Record<string, unknown> = {};
+    for (const { path, setting, ...names } of all) {
+      const text = source === "flag" ? flags[path] : environment[names.variable] || undefined;
+      if (text === undefined || setting.help === "") continue;
+      if (source === "variable" && isServiceLink(names.variable, environment)) continue;
+      given[path] = configured(() => readText(setting, text, path), `${names[source]}: `);
+    }
+    const spell = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
+    for (const [path, value] of Object.entries(configured(() => toCurrentNames(settings, given, spell)))) {
+      // A secret from a later source replaces an earlier one, whether each is given inline or as a file.
+      if (path === "secret") delete config["secretFile"];
+      if (path === "secretFile") delete config["secret"];
+      put(config, path, value);
+    }
+  }
+  return config;
+}
+
+/** Picks the settings that clients need, so that a client can use a node's configuration file. */
+export function clusterPart(config: Partial<NodeConfig>): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(config).filter(([name]) => Object.hasOwn(clusterSettings, name)));
+}

@@ -1,0 +1,25 @@
+import { CLUSTER_VERSION, type ClusterView } from "../../service/internal.js";
+import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index.js";
+import type { Group } from "./group.js";
+
+/**
+ * Keeps the groups of a node on one cluster version. Each log needs its own version entry, because replicas must switch at the
+ * same index. The first such entry is the cluster's decision, and the other groups follow it.
+ */
+export function clusterViewOf(
+  groups: ReadonlyMap<string, Group>,
+  connections: () => readonly ConnectionInfo[],
+): ClusterView {
+  const isUnused = ({ service }: Group): boolean =>
+    service.lastApplied === 0 || service.versions.cluster === CLUSTER_VERSION;
+  const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
+    role === "peer" && protocol === MIN_PROTOCOL_VERSION;
+  return {
+    // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just added.
+    isNew: () =>
+      groups.size > 0 &&
+      [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&
+      !connections().some(isOldPeer),
+    reachedVersion: () => Math.max(1, ...Array.from(groups.values(), ({ service }) => service.versions.cluster)),
+  };
+}

@@ -1,0 +1,33 @@
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import type { StorageStats } from "../../storage/index.js";
+
+/** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
+const HANG_TIMEOUT_MS = 5000;
+/** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
+const MIN_BYTES_PER_MS = 1000;
+const POLL_INTERVAL_MS = 500;
+
+/**
+ * A disk watchdog. It calls `onHang` at every poll while the disk has completed nothing for longer than even a slow disk would
+ * need for the current operation. The age of a write is no evidence, because it may be queued behind others. Returns a function
+ * that stops the watchdog.
+ */
+export function watchDisk(
+  clock: Clock,
+  stats: () => Pick<StorageStats, "syncs" | "waitingWrites" | "busyBytes">,
+  onHang: () => void,
+): () => void {
+  let timer: TimerHandle;
+  let before = -1;
+  // Count polls rather than elapsed time: after this process stalls, the disk's completions may be waiting in the event loop.
+  let idlePolls = 0;
+  const poll = (): void => {
+    const { syncs, waitingWrites, busyBytes } = stats();
+    idlePolls = syncs === before && waitingWrites > 0 ? idlePolls + 1 : 0;
+    before = syncs;
+    timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
+    if (idlePolls * POLL_INTERVAL_MS > HANG_TIMEOUT_MS + busyBytes / MIN_BYTES_PER_MS) onHang();
+  };
+  timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
+  return () => clock.clearTimeout(timer);
+}

@@ -1,0 +1,321 @@
+// A `Group` wires up one replicated log on a node: storage, consensus engine, state machine and RPC services.
+
+import { join } from "node:path";
+
+import type { ReplicatedLog } from "../../consensus/index.js";
+import { makeService, Server, type ClientEnd, type Handler, type Service } from "../../labrpc/internal.js";
+import { Persister, type RaftConfig } from "../../raft/internal.js";
+import { KvraftError, withDeadline } from "../../runtime/index.js";
+import { startService } from "../../service/internal.js";
+import type { Replicated, ReplicatedService } from "../../service/internal.js";
+import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
+import { openStorage, withWrite } from "../../storage/index.js";
+import type { DurableStorage, Storage } from "../../storage/index.js";
+import { AnswerCounter, timedHandler } from "../monitoring/answer-counter.js";
+import { GroupWatch, timedDisk, type GroupObserver, type GroupWatcher } from "../monitoring/observer.js";
+import { forwarding } from "../peers/forward.js";
+import { localEnd } from "../peers/local-end.js";
+import type { GroupStatus } from "../protocol/status.js";
+import { watchDisk } from "./disk-watch.js";
+import type { AnyStateMachine, GroupOptions } from "./options.js";
+import { describeRecovery, diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
+import { Resignation } from "./step-down.js";
+
+export type { AnyStateMachine, GroupListener, GroupOptions, GroupSettings } from "./options.js";
+
+/**
+ * The disk did not finish its pending work while the node was closing. Acknowledged writes are safe. The directory stays locked
+ * until the disk responds or the process exits. Code `CLOSE_TIMEOUT`.
+ */
+export class CloseTimeoutError extends KvraftError {
+  constructor(directory: string, timeoutMs: number) {
+    super(
+      "CLOSE_TIMEOUT",
+      `disk I/O in ${directory} has not finished within ${timeoutMs} ms; check the disk, and stop this process`,
+    );
+  }
+}
+
+/** The engine's settings for TCP, which loses no messages. A large window of bytes in flight fills a fast or distant link. */
+const NETWORK: Partial<RaftConfig> = { lossyNetwork: false, maxInflightBytes: 4 << 20 };
+
+/** The maximum overhead of a message that carries a single entry. */
+const MESSAGE_BYTES = 1024;
+
+type AnyService = ReplicatedService<unknown, unknown, unknown, unknown>;
+
+/** The name of the RPC service of every group with a custom state machine. */
+export const GROUP_SERVICE = "Group";
+
+/** One replicated log on this node, with its storage, consensus engine, state machine and RPC services. */
+export class Group {
+  readonly name: string;
+  readonly raft: ReplicatedLog;
+  /** The key/value server, or null if the group has a custom state machine. */
+  readonly kv: NodeShardServer | null;
+  /** The service of the custom state machine, or null in a key/value group. */
+  readonly own: AnyService | null;
+  /** The custom state machine, or undefined in a key/value group. */
+  readonly stateMachine: AnyStateMachine | undefined;
+  /** Whether the group's log was empty when the node started. */
+  readonly wasEmpty: boolean;
+  /** The RPC services for peers and for clients. */
+  readonly servers = { peer: new Server(), client: new Server() };
+  /** An in-process RPC endpoint for this node's replica of the group. */
+  readonly localEnd: ClientEnd;
+  readonly resignation: Resignation;
+  failure: Error | null = null;
+  readonly #options: GroupOptions;
+  readonly #durable: DurableStorage | null;
+  readonly #memory: Persister | null;
+  #leader: number | null = null;
+  #term = 0;
+  /** The last term in which this node started an election. */
+  #electionTerm = 0;
+  #stopDiskWatch = (): void => {};
+  readonly #shardListeners = new Set<() => void>();
+  readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
+
+  /** Opens the group's storage and starts it. @throws what openStorage throws; StateMachineError */
+  static async open(options: GroupOptions): Promise<Group> {
+    if (options.dir === null) return new Group(options, null);
+    const { runtime, observer, logger, name } = options;
+    let group: Group | undefined;
+    const durable = await openStorage({
+      dir: options.dir,
+      witness: options.witness,
+      runtime,
+      upgrade: (old) => options.engine.upgrade(old, options.ids),
+      disk: observer === undefined ? options.disk : timedDisk(options.disk, runtime.clock, observer),
+      onHealth: (health) => {
+        if (health.state === "ok") logger.info({ group: name }, "the disk has space again");
+        else logger.error({ group: name, err: health.error }, `the disk is ${health.state}`);
+        // A leader with a full disk cannot store entries, but another node may be able to.
+        if (health.state === "full") group?.resignation.giveWay();
+      },
+    });
+    const recovered = describeRecovery(durable.recovery);
+    if (recovered !== null) logger.warn({ group: name, dir: options.dir }, recovered);
+    try {
+      group = new Group(options, durable);
+      return group;
+    } catch (error) {
+      await durable.close();
+      throw error;
+    }
+  }
+
+  private constructor(options: GroupOptions, durable: DurableStorage | null) {
+    const { name, ids, ends, admission, myid, runtime, stateMachine, observer, settings = {} } = options;
+    this.name = name;
+    this.#options = options;
+    this.#durable = durable;
+    this.resignation = new Resignation(() => this.raft, options);
+    this.#memory = durable === null ? new Persister() : null;
+    this.localEnd = localEnd(this.servers.peer);
+    const watch: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));
+    const { keptLogBytes, maxLogEntries } = options.logLimits;
+    const makeLog = options.engine.make;
+    const storage = this.#withEvents(durable ?? (this.#memory as Persister));
+    const common = {
+      // The log takes its endpoints from `endOf`.
+      servers: ids.map(() => this.localEnd),
+      ...options.members,
+      me: ids.indexOf(myid),
+      ids,
+      persister: watch?.storage(storage, durable) ?? storage,
+      maxRaftState: options.maxRaftState,
+      growsWithState: true,
+      maxLogEntries,
+      maxPendingBytes: options.maxPendingBytes,
+      maxSessions: options.maxSessions,
+      limits: options.limits,
+      maxClusterVersion: options.maxClusterVersion,
+      clusterView: options.clusterView,
+      runtime,
+      engine: watch?.engine?.(makeLog) ?? makeLog,
+      config: { ...NETWORK, keptLogBytes, maxEntryBytes: options.maxFrameBytes - MESSAGE_BYTES, ...options.config },
+      onFailure: (error: Error) => this.#onFailure(error),
+      onFollowerDataLoss: (server: number, index: number) => this.#onFollowerDataLoss(server, index),
+      ...(watch && { watch: <E, R>(state: Replicated<E, R>) => watch.state(state) }),
+    };
+    if (stateMachine === undefined) {
+      this.kv = new NodeShardServer({ ...common, guard: options.guard, maxWatches: options.maxWatches });
+      this.kv.onShards = () => {
+        for (const listener of this.#shardListeners) listener();
+      };
+      this.own = null;
+      const service = observer === undefined ? this.kv.service : this.#timed(this.kv.service, observer);
+      for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
+    } else {
+      this.kv = null;
+      this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
+      const { service } = this.own;
+      this.servers.peer.addService(service);
+      if (settings.isOpen) this.servers.client.addService(forwarding(service, ends));
+    }
+    this.stateMachine = stateMachine;
+    // A node runs only the built-in engines, whose members can change.
+    // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
+    this.raft = this.service.raft as ReplicatedLog;
+    this.wasEmpty = this.raft.status().lastIndex === 0;
+    this.servers.peer.addService(admission.service(this.raft.service, options.isFenced));
+    this.raft.onStateChange(() => this.#onStateChange());
+    watch?.begun?.(this.kv);
+    if (durable !== null) {
+      this.#stopDiskWatch = watchDisk(
+        runtime.clock,
+        () => durable.stats(),
+        () => this.resignation.onHang(durable.stats().oldestWaitMs),
+      );
+    }
+  }
+
+  /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */
+  get service(): NodeShardServer | AnyService {
+    return this.kv ?? (this.own as AnyService);
+  }
+
+  get isLeader(): boolean {
+    return this.raft.getState().isLeader;
+  }
+
+  /** Whether this node's replica holds a shard map. */
+  get holdsMap(): boolean {
+    return this.kv?.group.slots.has(MAP_SHARD) === true;
+  }
+
+  /** Calls `listener` after the shards or the map of this replica have changed, while the log entry is still being applied. */
+  onShards(listener: () => void): void {
+    this.#shardListeners.add(listener);
+  }
+
+  /** The id of the leader, as far as this node knows. */
+  get leader(): number | null {
+    return this.raft.leaderHint();
+  }
+
+  /** Resolves once a leader is known, the group has stopped, or the signal is aborted. */
+  async untilLeader(signal: AbortSignal): Promise<void> {
+    const { raft } = this;
+    await new Promise<void>((resolve) => {
+      const check = (): void => {
+        if (this.leader === null && !raft.status().killed && !signal.aborted) return;
+        unsubscribe();
+        signal.removeEventListener("abort", check);
+        resolve();
+      };
+      const unsubscribe = raft.onStateChange(check);
+      signal.addEventListener("abort", check);
+      check();
+    });
+  }
+
+  snapshot(): Promise<void> {
+    return this.service.snapshot();
+  }
+
+  /** @deprecated Use the node's `transferLeadership`. */
+  giveWay(): void {
+    this.resignation.giveWay();
+  }
+
+  /** @deprecated Closing a node transfers its leadership. */
+  handOver(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+    return this.resignation.transferWhile(timeoutMs, hasTransferTarget);
+  }
+
+  status(): GroupStatus {
+    const { failure, kv, service } = this;
+    const { reads, writes } = this.#answered;
+    const isMeasured = kv !== null && this.#options.observer !== undefined;
+    return {
+      kind: kv === null ? "custom" : "kv",
+      failure: failure?.message ?? null,
+      ...replicaStatus(service),
+      members: this.raft.members().committed,
+      ...(kv === null && { newestRules: this.#options.settings?.rules ?? 1 }),
+      snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
+      disk: this.#durable && diskStatus(this.#durable, this.#options.dir as string),
+      store: kv && storeStatus(kv.status()),
+      ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
+      answered: isMeasured ? { reads: reads.figures(), writes: writes.figures() } : null,
+    };
+  }
+
+  /** Stops this replica for good, and reports `error` as the reason. */
+  fail(error: Error): void {
+    if (this.failure !== null) return;
+    this.service.kill();
+    this.#onFailure(error);
+  }
+
+  /**
+   * Stops the replica at once, and resolves when its storage is closed. Acknowledged writes are kept. @throws CloseTimeoutError
+   */
+  async close(diskTimeoutMs: number): Promise<void> {
+    const { clock } = this.#options.runtime;
+    this.#stopDiskWatch();
+    this.service.kill();
+    if (this.#durable === null) return;
+    const late = (): Error => new CloseTimeoutError(this.#options.dir as string, diskTimeoutMs);
+    await withDeadline(clock, "close", { timeoutMs: diskTimeoutMs }, this.#durable.close(), late);
+  }
+
+  #onStateChange(): void {
+    const { role, term } = this.raft.status();
+    const leader = this.leader;
+    if ((role === "candidate" || role === "leader") && term > this.#electionTerm) {
+      this.#electionTerm = term;
+      this.#options.listener.onElection(this.name, term);
+    }
+    if (leader === this.#leader && (term === this.#term || leader === null)) return;
+    this.#leader = leader;
+    this.#term = term;
+    this.#options.listener.onLeader(this.name, leader, term);
+  }
+
+  /** Logs that a follower lost entries that it acknowledged in this term. They are resent, but it may have voted twice. */
+  #onFollowerDataLoss(server: number, index: number): void {
+    const what = `node ${server} has lost entries that it had acknowledged, up to ${index}; check its disk`;
+    this.#options.logger.error({ group: this.name, node: server, index }, what);
+  }
+
+  #onFailure(error: Error): void {
+    this.failure = error;
+    this.#options.listener.onFailure(this.name, error);
+  }
+
+  #withEvents(inner: Storage): Storage {
+    const { listener } = this.#options;
+    return withWrite(inner, (write, done) => {
+      inner.write(write, this.resignation.track(write, done));
+      if (write.snapshot === null) return;
+      const { isForeign, snapshot } = write;
+      listener.onSnapshot(this.name, snapshot.index, snapshot.data.length, isForeign);
+    });
+  }
+
+  #timed(service: Service, observer: GroupObserver): Service {
+    const { clock } = this.#options.runtime;
+    const handlers = Object.fromEntries(service.handlers);
+    for (const [method, kind] of [
+      ["Request", "write"],
+      ["Ask", "read"],
+    ] as const) {
+      handlers[method] = timedHandler(
+        handlers[method] as Handler,
+        () => clock.now(),
+        (operations, ms) => {
+          observer.answered(kind, ms);
+          this.#answered[`${kind}s`].add(operations, ms);
+        },
+      );
+    }
+    return makeService(service.name, handlers);
+  }
+}
+
+export function groupDirectory(dataDir: string, id: number, group: string): string {
+  return join(dataDir, `node-${id}`, group);
+}

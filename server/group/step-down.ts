@@ -1,0 +1,129 @@
+// A leader with a bad disk keeps sending heartbeats, so it gives up leadership when its disk is full, hangs or falls far behind.
+// It also does so before a shutdown.
+
+import type { ReplicatedLog } from "../../consensus/index.js";
+import type { StorageWrite } from "../../raft/internal.js";
+import type { TimerHandle } from "../../runtime/index.js";
+import { sizeOfRow } from "../../storage/index.js";
+import type { GroupOptions } from "./options.js";
+
+/** A leader gives up leadership when more bytes than this wait for its disk: twice the default limit on uncommitted bytes. */
+const MAX_UNDURABLE_BYTES = 128 << 20;
+
+/** How often a closing leader checks that some node is still left to take over. */
+const TRANSFER_POLL_MS = 20;
+
+/** Gives up the leadership of one group when another node would lead it better. */
+export class Resignation {
+  readonly #logOf: () => ReplicatedLog;
+  readonly #options: GroupOptions;
+  #isResigning = false;
+  /** The bytes that were passed to the storage and are not durable yet. */
+  #undurableBytes = 0;
+
+  /** `logOf` is a function because the log writes to its storage while it is still being created. */
+  constructor(logOf: () => ReplicatedLog, options: GroupOptions) {
+    this.#logOf = logOf;
+    this.#options = options;
+  }
+
+  get #log(): ReplicatedLog {
+    return this.#logOf();
+  }
+
+  get #isLeader(): boolean {
+    return this.#log.getState().isLeader;
+  }
+
+  /**
+   * Transfers leadership, or steps down if the transfer fails. Does nothing if this node is not the leader, or if its peers could
+   * not elect one without it, because a degraded leader is better than none.
+   */
+  giveWay(): void {
+    if (!this.#isLeader || this.#isResigning || !this.#isReplaceable()) return;
+    this.#isResigning = true;
+    this.#log
+      .transferLeadership(undefined, { timeoutMs: this.#options.config.electionTimeoutMaxMs })
+      .catch(() => {
+        if (this.#isReplaceable(this.#log.status().durableIndex)) this.#log.stepDown();
+      })
+      .finally(() => {
+        this.#isResigning = false;
+      });
+  }
+
+  // Whether the active followers that have stored entries beyond `index` form a majority, and so could replace this leader.
+  // Being active is not always enough, because their disks may have the same problem as the leader's.
+  #isReplaceable(index = -1): boolean {
+    const candidates = this.#log.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
+    return this.#isMajority(candidates.map(({ id }) => id));
+  }
+
+  /** Whether the nodes `ids` include a majority of the voters. */
+  #isMajority(ids: readonly number[]): boolean {
+    const voters = this.#log.members().latest.members.filter(({ isVoter }) => isVoter);
+    return 2 * voters.filter(({ id }) => ids.includes(id)).length > voters.length;
+  }
+
+  /**
+   * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after `timeoutMs`,
+   * or as soon as too few voters are connected, as when the whole cluster shuts down. The peers then hold an ordinary election.
+   */
+  handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
+    const { myid } = this.#options;
+    return this.transferWhile(timeoutMs, () => !this.#isMajority([myid]) && this.#isMajority([myid, ...connected()]));
+  }
+
+  /** Transfers leadership, and gives up after `timeoutMs` or as soon as `hasTransferTarget` returns false. */
+  async transferWhile(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+    if (!this.#isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
+    const { clock } = this.#options.runtime;
+    const noTarget = new AbortController();
+    let timer: TimerHandle;
+    const check = (): void => {
+      if (hasTransferTarget()) timer = clock.setTimeout(check, TRANSFER_POLL_MS);
+      else noTarget.abort();
+    };
+    timer = clock.setTimeout(check, TRANSFER_POLL_MS);
+    try {
+      await this.#log.transferLeadership(undefined, { timeoutMs, signal: noTarget.signal });
+    } catch (error) {
+      this.#options.logger.warn({ group: this.#options.name, err: error }, "leadership transfer failed");
+    } finally {
+      clock.clearTimeout(timer);
+    }
+  }
+
+  /** Counts the bytes of a write until it is durable. Returns the callback that the storage must call in place of `done`. */
+  track<E>({ rows }: StorageWrite, done: (error: E) => void): (error: E) => void {
+    let bytes = 0;
+    for (const row of rows) if (row !== undefined) bytes += sizeOfRow(row);
+    this.#undurableBytes += bytes;
+    // Handle the disk backlog in a microtask, because the engine is the caller here and is not reentrant.
+    if (this.#undurableBytes > MAX_UNDURABLE_BYTES) queueMicrotask(() => this.#onBacklog());
+    return (error) => {
+      this.#undurableBytes -= bytes;
+      done(error);
+    };
+  }
+
+  /** Gives up leadership if the disk falls behind: followers alone can commit, so the leader's unwritten bytes have no bound. */
+  #onBacklog(): void {
+    if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.#isLeader || this.#isResigning) return;
+    this.#options.logger.error(
+      { group: this.#options.name, bytes: this.#undurableBytes },
+      "the disk is falling behind",
+    );
+    this.giveWay();
+  }
+
+  /** Gives up leadership while the disk hangs. The leader's heartbeats continue, so no follower would start an election. */
+  onHang(oldestWaitMs: number): void {
+    if (!this.#isLeader) return;
+    const then = this.#isReplaceable()
+      ? "transferring leadership"
+      : "no other node could lead, so this node stays leader";
+    this.#options.logger.error({ group: this.#options.name, oldestWaitMs }, `the disk hangs; ${then}`);
+    this.giveWay();
+  }
+}

@@ -1,0 +1,379 @@
+// Admission keeps a node that has lost its data from voting. Consensus assumes that a node never forgets a vote or an
+// acknowledged entry, but a wiped data directory looks exactly like a new one. So each directory has a random id, its
+// incarnation, and every node persists the incarnations of its peers (identity.ts). A node with a new directory asks its peers
+// whether they know it under another incarnation (`seekAdmission`). Until it is admitted, `AdmissionFilter` drops its consensus
+// messages. At cluster version 1, `replaceLostData` admits it once nothing depends on what it has lost (`mayReplace`). Later
+// versions replace it as a member instead (joining.ts), and from then on the member lists say which incarnation may vote.
+
+import { Members, type Member } from "../../consensus/index.js";
+import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";
+import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/index.js";
+import { DiskFullError } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import type { NodeAddress } from "../config/settings.js";
+import type { MeetReply } from "../protocol/admin.js";
+import type { NodeStatus } from "../protocol/status.js";
+import type { Identity } from "./identity.js";
+
+/**
+ * A peer knows this node with a different data directory, so the current one was wiped or is the wrong one. The node may have
+ * lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
+ */
+export class DataLostError extends KvraftError {
+  /** `hasServed` means that the node was allowed to vote with this directory. The error then says to remove it first. */
+  constructor(directory: string, witness: number, hasServed = false) {
+    const remove = hasServed ? `keep a copy of ${directory}, remove ${directory} and ` : "";
+    super(
+      "DATA_LOST",
+      `node ${witness} knows this node with different data than ${directory} holds: the data were lost or replaced, ` +
+        `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ` +
+        `${remove}start this node once with --replace-lost-data: it gets a copy of everything`,
+    );
+  }
+}
+
+/** An empty node was started without `join`, but its peers form a cluster that does not have it. Code `NOT_A_MEMBER`. */
+export class NotAMemberError extends KvraftError {
+  constructor(node: NodeAddress, witness: number) {
+    super(
+      "NOT_A_MEMBER",
+      `node ${witness} belongs to a cluster that has no node ${node.id}; start this node with --join, and then run: ` +
+        `kvraft member add ${node.id}=${addressText(node)}`,
+    );
+  }
+}
+
+/** The node was removed from its cluster, or replaced by one with the same id. Code `REMOVED`. */
+export class RemovedError extends KvraftError {
+  constructor(directory: string, id: number, witness: number) {
+    super(
+      "REMOVED",
+      `node ${id} was removed from the cluster, as node ${witness} reports; to add it again, remove ${directory} and ` +
+        `start it with --join`,
+    );
+  }
+}
+
+const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept"];
+
+/** Why a recipient may accept a sender that it has not met. The sender's list names the recipient, or the sender was added. */
+const Proof = { listed: 1, joined: 2 } as const;
+
+/**
+ * A consensus message with the incarnations of its sender and recipient. `from` is null if the sender has no persistence. A
+ * message has a `proof` only once the members have changed, so release 0.1.0 never sees one.
+ */
+type Envelope = readonly [from: string | null, to: string | null, args: unknown, proof?: number];
+
+/**
+ * Passes consensus messages only between admitted nodes, and only to the incarnation that they are meant for. In a bootstrapped
+ * list the recipient must know the sender's incarnation too. Later it need not: a node that lags does not know its leader.
+ *
+ * Every message carries both incarnations.
+ * Checking once per connection would not do, because a connection says little about when the process at its other
+ * end started. A rejected message counts as lost, and with pre-vote an isolated node cannot disrupt the cluster.
+ */
+export class AdmissionFilter {
+  /** The number of messages from leaders that were passed on. */
+  fromLeaders = 0;
+  /** The number of incoming messages that were dropped. */
+  rejected = 0;
+  readonly #identity: Identity;
+  /** The incarnation of each node that has called with a proof. */
+  readonly #callers = new Map<number, string | null>();
+
+  constructor(identity: Identity) {
+    this.#identity = identity;
+  }
+
+  /**
+   * Wraps the end to a member, so that outgoing messages carry the incarnations. An id stands for a bootstrapped voter. `toCaller`
+   * leads to the node that has last called under that id: a Paxos server that lags fetches values from a leader that it does not
+   * know. No other request goes there, because the caller may be the empty successor of a voter.
+   */
+  end(inner: ClientEnd, member: Pick<Member, "id" | "incarnation"> | number, toCaller = inner): ClientEnd {
+    const identity = this.#identity;
+    const { id, incarnation } = typeof member === "number" ? { id: member, incarnation: "" } : member;
+    return {
+      call: (method, args) => {
+        if (!identity.isAdmitted) return Promise.resolve(null);
+        const from = identity.isPersistent ? identity.incarnation : null;
+        const to = incarnation || identity.incarnationOf(id);
+        const caller = method.endsWith(".Learn") ? this.#callers.get(id) : undefined;
+        if (typeof caller === "string" && caller !== incarnation) {
+          return (caller === to ? inner : toCaller).call(method, [from, caller, args, Proof.listed] satisfies Envelope);
+        }
+        if (identity.isPersistent && to === null) return Promise.resolve(null);
+        const proof = incarnation !== "" ? Proof.listed : identity.joinedAt !== null ? Proof.joined : null;
+        const envelope: Envelope = proof === null ? [from, to, args] : [from, to, args, proof];
+        return inner.call(method, envelope);
+      },
+    };
+  }
+
+  /** While `isFenced`, only messages from a list that names this node's incarnation pass, and so none among the founders. */
+  service(inner: Service, isFenced = (): boolean => false): Service {
+    const handlers = Object.fromEntries(
+      [...inner.handlers].map(([method, handler]) => {
+        const isFromLeader = LEADER_METHODS.includes(method);
+        const filtered = (envelope: unknown, caller?: Caller): unknown => {
+          const args = this.#unwrap(envelope, caller);
+          if (isFenced() && (envelope as Envelope)[3] !== Proof.listed) {
+            throw new KvraftError(
+              "NOT_ADMITTED",
+              "this group was added later, and does not begin with the first members",
+            );
+          }
+          if (isFromLeader) this.fromLeaders++;
+          return handler(args, caller);
+        };
+        return [method, filtered];
+      }),
+    );
+    return makeService(inner.name, handlers);
+  }
+
+  #unwrap(envelope: unknown, caller: Caller | undefined): unknown {
+    if (!Array.isArray(envelope))
+      throw new InvalidArgumentError("malformed peer message: sender and recipient are missing");
+    const [from, to, args, proof] = envelope as unknown as Envelope;
+    const { isAdmitted, isPersistent, incarnation, joinedAt } = this.#identity;
+    const id = Number(caller?.name);
+    // A peer without persistence never announces an incarnation (the id of its data directory), so `known` is null for it.
+    const known = this.#identity.incarnationOf(id);
+    const incarnationsMatch = !isPersistent || (from === known && (from === null || to === incarnation));
+    // A node that was added answers only to lists that name it. In an older list, its id means the node that it has replaced.
+    const isProven = to === incarnation && (proof === Proof.listed || (proof === Proof.joined && joinedAt === null));
+    if (!isAdmitted || !(isProven || (incarnationsMatch && joinedAt === null))) {
+      this.rejected++;
+      throw new KvraftError(
+        "NOT_ADMITTED",
+        "the sender or the recipient is not admitted, or its data directory is not the one that its peer knows",
+      );
+    }
+    if (isProven) this.#callers.set(id, from);
+    return args;
+  }
+}
+
+/** A peer's reply to `Meet`. Only member lists name the incarnation of a peer that `isJoining`, so it is not recorded. */
+export type Meeting = MeetReply & { readonly isJoining?: boolean };
+
+/** The operations that admission needs on one peer. */
+export interface AdmissionPeer {
+  readonly id: number;
+  readonly meet: (replace: boolean) => Promise<Meeting | null>;
+  /** Whether there is a connection to the peer, which proves that it is running. */
+  readonly isConnected: () => boolean;
+}
+
+export interface AdmissionOptions {
+  readonly identity: Identity;
+  readonly myid: number;
+  readonly peers: readonly AdmissionPeer[];
+  /**
+   * Called before each round. Resolves to the peers to meet and to their instance, or to null if meeting them decides nothing,
+   * because this node has to be added. It may admit the node itself.
+   */
+  readonly consult?: () => Promise<{ peers: readonly AdmissionPeer[]; instanceId: string | null } | null>;
+  /** Whether one of `peers` is still a member. */
+  readonly isMember?: (id: number) => boolean;
+  readonly statusOf: (id: number) => Promise<NodeStatus | null>;
+  /** Asks node `id` to transfer leadership of a group to `target`. */
+  readonly transfer: (id: number, group: string, target: number) => Promise<unknown>;
+  /** Whether the operator has set `replaceLostData`. */
+  readonly replace: boolean;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+export const LACKS_MAJORITY =
+  "the nodes that still have their data are not a majority, so a copy could be incomplete; restore the directory of " +
+  "another node";
+
+const RETRY_INTERVAL_MS = 100;
+/** How often a node that waits to be added asks its peers. */
+const WAITING_INTERVAL_MS = 250;
+/** A peer counts as absent if it has no connection after this long, which covers several attempts to connect. */
+const ABSENT_MS = 1000;
+
+/**
+ * Returns a function that runs a disk write and resolves to whether it succeeded. If the disk is full, that function logs it once
+ * and resolves to false, and the caller retries later. After `signal` is aborted it writes nothing.
+ */
+export function diskFullGuard({
+  logger,
+  signal,
+}: Pick<AdmissionOptions, "logger" | "signal">): (act: () => Promise<unknown>) => Promise<boolean> {
+  let isReported = false;
+  return async (act) => {
+    if (signal.aborted) return false;
+    try {
+      await act();
+      isReported = false;
+      return true;
+    } catch (error) {
+      if (!(error instanceof DiskFullError)) throw error;
+      if (!isReported) logger.error({ err: error }, "the disk is full: this node cannot persist its known peers");
+      isReported = true;
+      return false;
+    }
+  };
+}
+
+/**
+ * Decides whether a node with a new data directory may vote, by asking its peers whether they know it under another incarnation.
+ * Each peer persists the incarnation before it replies. If any peer knows another one, the node is refused, also after a restart.
+ * Otherwise it is admitted in two cases:
+ *
+ * - All peers have replied. This is a node that starts for the first time.
+ * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other peers are
+ * absent. This is a new cluster, some of whose nodes may never have started.
+ *
+ * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node is admitted
+ * or the signal is aborted.
+ * @throws DataLostError
+ */
+export async function seekAdmission(options: AdmissionOptions): Promise<void> {
+  const { identity, replace, clock, logger, signal } = options;
+  if (identity.witness !== null && !replace && !identity.isJoining) {
+    throw new DataLostError(identity.directory, identity.witness, false);
+  }
+  const tryPersist = diskFullGuard(options);
+  const targets = new Map<string, CatchUpTarget>();
+  const absentFrom = clock.now() + ABSENT_MS;
+  const logged = new Set<string>();
+  while (!signal.aborted) {
+    const round = options.consult === undefined ? { ...options, instanceId: null } : await options.consult();
+    if (signal.aborted || identity.isAdmitted) return;
+    if (round === null) {
+      await clock.sleep(WAITING_INTERVAL_MS);
+      continue;
+    }
+    const { peers, instanceId } = round;
+    const members = new Members([options.myid, ...peers.map(({ id }) => id)], options.myid);
+    const statuses = await Promise.all(replace ? peers.map(({ id }) => options.statusOf(id)) : []);
+    const intact = peers.filter((_, i) => statuses[i]?.isAdmitted);
+    const hasMajority = members.isMajority(intact.length);
+    const isReplacing = hasMajority && (await mayReplace(options, statuses, targets));
+    const replies = await Promise.all(peers.map(({ meet }) => meet(isReplacing)));
+    if (signal.aborted) return;
+    let answered = 0;
+    let absent = 0;
+    let fresh = 0;
+    let witness: number | null = null;
+    for (const [i, { id, isConnected }] of peers.entries()) {
+      const reply = replies[i] ?? null;
+      if (reply === null && !isConnected() && clock.now() >= absentFrom) absent++;
+      if (reply === null || !(await tryPersist(() => record(identity, id, reply)))) continue;
+      answered++;
+      if (reply.known.incarnation !== identity.incarnation) witness = id;
+      else if (reply.known.metFresh && !reply.isRefused) fresh++;
+    }
+    if (signal.aborted) return;
+    if (witness !== null && !replace) {
+      const by = witness;
+      await tryPersist(() => identity.refuse(by));
+      throw new DataLostError(identity.directory, by, false);
+    }
+    // A node that replaces lost data is not new, so it needs replies from all peers.
+    const isNew = !replace && members.isMajority(1 + fresh) && answered + absent === peers.length;
+    const isSure = witness === null && (answered === peers.length || isNew);
+    if (isSure && (await tryPersist(() => identity.admit({ instanceId, isReplaced: isReplacing })))) {
+      logger.info({ answered, fresh }, "this node may vote");
+      return;
+    }
+    const what = witness === null ? "confirm that this node is new" : "accept that this node replaces its lost data";
+    const lacksMajority = witness !== null && answered === peers.length && !statuses.includes(null) && !hasMajority;
+    const text = lacksMajority ? LACKS_MAJORITY : `waiting for other nodes to ${what}`;
+    if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length }, text);
+    logged.add(text);
+    await clock.sleep(RETRY_INTERVAL_MS);
+  }
+}
+
+async function record(identity: Identity, id: number, { incarnation, isJoining }: Meeting): Promise<void> {
+  if (isJoining !== true) await identity.meet(id, incarnation, false);
+}
+
+/**
+ * Introduces an admitted node to all peers, including those that it has never met. No consensus message passes between two nodes
+ * until they have met.
+ * @throws DataLostError
+ */
+export async function introduce(options: AdmissionOptions): Promise<void> {
+  const { identity, peers, clock, signal } = options;
+  const tryPersist = diskFullGuard(options);
+  const untilMet = async ({ id, meet }: AdmissionPeer): Promise<void> => {
+    while (!signal.aborted && options.isMember?.(id) !== false) {
+      const reply = await meet(false);
+      if (reply !== null && (await tryPersist(() => record(identity, id, reply)))) {
+        if (reply.known.incarnation !== identity.incarnation) throw new DataLostError(identity.directory, id, true);
+        return;
+      }
+      await clock.sleep(RETRY_INTERVAL_MS);
+    }
+  };
+  await Promise.all(peers.map(untilMet));
+}
+
+/**
+ * The index that all peers must reach before a node that lost its data may vote again: the group's commit index when the leader
+ * of `term` was first seen to have committed an entry of that term.
+ */
+interface CatchUpTarget {
+  readonly term: number;
+  readonly index: number;
+}
+
+/**
+ * Returns whether this node, which has lost its data, can safely vote again.
+ *
+ * In each group, all peers must follow one leader in the same term,
+ * and hold every entry that earlier leaders may have committed with this node's help. Then no node can campaign in a term in
+ * which this node may have voted. That stays true while this node's messages are dropped: entries committed in the meantime do
+ * not depend on it, so the peers only need to reach a fixed catch-up target.
+ *
+ * Peers that are not admitted have lost their data too and take no part. They are ignored as long as the rest form a majority,
+ * because that majority holds all new commits, whichever node is admitted first.
+ *
+ * The leader must never have had an acknowledgement from this node, or it would count that towards later commits. If it has had
+ * one, this function asks it to transfer leadership.
+ */
+async function mayReplace(
+  options: AdmissionOptions,
+  statuses: readonly (NodeStatus | null)[],
+  targets: Map<string, CatchUpTarget>,
+): Promise<boolean> {
+  const intact = statuses.filter((status) => status?.isAdmitted !== false);
+  const names = Object.keys(intact[0]?.groups ?? {});
+  const results = await Promise.all(names.map((name) => isComplete(options, name, intact, targets)));
+  return names.length > 0 && results.every((isGood) => isGood);
+}
+
+async function isComplete(
+  { myid, transfer }: AdmissionOptions,
+  name: string,
+  intact: readonly (NodeStatus | null)[],
+  targets: Map<string, CatchUpTarget>,
+): Promise<boolean> {
+  const groups = intact.map((status) => status?.groups[name]);
+  const at = groups.findIndex((group) => group?.role === "leader");
+  const leader = groups[at];
+  if (leader?.isSettled !== true) return false;
+  const { term } = leader;
+  const seen = targets.get(name);
+  const target = seen?.term === term ? seen : { term, index: leader.commitIndex };
+  targets.set(name, target);
+  const others = leader.followers.filter(({ id }) => intact.some((status) => status?.id === id));
+  const isGood =
+    groups.every((group) => group?.term === term && group.failure === null) &&
+    others.every(({ active, matchIndex }) => active && matchIndex >= target.index);
+  if (!isGood) return false;
+  const ours = leader.followers.find(({ id }) => id === myid);
+  if (ours?.hasStored === false) return true;
+  await transfer((intact[at] as NodeStatus).id, name, (others[0] as { id: number }).id);
+  return false;
+}

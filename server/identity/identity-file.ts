@@ -1,0 +1,174 @@
+// The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file is for.
+
+import { join } from "node:path";
+
+import { errorOf, KvraftError, type Disk } from "../../runtime/index.js";
+import { Directory, DiskFailedError, DiskFullError, isDiskFull } from "../../storage/index.js";
+import { ConfigError } from "../config/error.js";
+
+/** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
+export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {}
+
+/** A node's persistent record of one peer. */
+export interface KnownPeer {
+  /** The incarnation of the peer's data directory. */
+  readonly incarnation: string;
+  /** Whether the recording node was itself not yet admitted when it met the peer; see admission.ts. */
+  readonly metFresh: boolean;
+}
+
+export interface Content {
+  /** A restored cluster has format 2, because release 0.1.0 would ignore its instance. */
+  readonly format: 1 | 2;
+  readonly clusterId: string;
+  /** The random id that a restore gave the cluster; see transport/instance.ts. */
+  readonly instanceId?: string;
+  readonly myid: number;
+  /** The ids of the nodes that began the cluster, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
+  readonly nodes: readonly number[];
+  /** The engine that wrote the logs. If it is absent, the engine is Raft. */
+  readonly engine?: string;
+  /** A random id that is generated with the directory, so a new directory for the same node has a different one. */
+  readonly incarnation: string;
+  /** Whether this node may take part in elections. */
+  readonly admitted: boolean;
+  readonly peers: Readonly<Record<string, KnownPeer>>;
+  /** The id of the peer that refused this node's admission because it knew another incarnation. */
+  readonly witness?: number;
+  /** Whether the refusal came because the peer's cluster has no node with this id. */
+  readonly outsider?: boolean;
+  /** Set from the creation of the directory until its first admission. */
+  readonly blank?: boolean;
+  /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
+  readonly joinedAt?: number;
+  /** The groups that this founder had when the members were first about to change; see group-starts.ts. */
+  readonly firstGroups?: readonly string[];
+  /** The cluster version, as far as this node knew it. It only relaxes the checks at startup. If it is absent, it is 1. */
+  readonly clusterVersion?: number;
+  /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
+  readonly groups?: Readonly<Record<string, number>>;
+}
+
+type Added = "incarnation" | "admitted" | "peers";
+type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
+
+export const FILE = "node.json";
+/** The `format` of node.json until a restore has finished. Older releases show this text when they refuse to start. */
+export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
+
+export async function write(directory: string, content: Content, disk: Disk): Promise<void> {
+  const text = `${JSON.stringify(content, null, 2)}\n`;
+  try {
+    const file = await new Directory(directory, disk).create(FILE, [Buffer.from(text)]);
+    await file.close();
+  } catch (error) {
+    throw error instanceof DiskFullError ? error : new DiskFailedError(directory, error);
+  }
+}
+
+export function repair(directory: string): string {
+  return (
+    `restore that file from a copy. Or remove ${directory} and start this node once ` +
+    `with --replace-lost-data: it gets a copy of everything`
+  );
+}
+
+export function check(
+  directory: string,
+  found: StoredContent,
+  expected: Pick<Content, "clusterId" | "myid" | "nodes" | "engine">,
+): void {
+  const differs = (what: string, theirs: unknown, ours: unknown): WrongDirectoryError =>
+    new WrongDirectoryError(
+      `${directory} belongs to ${what} ${JSON.stringify(theirs)}, but the configuration says ` +
+        `${JSON.stringify(ours)}; use the right directory or the right configuration`,
+    );
+  if ((found.format as unknown) === UNFINISHED) {
+    throw new WrongDirectoryError(`${directory} holds the remains ${UNFINISHED}`);
+  }
+  if (found.format !== (found.instanceId === undefined ? 1 : 2)) throw differs("format", found.format, 1);
+  if (found.clusterId !== expected.clusterId) throw differs("cluster", found.clusterId, expected.clusterId);
+  if (found.myid !== expected.myid) throw differs("node", found.myid, expected.myid);
+  const engine = engineIn(found);
+  if (engine !== expected.engine) throw differs("engine", engine, expected.engine);
+  if (String(found.nodes) !== String(expected.nodes)) throw differs("a cluster of nodes", found.nodes, expected.nodes);
+}
+
+/** Returns the engine that node.json in `directory` names, or null if the file cannot be read. */
+export async function engineOf(directory: string, disk: Disk): Promise<string | null> {
+  try {
+    const found = await read(directory, disk);
+    return found && engineIn(found);
+  } catch (error) {
+    if (error instanceof KvraftError) return null;
+    throw error;
+  }
+}
+
+function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
+  return engine;
+}
+
+/** Whether any group has a log here. A node writes node.json first, so a log without that file means that the file was lost. */
+export async function holdsData(directory: string, disk: Disk): Promise<boolean> {
+  const groups = await namesIn(directory, disk);
+  const found = await Promise.all(groups.map((group) => holdsLog(join(directory, group), disk)));
+  return found.includes(true);
+}
+
+export async function holdsLog(directory: string, disk: Disk): Promise<boolean> {
+  return (await namesIn(directory, disk)).some((name) => /^(wal|snapshot)-\d/.test(name));
+}
+
+/** Returns the number of the oldest log file of each group. */
+export async function oldestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
+  const found: Record<string, number> = {};
+  for (const group of await namesIn(directory, disk)) {
+    const names = await namesIn(join(directory, group), disk);
+    const numbers = names.flatMap((name) => Number(/^wal-(\d+)/.exec(name)?.[1] ?? []));
+    if (numbers.length === 0) continue;
+    // Sync the directory, because the previous run may have crashed before the log file's name was durable.
+    await disk.syncDirectory(join(directory, group)).catch((error: unknown) => {
+      throw isDiskFull(error) ? new DiskFullError(directory, error) : new DiskFailedError(directory, error);
+    });
+    found[group] = Math.min(...numbers);
+  }
+  return found;
+}
+
+/** Lists a directory. Returns an empty list if the path is missing, not a directory or not readable. */
+function namesIn(directory: string, disk: Disk): Promise<string[]> {
+  return disk.list(directory).catch(() => []);
+}
+
+export async function makeDirectory(path: string, disk: Disk): Promise<void> {
+  try {
+    await disk.makeDirectory(path, true);
+  } catch (error) {
+    throw isDiskFull(error) ? new DiskFullError(path, error) : unusable(path, error);
+  }
+}
+
+function unusable(path: string, error: unknown): ConfigError {
+  const { code } = error as NodeJS.ErrnoException;
+  const message = `dataDir: ${path} cannot be used (${code}); choose a directory that this process may write to`;
+  return new ConfigError("dataDir", message);
+}
+
+export async function read(directory: string, disk: Disk): Promise<StoredContent | null> {
+  const file = join(directory, FILE);
+  let content: Uint8Array;
+  try {
+    content = await disk.read(file);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
+    throw unusable(file, error);
+  }
+  try {
+    return JSON.parse(Buffer.from(content).toString()) as StoredContent;
+  } catch {
+    throw new WrongDirectoryError(
+      `${file} is damaged; it records which node and engine wrote the data next to it; ${repair(directory)}`,
+    );
+  }
+}

@@ -1,0 +1,331 @@
+// The file node.json identifies a data directory: its cluster, node id, founders and engine, and a random id, the incarnation.
+// It also records the incarnations of the peers and the newest log file of each group. With these a node detects that it was
+// started on the wrong directory, that log files are missing, or that a peer has lost its data. See admission.ts.
+
+import { join } from "node:path";
+
+import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
+import { CLUSTER_VERSION } from "../../service/internal.js";
+import type { LogWitness } from "../../storage/index.js";
+import { ANY_INSTANCE } from "../../transport/index.js";
+import type { ResolvedNode } from "../config/config.js";
+import { ConfigError } from "../config/error.js";
+import { check, FILE, holdsData, holdsLog, makeDirectory, oldestLogs, read, repair, write } from "./identity-file.js";
+import { WrongDirectoryError, type Content, type KnownPeer } from "./identity-file.js";
+
+export { engineOf, WrongDirectoryError, type KnownPeer } from "./identity-file.js";
+
+const INCARNATION_BYTES = 12;
+/** From this cluster version on the members can change, so `nodes` may change too, and `replaceLostData` may stay set. */
+export const MEMBERS_VERSION = 2;
+
+/** How a node became a member. */
+interface Admission {
+  readonly instanceId?: string | null;
+  readonly joinedAt?: number;
+  /** Whether it has replaced its lost data in the way of cluster version 1. */
+  readonly isReplaced?: boolean;
+}
+
+/** The identity of a data directory, stored in its file node.json. A node without persistence keeps it in memory. */
+export class Identity {
+  readonly directory: string;
+  /** Whether the node has a data directory. Without one it gets a new incarnation at each start, and peers do not check it. */
+  readonly isPersistent: boolean;
+  readonly #disk: Disk;
+  /** Whether the node was started with `join`. */
+  readonly #wantsToJoin: boolean;
+  #content: Content;
+  /** The newest log file of each group, including those that node.json does not record yet. */
+  #newest: Record<string, number> = {};
+  #pendingRecord: Promise<void> | null = null;
+  /** Serializes the changes, so that each builds on what the previous one made durable. */
+  #lastChange: Promise<unknown> = Promise.resolve();
+
+  private constructor(directory: string, disk: Disk, config: ResolvedNode, content: Content) {
+    this.directory = directory;
+    this.isPersistent = config.enableDataPersistence;
+    this.#wantsToJoin = config.join;
+    this.#disk = disk;
+    this.#content = content;
+  }
+
+  /**
+   * Reads node.json, or creates it at the first start. It must match the configuration, because data of another cluster or node
+   * would be misinterpreted.
+   * @throws WrongDirectoryError; ConfigError if the path is not a writable directory; DiskFullError
+   */
+  static async open(config: ResolvedNode, runtime: Runtime, disk: Disk): Promise<Identity> {
+    const { dataDir, myid, clusterId, nodes, engine, enableDataPersistence: isPersistent } = config;
+    const directory = join(dataDir, `node-${myid}`);
+    const ids = nodes.map(({ id }) => id);
+    const incarnation = randomIncarnation(runtime);
+    const found = isPersistent ? await read(directory, disk) : null;
+    if (found !== null) {
+      // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where to ask.
+      const isBlank = found.blank === true && found.admitted === false;
+      const isFree = isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
+      const mayDiffer = isFree || (!isBlank && (found.clusterVersion ?? 1) >= MEMBERS_VERSION);
+      check(directory, found, { clusterId, myid, nodes: mayDiffer ? found.nodes : ids, engine });
+      const isRelisted = isFree && String(found.nodes) !== String(ids);
+      // Restrict the permissions, because earlier versions left the directory readable by other users.
+      await makeDirectory(directory, disk);
+      // A file from an earlier version may lack these fields. A node that has data was admitted before.
+      const admitted = found.admitted ?? (await holdsData(directory, disk));
+      const groups = found.groups ?? (await oldestLogs(directory, disk));
+      const identity = new Identity(directory, disk, config, {
+        incarnation,
+        peers: {},
+        ...found,
+        admitted,
+        groups,
+        ...(isRelisted && { nodes: ids, admitted: ids.length === 1 && found.witness === undefined }),
+      });
+      // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was removed.
+      if (isRelisted || found.incarnation === undefined || found.groups === undefined)
+        await identity.#save(identity.#content);
+      return identity;
+    }
+    if (isPersistent && (await holdsData(directory, disk))) {
+      throw new WrongDirectoryError(
+        `${join(directory, FILE)} is missing, but the directory holds data; the file records which node and engine ` +
+          `wrote them; ${repair(directory)}`,
+      );
+    }
+    // A single node has no peer to ask, and a node without persistence has nothing to lose.
+    const admitted = ids.length === 1 || !isPersistent;
+    const content: Content = {
+      format: 1,
+      clusterId,
+      myid,
+      nodes: ids,
+      engine,
+      incarnation,
+      admitted,
+      peers: {},
+      groups: {},
+      ...(!admitted && { blank: true }),
+      clusterVersion: Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION),
+    };
+    if (isPersistent) await makeDirectory(directory, disk);
+    const identity = new Identity(directory, disk, config, content);
+    await identity.#save(content);
+    return identity;
+  }
+
+  get incarnation(): string {
+    return this.#content.incarnation;
+  }
+
+  /** The id of the cluster's instance, or null if the cluster was never restored. */
+  get instanceId(): string | null {
+    return this.#content.instanceId ?? null;
+  }
+
+  /** The instance that this node names in handshakes. */
+  get announcedInstance(): string | null {
+    return this.#isBlank ? ANY_INSTANCE : this.instanceId;
+  }
+
+  get #isBlank(): boolean {
+    return this.#content.blank === true && !this.isAdmitted;
+  }
+
+  /** The incarnation by which member lists name this node. Without a data directory it has no lasting one. */
+  get memberIncarnation(): string {
+    return this.isPersistent ? this.incarnation : "";
+  }
+
+  /** The ids of the bootstrapped member list. They keep their meaning when `nodes` changes. */
+  get founders(): readonly number[] {
+    return this.#content.nodes;
+  }
+
+  /** The generation of the members that added this node, or null if none did. */
+  get joinedAt(): number | null {
+    return this.#content.joinedAt ?? null;
+  }
+
+  /** Whether this node is a member only where a list names its incarnation. So is a sole founder that has lost a log. */
+  get isJoining(): boolean {
+    if (this.joinedAt !== null || this.isAdmitted) return this.joinedAt !== null;
+    return this.#isBlank ? this.#wantsToJoin || this.founders.length === 1 : this.founders.length === 1;
+  }
+
+  get clusterVersion(): number {
+    return this.#content.clusterVersion ?? 1;
+  }
+
+  /** Whether `witness` refused this node because it is not a member. */
+  get isOutsider(): boolean {
+    return this.#content.outsider === true;
+  }
+
+  get isAdmitted(): boolean {
+    return this.#content.admitted;
+  }
+
+  /** The id of the peer that refused this node for data loss. It is null if none did, or if the node was admitted since. */
+  get witness(): number | null {
+    return this.#content.witness ?? null;
+  }
+
+  /** Persists that this node may vote. @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then. */
+  admit({ instanceId = null, joinedAt, isReplaced = false }: Admission = {}): Promise<void> {
+    return this.#change(() => {
+      const { witness: _, outsider: _o, blank: _b, ...rest } = this.#content;
+      return this.#save({
+        ...rest,
+        admitted: true,
+        ...(instanceId !== null && { format: 2, instanceId }),
+        ...(joinedAt !== undefined && { joinedAt, clusterVersion: Math.max(this.clusterVersion, MEMBERS_VERSION) }),
+        ...(isReplaced && { clusterVersion: 1 }),
+      });
+    });
+  }
+
+  /** The groups that this founder had when it was sealed, or null if it was not. */
+  get firstGroups(): readonly string[] | null {
+    return this.#content.firstGroups ?? null;
+  }
+
+  /** Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. @throws as `admit` */
+  seal(running: readonly string[]): Promise<readonly string[]> {
+    return this.#change(async () => {
+      if (this.firstGroups !== null) return this.firstGroups;
+      const firstGroups = [...new Set([...running, ...Object.keys(this.#content.groups ?? {})])];
+      await this.#save({ ...this.#content, firstGroups });
+      return firstGroups;
+    });
+  }
+
+  /** Persists that the cluster has reached a version. @throws as `admit` */
+  recordVersion(clusterVersion: number): Promise<void> {
+    return this.#change(() => this.#save({ ...this.#content, clusterVersion }));
+  }
+
+  /**
+   * Persists that peer `witness` refused this node for data loss, so that the refusal survives a restart even if that peer is
+   * down.
+   * @throws as `admit`
+   */
+  refuse(witness: number, outsider = false): Promise<void> {
+    return this.#change(() => this.#save({ ...this.#content, witness, outsider }));
+  }
+
+  /** Returns the hook with which a group's storage records its newest log file, so that the loss of that file is detected. */
+  witnessOf(group: string): LogWitness {
+    const newest = this.isPersistent ? (this.#content.groups?.[group] ?? 0) : 0;
+    return { newest, note: (newer) => this.#recordNewest(group, newer) };
+  }
+
+  /**
+   * Records a group's newest log file. Many groups may start at once, so updates during a write are batched into the next one.
+   */
+  #recordNewest(group: string, newest: number): Promise<void> {
+    this.#newest[group] = newest;
+    this.#pendingRecord ??= this.#change(() => {
+      this.#pendingRecord = null;
+      return this.#save({ ...this.#content, groups: { ...this.#content.groups, ...this.#newest } });
+    });
+    return this.#pendingRecord;
+  }
+
+  /**
+   * Handles `replaceLostData`. If the whole log of one of these groups is missing, the node takes a new incarnation and keeps its
+   * other data. It must then seek admission again, and the peers forget what it had acknowledged. At cluster version 1, it returns an
+   * error if nothing is missing: the option is then meant for one start, and if left on it could one day replace data that are only temporarily
+   * unavailable.
+   * @throws as `admit`
+   */
+  async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
+    if (!this.isPersistent) return null;
+    const begun = groups.filter((group) => (this.#content.groups?.[group] ?? 0) > 0);
+    const present = await Promise.all(begun.map((group) => holdsLog(join(this.directory, group), this.#disk)));
+    const lost = begun.filter((_, i) => !present[i]);
+    if (lost.length === 0) {
+      // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
+      if (!this.isAdmitted || this.clusterVersion >= MEMBERS_VERSION) return null;
+      const what = `nothing is missing in ${this.directory}; start this node without this setting`;
+      return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
+    }
+    await this.#change(() => {
+      const kept = Object.entries(this.#content.groups ?? {}).filter(([group]) => !lost.includes(group));
+      const incarnation = randomIncarnation(runtime);
+      return this.#save({ ...this.#content, incarnation, admitted: false, groups: Object.fromEntries(kept) });
+    });
+    return null;
+  }
+
+  /** Returns the recorded incarnation (data directory id) of node `id`, or null if the two nodes have not met. */
+  incarnationOf(id: number): string | null {
+    return this.#content.peers[id]?.incarnation ?? null;
+  }
+
+  /**
+   * Persists the incarnation of node `id`, unless one is already recorded; `replace` overwrites it. Returns the resulting record.
+   * @throws as `admit`
+   */
+  meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
+    return this.#change(async () => {
+      const { peers, admitted } = this.#content;
+      const known = peers[id];
+      if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
+      const met: KnownPeer = { incarnation, metFresh: !admitted || !this.isPersistent };
+      await this.#save({ ...this.#content, peers: { ...peers, [id]: met } });
+      return met;
+    });
+  }
+
+  /** Waits for the changes in progress. */
+  async close(): Promise<void> {
+    await this.#lastChange;
+  }
+
+  #change<T>(act: () => Promise<T>): Promise<T> {
+    const done = this.#lastChange.then(act);
+    this.#lastChange = done.catch(() => {});
+    return done;
+  }
+
+  /** Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it. */
+  async #save(content: Content): Promise<void> {
+    if (this.isPersistent) {
+      await write(this.directory, content, this.#disk);
+    }
+    this.#content = content;
+  }
+}
+
+/** One node of a cluster that a restore creates. */
+export interface RestoredNode {
+  readonly clusterId: string;
+  /** The same for all nodes, and new for each restore. Make it with `randomIncarnation`. */
+  readonly instanceId: string;
+  readonly engine: string;
+  readonly myid: number;
+  /** All nodes, this one included. */
+  readonly members: readonly { readonly id: number; readonly incarnation: string }[];
+}
+
+/**
+ * Writes the node.json of a restored node, which may vote and knows its peers. Call it after the groups' logs are written to
+ * `directory`: it records them, and a directory with logs but without the file does not start.
+ * @throws DiskFullError, DiskFailedError
+ */
+export async function writeRestoredIdentity(directory: string, node: RestoredNode, disk: Disk): Promise<void> {
+  const { clusterId, instanceId, engine, myid, members } = node;
+  const peers: Record<string, KnownPeer> = {};
+  for (const { id, incarnation } of members) peers[id] = { incarnation, metFresh: false };
+  const { incarnation } = peers[myid] as KnownPeer;
+  delete peers[myid];
+  const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
+  await makeDirectory(directory, disk);
+  const groups = await oldestLogs(directory, disk);
+  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MEMBERS_VERSION };
+  await write(directory, { format: 2, clusterId, instanceId, ...own }, disk);
+}
+
+export function randomIncarnation(runtime: Runtime): string {
+  return Buffer.from(randomBytes(runtime, INCARNATION_BYTES)).toString("hex");
+}

@@ -1,0 +1,263 @@
+import type { DesiredMembers } from "../../consensus/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  KvraftError,
+  mustBe,
+  withDeadline,
+  type CallOptions,
+  type Clock,
+} from "../../runtime/index.js";
+import { NotPermittedError, VersionError, versionTooLow } from "../../service/internal.js";
+import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
+import { MEMBERS_VERSION } from "../identity/identity.js";
+import type { Sample } from "../monitoring/rates.js";
+import type { AdminReply, MemberReply } from "../protocol/admin.js";
+import { allGroups } from "../protocol/status.js";
+import { UnavailableError } from "../protocol/unavailable.js";
+import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
+import { changeOf, desiredOf, memberOf, overviewOf, progressOf } from "./member-overview.js";
+import type { MemberOverview, MemberProgress } from "./member-overview.js";
+
+/** The options of a change of members. `signal` and `timeoutMs` end only the waiting: an accepted change goes on. */
+export interface MemberChangeOptions extends CallOptions {
+  /** Makes all checks and returns the members that would result, but changes nothing. */
+  readonly dryRun?: boolean | undefined;
+  /** Whether to wait until all groups have finished the change, however long that takes. Default: true. */
+  readonly wait?: boolean | undefined;
+  /** Called several times a second while the call waits. */
+  readonly onProgress?: ((progress: MemberProgress) => void) | undefined;
+}
+
+/** The result of a change of members. */
+export interface MemberChange {
+  /** The number of changes that the cluster has accepted, including this one. */
+  readonly generation: number;
+  /** The members that the cluster has once the change is finished, sorted by id. */
+  readonly members: readonly { readonly id: number; readonly address: string; readonly role: "voter" | "learner" }[];
+  /** False if the cluster had accepted the same change before. */
+  readonly isNew: boolean;
+}
+
+/** How `ClusterMembers` reaches the nodes, from a client or from a node. */
+export interface MemberAccess {
+  readonly clock: Clock;
+  /** Sends an admin RPC to node `id`. */
+  readonly call: (id: number, method: string, args: unknown, timeoutMs: number) => Promise<AdminReply>;
+  /** Returns the statuses of all members. It throws once its owner is closed. */
+  readonly statuses: (timeoutMs: number) => Promise<readonly Sample[]>;
+  /** Whether the owner is node `id`, and has learned that it was removed. It cannot watch the cluster any longer then. */
+  readonly isRemoved?: (id: number) => boolean;
+}
+
+const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
+/** Without `timeoutMs`, a change fails if no leader has accepted or refused it after this long. */
+const ACCEPT_TIMEOUT_MS = 30_000;
+/** One request covers the leader's pause between operator commands, and its calls to nodes that are down. */
+const REQUEST_TIMEOUT_MS = 10_000;
+const STATUS_TIMEOUT_MS = 1000;
+const POLL_INTERVAL_MS = 100;
+
+/**
+ * Lists and changes the members of a cluster. A change only sets the desired members, which are replicated. The cluster then
+ * takes the steps by itself, also if the caller or the leader goes away. Repeating a change is harmless.
+ *
+ * Changes throw MemberChangeError with the reason for a refusal, NotPermittedError if a client is not an operator, VersionError
+ * below cluster version 2, and UnavailableError if there is no leader.
+ */
+export class ClusterMembers {
+  readonly #cluster: MemberAccess;
+  /** The target behind each result, and the nodes that its change concerns. */
+  readonly #accepted = new WeakMap<MemberChange, Goal>();
+
+  constructor(cluster: MemberAccess) {
+    this.#cluster = cluster;
+  }
+
+  /** Lists the members with their role, lag and unfinished changes. It needs no leader. @throws UnavailableError */
+  async list(options: CallOptions = {}): Promise<MemberOverview> {
+    checkOptions("members.list", options, CALL_OPTIONS);
+    const { clock, statuses } = this.#cluster;
+    const timeoutMs = Math.min((options.timeoutMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
+    const samples = await withDeadline(clock, "members.list", options, statuses(timeoutMs));
+    const overview = overviewOf(samples);
+    if (overview.members.length === 0) throw new UnavailableError(`no member answers. ${errorsOf(samples)}`);
+    return overview;
+  }
+
+  /**
+   * Adds an empty node that was started with `join`. It catches up as a learner, and then becomes a voter unless `learner` is
+   * set. Adding a learner again without `learner` promotes it.
+   * @example
+   * await client.members.add("4=10.0.0.4:7001");
+   */
+  async add(
+    node: NodeAddress | string,
+    options: MemberChangeOptions & { readonly learner?: boolean | undefined } = {},
+  ): Promise<MemberChange> {
+    checkChangeOptions("members.add", options, ["learner"]);
+    return this.#change({ kind: options.learner ? "learner" : "add", add: checkNode(node), remove: null }, options);
+  }
+
+  /** Removes a node, living or dead. A living one emits "removed" and closes. */
+  async remove(id: number, options: MemberChangeOptions = {}): Promise<MemberChange> {
+    checkChangeOptions("members.remove", options);
+    return this.#change({ kind: "remove", add: null, remove: checkId(id) }, options);
+  }
+
+  /**
+   * Replaces node `id` with `node`, which has a new id, a new address or a new disk, or is a learner. Without `node`, the
+   * replacement is the empty node that now runs with `join` under the same id and address.
+   */
+  async replace(id: number, node?: NodeAddress | string, options: MemberChangeOptions = {}): Promise<MemberChange> {
+    checkChangeOptions("members.replace", options);
+    const add = node === undefined ? null : checkNode(node);
+    return this.#change({ kind: "replace", add, remove: checkId(id) }, options);
+  }
+
+  /** @internal Waits for a change that was made with `wait: false`. */
+  follow(change: MemberChange, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
+    return this.#follow(change, { isOver: false, maybeApplied: true, state: "" }, onProgress);
+  }
+
+  async #change(change: Omit<MemberRequest, "dryRun">, options: MemberChangeOptions): Promise<MemberChange> {
+    const { dryRun = false, wait = true, onProgress, signal, timeoutMs } = options;
+    const { clock } = this.#cluster;
+    const call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
+    const run = async (): Promise<MemberChange> => {
+      const giveUpAt = timeoutMs === undefined ? clock.now() + ACCEPT_TIMEOUT_MS : Infinity;
+      const { target, isNew } = await this.#submit({ ...change, dryRun }, call, giveUpAt);
+      const members = target.members.map(({ id, address, isVoter }) => {
+        return { id, address, role: isVoter ? "voter" : "learner" } as const;
+      });
+      const result = { generation: target.generation, members, isNew };
+      const ids = [...new Set([change.add?.id, change.remove].flatMap((id) => id ?? []))];
+      this.#accepted.set(result, { target, ids });
+      if (wait && !dryRun) await this.#follow(result, call, onProgress);
+      return result;
+    };
+    const name = `members.${change.kind === "learner" ? "add" : change.kind}`;
+    const limits = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+    return withDeadline(clock, name, limits, run(), (limit) => {
+      call.isOver = true;
+      return limit(call.maybeApplied, [{ server: "the cluster", said: call.state }]);
+    });
+  }
+
+  /** Sends a request to the leader of the system group, until one accepts or refuses it. */
+  async #submit(request: MemberRequest, call: Call, giveUpAt: number): Promise<MemberReply> {
+    const { clock, statuses } = this.#cluster;
+    for (;;) {
+      const samples = await statuses(STATUS_TIMEOUT_MS);
+      const isTooOld = checkVersion(samples);
+      const termOf = ({ status }: Sample): number => allGroups(status)[USERS_GROUP]?.term ?? 0;
+      const [leader] = samples
+        .filter(({ status }) => allGroups(status)[USERS_GROUP]?.role === "leader")
+        .sort((a, b) => termOf(b) - termOf(a));
+      call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
+      if (leader !== undefined && !isTooOld && !call.isOver) {
+        const accepted = await this.#ask(leader.id, request, call);
+        if (accepted !== null) return accepted;
+      }
+      if (call.isOver || clock.now() >= giveUpAt) {
+        const error = isTooOld ? new VersionError(TOO_OLD) : new UnavailableError(call.state);
+        throw Object.assign(error, { maybeApplied: call.maybeApplied });
+      }
+      await clock.sleep(POLL_INTERVAL_MS);
+    }
+  }
+
+  /** Resolves to null if the request should be repeated. */
+  async #ask(leader: number, request: MemberRequest, call: Call): Promise<MemberReply | null> {
+    call.maybeApplied = !request.dryRun;
+    call.state = `node ${leader} has not answered yet`;
+    const reply = await this.#cluster.call(leader, "ChangeMembers", request, REQUEST_TIMEOUT_MS).catch((error) => {
+      if (!(error instanceof KvraftError)) throw error;
+      return { ok: false, code: error.code, message: error.message } as const;
+    });
+    if (reply.ok) return reply.change as MemberReply;
+    const refusal = REFUSALS.find((code) => code === reply.code);
+    if (refusal !== undefined) throw new MemberChangeError(refusal, reply.message);
+    if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
+    call.state = `node ${leader}: ${reply.message}`;
+    return null;
+  }
+
+  /** Waits until all groups have finished with the nodes of this change. Other changes may be in progress too. */
+  async #follow(change: MemberChange, call: Call, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
+    const { target, ids } = this.#accepted.get(change) as Goal;
+    const { clock, isRemoved, statuses } = this.#cluster;
+    while (!call.isOver) {
+      if (ids.some((id) => isRemoved?.(id))) return onProgress?.({ fraction: 1, message: "done" });
+      const samples = await statuses(STATUS_TIMEOUT_MS);
+      if (call.isOver) return;
+      const progress = progressOf(samples, target, ids);
+      call.state = `the change was accepted and goes on; ${progress.message}`;
+      onProgress?.(progress);
+      if (progress.fraction === 1) return;
+      const newest = desiredOf(samples) ?? target;
+      const undone = ids.find((id) => changeOf(memberOf(target, id), memberOf(newest, id)) !== null);
+      if (newest.generation > target.generation && undone !== undefined) {
+        const what = `a later change of node ${undone} has replaced this one before it finished`;
+        throw new MemberChangeError("SUPERSEDED", `${what}; "kvraft member list" shows the members`);
+      }
+      await clock.sleep(POLL_INTERVAL_MS);
+    }
+  }
+}
+
+/** The state of one call, from which its timeout is explained. */
+interface Call {
+  isOver: boolean;
+  maybeApplied: boolean;
+  state: string;
+}
+
+interface Goal {
+  readonly target: DesiredMembers;
+  readonly ids: readonly number[];
+}
+
+const NO_LEADER =
+  'no leader is known; a majority of the voters must run. If it is lost for good, stop a surviving node, run "kvraft backup FILE ' +
+  '--from-dir DIR" and restore that file';
+const TOO_OLD = versionTooLow(MEMBERS_VERSION, MEMBERS_VERSION - 1, true);
+
+/** Returns whether the cluster version is too low for now. @throws VersionError if a node keeps it from rising. */
+function checkVersion(samples: readonly Sample[]): boolean {
+  const statuses = samples.flatMap(({ status }) => status ?? []);
+  if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => clusterVersion >= MEMBERS_VERSION))
+    return false;
+  if (statuses.some(({ maxClusterVersion = 1 }) => maxClusterVersion < MEMBERS_VERSION))
+    throw new VersionError(TOO_OLD);
+  // A node that has just started reports version 1 until it has a leader.
+  return statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));
+}
+
+function errorsOf(samples: readonly Sample[]): string {
+  return samples.flatMap(({ id, error }) => (error === null ? [] : `node ${id}: ${error}`)).join("; ");
+}
+
+/** A mistyped `dryRun` must never make a real change, so the values are checked too. */
+function checkChangeOptions(call: string, options: object, more: readonly string[] = []): void {
+  checkOptions(call, options, [...CHANGE_OPTIONS, ...more]);
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || CALL_OPTIONS.includes(name)) continue;
+    if (![...CHANGE_OPTIONS, ...more].includes(name)) throw mustBe(`${call}: ${name}`, "left out", value);
+    const type = name === "onProgress" ? "function" : "boolean";
+    if (typeof value !== type) throw mustBe(`${call}: ${name}`, `a ${type}`, value);
+  }
+}
+
+function checkId(id: number): number {
+  return nodeSettings.myid(id, "id");
+}
+
+/** Returns the node that an argument names. @throws InvalidArgumentError */
+export function checkNode(node: NodeAddress | string): NodeAddress {
+  const expected = 'one node with its id and port, such as "4=10.0.0.4:7001"';
+  if (typeof node === "string" && !/^\s*\d+\s*=\s*\S+:\d+\s*$/.test(node)) throw mustBe("node", expected, node);
+  const [first, ...others] = nodeSettings.nodes([node], "node");
+  if (first === undefined || first.port === 0 || others.length > 0) throw mustBe("node", expected, node);
+  return first;
+}

@@ -1,0 +1,131 @@
+// Decides with which members a group begins, so that a group that is added to the configuration has exactly one history.
+//
+// Until the members first change, every group begins with the founders. Before that change, the leader seals a majority of the
+// founders: each persists and reports the groups that it has had. The system group records those that a majority may have had
+// as the founders'. In any other group a sealed founder neither campaigns nor votes until the system group has recorded its first
+// members, which are the desired ones at that time. So founders that were removed while they were down cannot begin it too.
+
+import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
+import { KvraftError, type TimerHandle } from "../../runtime/index.js";
+import type { NodeParts } from "../assembly/node-parts.js";
+import { clusterStatus } from "../assembly/node-status.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { Group } from "../group/group.js";
+import { JOINING_SERVICE } from "../protocol/standing.js";
+import { MemberChangeError } from "./member-change.js";
+import { beginGroups, type SystemState } from "./system-state.js";
+
+const LOG_DEADLINE = { timeoutMs: 5000 };
+/** How often a node with a group that has not begun checks whether a majority runs that group. */
+const CHECK_MS = 500;
+
+export class GroupStarts {
+  readonly #parts: NodeParts;
+  readonly #state: SystemState;
+  #timer: TimerHandle | undefined;
+  #isChecking = false;
+  #isStopped = false;
+  readonly #logged = new Set<string>();
+
+  constructor(parts: NodeParts, state: SystemState) {
+    this.#parts = parts;
+    this.#state = state;
+  }
+
+  /** Whether this node is a sealed founder that must not take the founders for the members of the group. */
+  isFenced(group: string): boolean {
+    const { firstGroups } = this.#parts.identity;
+    const isAdded = group !== USERS_GROUP && firstGroups !== null && !firstGroups.includes(group);
+    return isAdded && this.#state.firstMembersOf(group) !== "founders";
+  }
+
+  /** Whether the group has no members yet. It then says nothing about who belongs to the cluster. */
+  isWaiting({ name, raft }: Group): boolean {
+    if (name === USERS_GROUP || this.#state.firstMembersOf(name) !== undefined) return false;
+    return (this.#state.target !== null || this.isFenced(name)) && raft.status().lastIndex === 0;
+  }
+
+  /** Gives each group the first members that the system group has recorded. Call it at the start, and after each record. */
+  update(): void {
+    const { groups, identity } = this.#parts;
+    for (const { name, raft } of groups.values()) {
+      const first = this.#state.firstMembersOf(name);
+      if (typeof first === "object") raft.setFirstMembers(first);
+      else if (this.isFenced(name)) raft.setFirstMembers(firstMemberList([]));
+      else if (first === "founders" && !identity.isJoining) raft.setFirstMembers(firstMemberList(identity.founders));
+    }
+    this.#schedule();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    if (this.#timer !== undefined) this.#parts.runtime.clock.clearTimeout(this.#timer);
+  }
+
+  /** Seals the founders and records their groups. It must precede the first target. @throws MemberChangeError */
+  async seal({ members }: MemberList): Promise<void> {
+    const { groups, id, identity, peers } = this.#parts;
+    const replies = await Promise.all(
+      members.map(async (member) => {
+        // A node without persistence cannot keep a promise.
+        if (!identity.isPersistent) return [...groups.keys()];
+        if (member.id === id) return identity.seal([...groups.keys()]);
+        const node = member.incarnation === "" ? undefined : peers.addressOf(member);
+        return node === undefined ? null : peers.callAt<string[]>(node, `${JOINING_SERVICE}.Seal`, member.incarnation);
+      }),
+    );
+    const founders = new Members(identity.founders, id);
+    const sealed = replies.filter((reply) => reply !== null);
+    if (!founders.isMajority(sealed.length)) {
+      const what = `only ${sealed.length} of ${members.length} nodes have stored that the members may change`;
+      throw new MemberChangeError("NO_MAJORITY", `${what}; check the others and their disks, and try again`);
+    }
+    const mayHaveBegun = (name: string): boolean =>
+      name !== USERS_GROUP && founders.isMajority(replies.filter((reply) => reply?.includes(name) ?? true).length);
+    await this.#record([...new Set(sealed.flat())].filter(mayHaveBegun));
+  }
+
+  async #record(names: readonly string[]): Promise<void> {
+    const { clients, groups } = this.#parts;
+    if (names.length > 0)
+      await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), LOG_DEADLINE);
+  }
+
+  get #waiting(): string[] {
+    return [...this.#parts.groups.values()].filter((group) => this.isWaiting(group)).map(({ name }) => name);
+  }
+
+  #schedule(): void {
+    if (this.#timer !== undefined || this.#isChecking || this.#isStopped || this.#waiting.length === 0) return;
+    this.#timer = this.#parts.runtime.clock.setTimeout(() => {
+      this.#timer = undefined;
+      this.#isChecking = true;
+      void this.#check()
+        .catch((err: unknown) => {
+          // The node has not started yet, or the system group has no leader. The next check tries again.
+          if (!(err instanceof KvraftError)) this.#parts.logger.error({ err }, "beginning a group has failed");
+        })
+        .finally(() => {
+          this.#isChecking = false;
+          this.#schedule();
+        });
+    }, CHECK_MS);
+  }
+
+  /** Begins a group only once a majority runs it, so that a name that is mistyped on one node leaves no trace. */
+  async #check(): Promise<void> {
+    const { groups, id, identity, logger } = this.#parts;
+    if (this.#waiting.length === 0 || groups.get(USERS_GROUP)?.leader === null) return;
+    const samples = await clusterStatus(this.#parts);
+    const voters = new Members(this.#state.target ?? identity.founders, id);
+    const running = (name: string): number =>
+      samples.filter((each) => voters.ids.includes(each.id) && Object.hasOwn(each.status?.groups ?? {}, name)).length;
+    const ready = this.#waiting.filter((name) => voters.isMajority(running(name)));
+    for (const group of this.#waiting) {
+      if (ready.includes(group) || this.#logged.has(group)) continue;
+      this.#logged.add(group);
+      logger.info({ group }, "this group begins once a majority of the voters runs it");
+    }
+    await this.#record(ready);
+  }
+}

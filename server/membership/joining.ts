@@ -1,0 +1,415 @@
+// `Joining` finds out whether a node is a member, and keeps checking. An empty node asks its peers for their standing first. If
+// their members have never changed and it was not started with `join`, it seeks admission (admission.ts). Otherwise it waits until
+// a list names its incarnation, and with `replaceLostData` it requests that change itself. A member asks again whenever no leader
+// calls it, because it may have been removed.
+
+import { Members, type MemberList, type ReplicatedLog } from "../../consensus/index.js";
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
+import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/index.js";
+import type { Logger } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import type { ResolvedNode } from "../config/config.js";
+import type { NodeAddress } from "../config/settings.js";
+import {
+  DataLostError,
+  diskFullGuard,
+  introduce,
+  LACKS_MAJORITY,
+  NotAMemberError,
+  RemovedError,
+} from "../identity/admission.js";
+import { seekAdmission, type AdmissionFilter, type AdmissionOptions } from "../identity/admission.js";
+import type { AdmissionPeer, Meeting } from "../identity/admission.js";
+import { MEMBERS_VERSION, type Identity } from "../identity/identity.js";
+import type { Peers } from "../peers/peers.js";
+import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
+import {
+  JOINING_SERVICE,
+  mayBe,
+  namesExactly,
+  newestOf,
+  provesRemoval,
+  type Self,
+  type Standing,
+} from "../protocol/standing.js";
+
+/** How often a member checks whether it is still called, and a node repeats its request to be replaced. */
+const CHECK_MS = 1000;
+
+/** The replicated state that `Joining` reads and changes. */
+export interface JoiningCluster {
+  /** The logs of the groups that have begun. */
+  readonly logs: readonly ReplicatedLog[];
+  /** The names of all groups. */
+  readonly groups: readonly string[];
+  /** Returns the lowest cluster version among the groups. */
+  version(): number;
+  desired(): MemberList | null;
+  /** Passes on the desired members that a peer has applied. */
+  hear(desired: MemberList): void;
+  /** Asks `node` what it is, for a leader that has the same id. */
+  probe(node: NodeAddress): Promise<unknown>;
+  /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
+  replace(node: NodeAddress): Promise<unknown>;
+}
+
+interface JoiningOptions {
+  readonly identity: Identity;
+  readonly config: ResolvedNode;
+  readonly peers: Peers;
+  readonly admission: AdmissionFilter;
+  readonly cluster: JoiningCluster;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** An admitted node's answer. */
+interface Report extends Standing {
+  readonly node: NodeAddress;
+}
+
+export class Joining {
+  /** The RPCs with which peers ask this node for its standing, or to be replaced. */
+  readonly service: Service;
+  readonly #options: JoiningOptions;
+  /** The peers that were logged for returning with a different data directory, each with that directory's incarnation. */
+  readonly #reported = new Map<number, string>();
+  readonly #logged = new Set<string>();
+  #requestedAtMs = -Infinity;
+
+  constructor(options: JoiningOptions) {
+    this.#options = options;
+    this.service = makeService(JOINING_SERVICE, {
+      Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
+      Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),
+      Seal: (incarnation: unknown) => this.#seal(incarnation),
+      Replace: (args: unknown, caller?: Caller) => this.#replace(Number(caller?.name), args),
+    });
+  }
+
+  get #self(): Self {
+    return { id: this.#options.config.myid, incarnation: this.#options.identity.memberIncarnation };
+  }
+
+  get #lists(): MemberList[] {
+    return this.#options.cluster.logs
+      .map((log) => log.members())
+      .flatMap(({ committed, latest }) => [committed, latest]);
+  }
+
+  /**
+   * Makes this node a member if it is none yet, and then watches that it stays one. Resolves when `signal` is aborted.
+   * @throws DataLostError, NotAMemberError, RemovedError
+   */
+  async join(signal: AbortSignal): Promise<void> {
+    const { identity, config, peers, clock, logger } = this.#options;
+    const tryPersist = diskFullGuard({ logger, signal });
+    const options: AdmissionOptions = {
+      identity,
+      myid: config.myid,
+      replace: config.replaceLostData,
+      peers: identity.founders.flatMap((id) => (id === config.myid ? [] : this.#peer({ id, address: "" }))),
+      consult: () => this.#consult(options, tryPersist),
+      isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
+      statusOf: async (id) => {
+        const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+        return reply?.ok ? reply.status : null;
+      },
+      transfer: (id, group, target) => peers.call(id, `${NODE_SERVICE}.Transfer`, [group, target]),
+      clock,
+      logger,
+      signal,
+    };
+    if (identity.isOutsider && identity.witness !== null && !identity.isJoining && !config.replaceLostData) {
+      throw new NotAMemberError(config.address, identity.witness);
+    }
+    if (!identity.isAdmitted) await seekAdmission(options);
+    if (!identity.isAdmitted) return;
+    const isFounder = identity.isPersistent && identity.joinedAt === null;
+    if (isFounder) this.#warnOfOtherNodes();
+    // Peers that were down during admission must also record this node, and may know it with another data directory.
+    await Promise.all([isFounder && introduce(options), this.#watch(signal, tryPersist)]);
+  }
+
+  #warnOfOtherNodes(): void {
+    const { identity, config, logger } = this.#options;
+    const ids = config.nodes.map(({ id }) => id);
+    if (newestOf(this.#lists).generation > 0 || String(ids) === String(identity.founders)) return;
+    const what = "nodes differs from the members that this node knows, and does not change them; use kvraft member";
+    logger.warn({ nodes: ids, members: identity.founders }, what);
+  }
+
+  #peer(member: { readonly id: number; readonly address: string }): AdmissionPeer {
+    const { identity, config, peers } = this.#options;
+    return {
+      id: member.id,
+      meet: (isReplacing) => {
+        const node = peers.addressOf(member);
+        const args = [config.myid, identity.incarnation, isReplacing];
+        return node === undefined ? Promise.resolve(null) : peers.callAt(node, `${PEER_SERVICE}.Meet`, args);
+      },
+      isConnected: () => peers.isConnected(member.id),
+    };
+  }
+
+  /** Asks all nodes that this one knows of, and returns the answers of those that are admitted. */
+  async #ask(): Promise<{ reports: Report[]; silent: number }> {
+    const { peers } = this.#options;
+    const answers = await Promise.all(
+      peers.contacts().map(async (node) => {
+        const standing = await peers.standingOf(node);
+        return typeof standing === "string" ? [] : [{ ...standing, node }];
+      }),
+    );
+    const reports = answers.flat().filter(({ isAdmitted }) => isAdmitted);
+    return { reports, silent: answers.filter(({ length }) => length === 0).length };
+  }
+
+  // ---- becoming a member --------------------------------------------------------------------------------------------------
+
+  /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
+  async #consult(options: AdmissionOptions, tryPersist: Persist): ReturnType<NonNullable<AdmissionOptions["consult"]>> {
+    const { identity, config, peers, logger } = this.#options;
+    const self = this.#self;
+    const { reports, silent } = await this.#ask();
+    const newest = newestOf(reports.flatMap(({ lists }) => lists));
+    const source = reports.find(({ lists }) => lists.includes(newest));
+    if (source === undefined) {
+      if (!identity.isJoining) return { peers: options.peers, instanceId: null };
+      this.#logOnce("info", "waiting for a member of the cluster to answer");
+      return null;
+    }
+    for (const member of newest.members) peers.hint(member);
+    const { instanceId } = source;
+    const listed = newest.members.find(({ id }) => id === self.id);
+    const isChanged = newest.generation > 0;
+    const isOutsider = listed === undefined || !mayBe(listed, self);
+    if (isOutsider && !identity.isJoining && !config.replaceLostData) {
+      await tryPersist(() => identity.refuse(source.node.id, listed === undefined));
+      if (listed === undefined) throw new NotAMemberError(config.address, source.node.id);
+      throw new DataLostError(identity.directory, source.node.id);
+    }
+    const isWaiting = identity.isJoining || config.replaceLostData;
+    if (isWaiting && isChanged && namesExactly(newest, self)) {
+      // A founder that is being removed has no incarnation in the lists, and this node will need its vote at once.
+      for (const { node, hasJoined, incarnation } of reports) {
+        const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
+        if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
+      }
+      const isAdded = await tryPersist(() => identity.admit({ instanceId, joinedAt: newest.generation }));
+      if (isAdded) logger.info({ generation: newest.generation }, "this node was added to the cluster");
+      return null;
+    }
+    const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
+    const hasLost = isOutsider || reports.some(({ known }) => known !== null && known !== self.incarnation);
+    if (!identity.isJoining && !isOutsider && !(config.replaceLostData && canChange && hasLost)) {
+      const others = newest.members.filter(({ id }) => id !== self.id).map((member) => this.#peer(member));
+      return { peers: isChanged ? others : options.peers, instanceId };
+    }
+    if (listed !== undefined && config.replaceLostData && canChange) {
+      const voters = newest.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+      const intact = voters.filter((id) => reports.some(({ node }) => node.id === id));
+      if (silent === 0 && !new Members(voters, self.id).isMajority(intact.length))
+        this.#logOnce("error", LACKS_MAJORITY);
+      await this.#requestReplacement(reports);
+      return null;
+    }
+    const node = `${self.id}=${addressText(config.address)}`;
+    const command = listed === undefined ? `add ${node}` : `replace ${self.id} ${node}`;
+    const at = addressText(source.node);
+    this.#logOnce("info", `this node waits to be added; run: kvraft member ${command} --nodes ${at}`, command);
+    return null;
+  }
+
+  async #requestReplacement(reports: readonly Report[]): Promise<void> {
+    const { config, peers, clock } = this.#options;
+    const nowMs = clock.now();
+    if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
+      return;
+    this.#requestedAtMs = nowMs;
+    this.#logOnce("info", "asking the cluster to replace this node's lost data");
+    // The peers take turns, because one of them may be cut off from the leader.
+    const { node } = reports[Math.floor(nowMs / CHECK_MS) % reports.length] as Report;
+    const args = [addressText(config.address), this.#self.incarnation];
+    const refusal = await peers.callAt<string>(node, `${JOINING_SERVICE}.Replace`, args);
+    if (refusal) this.#logOnce("warn", `the cluster cannot replace this node's lost data yet: ${refusal}`);
+  }
+
+  #logOnce(level: "info" | "warn" | "error", text: string, key = text): void {
+    if (!this.#logged.has(key)) this.#options.logger[level]({ node: this.#self.id }, text);
+    this.#logged.add(key);
+  }
+
+  // ---- staying a member ---------------------------------------------------------------------------------------------------
+
+  async #watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
+    const { identity, admission, cluster, clock } = this.#options;
+    while (!signal.aborted) {
+      const { fromLeaders, rejected } = admission;
+      await pause(clock, CHECK_MS, signal);
+      if (signal.aborted) return;
+      const version = cluster.version();
+      if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
+      const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
+      // One group may drop this node while it still leads or follows another.
+      const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
+      const unmet = this.#unmet();
+      if (!isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0) continue;
+      for (const report of (await this.#ask()).reports) {
+        if (signal.aborted) return;
+        this.#checkRemoval(report);
+        if (report.desired !== null && this.#knows(report)) cluster.hear(report.desired);
+        await this.#resignIfUnwanted(report);
+        const { node, hasJoined, incarnation } = report;
+        if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
+      }
+    }
+  }
+
+  /**
+   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node before the
+   * node has applied them, and a group that it leads would then never change.
+   */
+  async #resignIfUnwanted({ desired }: Report): Promise<void> {
+    const { cluster } = this.#options;
+    if (desired === null || desired.generation <= (cluster.desired()?.generation ?? 0)) return;
+    if (desired.members.some((member) => mayBe(member, this.#self))) return;
+    const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+    const transfers = cluster.logs.map(async (log) => {
+      if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
+      const target = log.status().followers.find(({ id, active, isVoter }) => active && isVoter && voters.includes(id));
+      await log.transferLeadership(target?.id, { timeoutMs: CHECK_MS });
+    });
+    // A transfer that fails is repeated at the next check.
+    await Promise.allSettled(transfers);
+  }
+
+  /** Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are leaving. */
+  #unmet(): number[] {
+    const { identity } = this.#options;
+    if (identity.joinedAt === null) return [];
+    const changed = this.#lists.flatMap(({ generation, members }) => (generation > 0 ? members : []));
+    const unknown = changed.filter(({ incarnation }) => incarnation === "");
+    return unknown.map(({ id }) => id).filter((id) => id !== this.#self.id && identity.incarnationOf(id) === null);
+  }
+
+  /** Whether the report comes from a data directory that this node knows as a member's. */
+  #knows({ node: { id }, incarnation }: Report): boolean {
+    const isListed = this.#lists.some((list) => namesExactly(list, { id, incarnation }));
+    return isListed || this.#options.identity.incarnationOf(id) === incarnation;
+  }
+
+  /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
+  #checkRemoval(report: Report): void {
+    const { identity, config } = this.#options;
+    const [self, lists, { id }] = [this.#self, this.#lists, report.node];
+    const seen = newestOf(lists).generation;
+    if (!provesRemoval(report, self, identity.joinedAt ?? 0, seen)) return;
+    const successor = newestOf(report.lists).members.find((member) => member.id === self.id);
+    const isHere = successor?.address === addressText(config.address);
+    // An unrelated cluster with the same name and secret proves nothing. But a node that has bootstrapped alone after losing its
+    // data knows none of the members that call it.
+    const isRelated = config.nodes.some((node) => node.id === id) || this.#knows(report);
+    if (isHere && (isRelated || seen === 0)) throw new DataLostError(identity.directory, id, true);
+    if (isRelated) throw new RemovedError(identity.directory, self.id, id);
+  }
+
+  // ---- answering peers ----------------------------------------------------------------------------------------------------
+
+  #standing(caller: number): Standing {
+    const { identity, config, cluster } = this.#options;
+    const { memberIncarnation: incarnation, instanceId, isAdmitted, joinedAt } = identity;
+    const lists = this.#lists;
+    return {
+      incarnation,
+      instanceId,
+      isAdmitted,
+      isWaiting: !isAdmitted && (identity.isJoining || config.replaceLostData),
+      hasJoined: joinedAt !== null,
+      clusterVersion: cluster.version(),
+      known: identity.incarnationOf(caller),
+      // Until its logs have the entries that added it, a node's lists may come from its own configuration.
+      lists: lists.every(({ generation }) => generation >= (joinedAt ?? 0)) ? lists : [],
+      desired: cluster.desired(),
+    };
+  }
+
+  #nodeAt(id: number, address: unknown): NodeAddress {
+    const node = typeof address === "string" && address !== "" && this.#options.peers.addressOf({ id, address });
+    if (!node) throw new InvalidArgumentError("malformed request: expected an address");
+    return node;
+  }
+
+  /** Resolves to this founder's groups, or to null if the leader means another data directory; see group-starts.ts. */
+  async #seal(incarnation: unknown): Promise<readonly string[] | null> {
+    const { identity, cluster } = this.#options;
+    return identity.isAdmitted && incarnation === identity.incarnation ? identity.seal(cluster.groups) : null;
+  }
+
+  /** Handles a peer's request to replace its lost data. Resolves to the reason for a refusal, or to "". */
+  async #replace(id: number, args: unknown): Promise<string> {
+    const { peers, cluster } = this.#options;
+    const [address, incarnation] = Array.isArray(args) ? (args as unknown[]) : [];
+    const node = typeof address === "string" && address !== "" ? peers.addressOf({ id, address }) : undefined;
+    if (node === undefined || typeof incarnation !== "string") {
+      throw new InvalidArgumentError("malformed request: expected an address and an incarnation");
+    }
+    this.#reportReturn(id, incarnation);
+    // A second machine with a copy of the service file must not push out a member that is running.
+    const member = peers.nodes.find((each) => each.id === id);
+    const standing = member && (await peers.standingOf(member));
+    if (member !== undefined && typeof standing === "object" && standing.isAdmitted) {
+      return `node ${id} is running with its data at ${addressText(member)}; stop it, or give this node another id`;
+    }
+    try {
+      await cluster.replace(node);
+      return "";
+    } catch (error) {
+      if (error instanceof KvraftError) return error.message;
+      throw error;
+    }
+  }
+
+  /**
+   * Handles the RPC in which a peer announces the id of its data directory.
+   * @throws InvalidArgumentError if `id` is not a peer.
+   */
+  async meet(id: number, incarnation: string, replace: boolean): Promise<Meeting> {
+    const { identity, config, peers } = this.#options;
+    const own = { incarnation: identity.incarnation, isRefused: identity.witness !== null };
+    const reply = identity.isJoining ? { ...own, isJoining: true } : own;
+    // A node that waits to be added knows nothing, and must not help to begin a cluster.
+    if (identity.isJoining && !identity.isAdmitted) return { ...reply, known: { incarnation, metFresh: false } };
+    if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${config.myid}`);
+    const { generation, members } = newestOf(this.#lists);
+    const listed = generation > 0 ? members.find((member) => member.id === id)?.incarnation : undefined;
+    const known =
+      listed && listed !== incarnation
+        ? { incarnation: listed, metFresh: false }
+        : await identity.meet(id, incarnation, replace);
+    if (known.incarnation !== incarnation) this.#reportReturn(id, incarnation);
+    return { ...reply, known };
+  }
+
+  /** A peer with a changed data directory keeps retrying, so this logs only once per directory. */
+  #reportReturn(id: number, incarnation: string): void {
+    if (this.#reported.get(id) === incarnation) return;
+    this.#reported.set(id, incarnation);
+    this.#options.logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);
+  }
+}
+
+type Persist = ReturnType<typeof diskFullGuard>;
+
+/** Sleeps, but not beyond `signal`, so that no timer outlives the node. */
+function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      clock.clearTimeout(timer);
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = clock.setTimeout(end, ms);
+    signal.addEventListener("abort", end);
+  });
+}

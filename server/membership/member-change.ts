@@ -1,0 +1,232 @@
+// Converts an operator's request into the next desired members, or refuses it with the reason.
+
+import type { DesiredMember, Member } from "../../consensus/index.js";
+import { KvraftError } from "../../runtime/index.js";
+import { addressText, nodeOf } from "../config/address-text.js";
+import { nodeSettings, type NodeAddress } from "../config/settings.js";
+import { allGroups, type NodeStatus } from "../protocol/status.js";
+import type { Target } from "./system-state.js";
+
+export const REFUSALS = [
+  "NO_SUCH_MEMBER",
+  "MEMBER_EXISTS",
+  "TOO_MANY_MEMBERS",
+  "NO_MAJORITY",
+  "NODE_UNREACHABLE",
+  "NODE_MISMATCH",
+  "NODE_NOT_JOINING",
+  "SUPERSEDED",
+] as const;
+
+/**
+ * The cluster refused a change of members, and nothing was changed. The code says why: `NO_SUCH_MEMBER`, `MEMBER_EXISTS`,
+ * `TOO_MANY_MEMBERS`, `NO_MAJORITY`, `NODE_UNREACHABLE`, `NODE_MISMATCH` or `NODE_NOT_JOINING`. With the code `SUPERSEDED`, the
+ * change was accepted, but a later one undid it before it had finished.
+ */
+export class MemberChangeError extends KvraftError {
+  // eslint-disable-next-line no-useless-constructor -- it narrows the code
+  constructor(code: (typeof REFUSALS)[number], message: string) {
+    super(code, message);
+  }
+}
+
+/** A change as it is sent to the leader of the system group. */
+export interface MemberRequest {
+  /** The member that leaves or is replaced. */
+  readonly remove: number | null;
+  /** The node that comes. Null stands for the address of `remove` in a replacement. */
+  readonly add: NodeAddress | null;
+  readonly kind: "add" | "learner" | "remove" | "replace";
+  readonly dryRun: boolean;
+}
+
+/** A node's description of itself, which it returns when the leader calls it. */
+export interface Probe {
+  /** It is "" for a node without persistence. */
+  readonly incarnation: string;
+  /** Whether the node has no vote, and waits to be added. */
+  readonly isWaiting: boolean;
+  readonly status: NodeStatus;
+}
+
+/** The system group's leader's view of the cluster, and its calls to other nodes. */
+export interface Survey {
+  readonly target: Target;
+  /** The members of all groups. They differ from the target during a change. */
+  readonly present: readonly Member[];
+  readonly own: NodeStatus;
+  /** Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id. */
+  readonly probe: (node: NodeAddress) => Promise<Probe | string>;
+  /** Like `probe`, but retries for a few seconds, because the node may have been started just now. */
+  readonly probeNew: (node: NodeAddress) => Promise<Probe | string>;
+}
+
+/** The limit on voters, and also on learners. */
+const MAX_MEMBERS = 9;
+const MAX_REMOVED_IDS = 100;
+
+/** Returns the target that fulfils a request: `survey.target` itself if that does already. @throws MemberChangeError */
+export async function planChange(request: MemberRequest, survey: Survey): Promise<Target> {
+  const { target } = survey;
+  const members = (await membersAfter(request, survey)).toSorted((a, b) => a.id - b.id);
+  if (members.length === target.members.length && members.every((each) => target.members.includes(each))) return target;
+  await checkMajority(members, survey);
+  const removed = [...target.removed, ...target.members.map(({ id }) => id)].filter((id) => !withId(members, id));
+  return { generation: target.generation + 1, members, removed: removed.slice(-MAX_REMOVED_IDS) };
+}
+
+async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey): Promise<readonly DesiredMember[]> {
+  const { members, removed } = survey.target;
+  if (remove === null) return withAdded(add as NodeAddress, kind === "add", survey);
+  const old = withId(members, remove);
+  if (old === undefined) {
+    const isDone = kind === "remove" || (add !== null && withId(members, add.id)?.address === addressText(add));
+    if (isDone && removed.includes(remove)) return members;
+    const ids = members.map(({ id }) => id).join(", ");
+    throw new MemberChangeError("NO_SUCH_MEMBER", `node ${remove} is not a member; the members are ${ids}`);
+  }
+  const others = members.filter((member) => member !== old);
+  if (kind === "remove") return others;
+  const node = add ?? nodeOf(old);
+  if (withId(others, node.id)?.isVoter === false) {
+    // A learner has the data already, so it only needs the vote.
+    return withAdded(node, old.isVoter, { ...survey, target: { ...survey.target, members: others } });
+  }
+  checkIsFree(node, others);
+  const next = await admit(node, old.isVoter, survey);
+  const isSame = next.id === old.id && next.address === old.address && next.incarnation === old.incarnation;
+  return isSame ? members : [...others, next];
+}
+
+async function withAdded(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<readonly DesiredMember[]> {
+  const { members } = survey.target;
+  const known = withId(members, node.id);
+  const isKnown = known?.address === addressText(node) && (isVoter || !known.isVoter);
+  if (!isKnown) checkIsFree(node, members);
+  if (known?.isVoter !== isVoter && members.filter((member) => member.isVoter === isVoter).length >= MAX_MEMBERS) {
+    const what = `a cluster has at most ${MAX_MEMBERS} ${isVoter ? "voters" : "learners"}`;
+    throw new MemberChangeError("TOO_MANY_MEMBERS", `${what}; remove or replace one`);
+  }
+  if (known === undefined) return [...members, await admit(node, isVoter, survey)];
+  const probe = await survey.probe(node);
+  if (typeof probe !== "string" && !isServer(known, probe)) {
+    const what = `node ${node.id} is a member already, with other data than it has now`;
+    throw new MemberChangeError("MEMBER_EXISTS", `${what}; run "kvraft member replace ${node.id}"`);
+  }
+  return known.isVoter === isVoter ? members : members.map((each) => (each === known ? { ...each, isVoter } : each));
+}
+
+function checkIsFree(node: NodeAddress, members: readonly Member[]): void {
+  const other = withId(members, node.id) ?? members.find(({ address }) => address === addressText(node));
+  if (other === undefined) return;
+  const what = `node ${other.id} at ${other.address} is a ${other.isVoter ? "voter" : "learner"} already`;
+  throw new MemberChangeError("MEMBER_EXISTS", `${what}; choose another id and address, or replace that node`);
+}
+
+/** Calls a node, and returns it as a member if it can be one. */
+async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<DesiredMember> {
+  const { id } = node;
+  const address = addressText(node);
+  const start = `kvraft serve --join --myid ${id} --nodes ${id}=${address},${survey.own.id}=${survey.own.advertised}`;
+  const probe = await survey.probeNew(node);
+  if (typeof probe === "string") {
+    const what = `the leader cannot use ${address} as node ${id}: ${probe}`;
+    throw new MemberChangeError("NODE_UNREACHABLE", `${what}. Check the address, and start the node first: ${start}`);
+  }
+  const mismatch = mismatchOf(probe.status, survey.own);
+  if (mismatch !== null) throw new MemberChangeError("NODE_MISMATCH", `node ${id} at ${address} ${mismatch}`);
+  // A member keeps its data if it has moved, or if its unfinished removal is undone.
+  const known = [...survey.target.members, ...survey.present].find((each) => each.id === id && isServer(each, probe));
+  const { incarnation } = probe;
+  if (known !== undefined) return { ...known, incarnation, address, isVoter };
+  if (probe.isWaiting) return { id, incarnation, address, isVoter, hasJoined: true };
+  const what = `node ${id} at ${address} has data, or was started without --join`;
+  throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+}
+
+/** Returns how a node differs from the cluster, and what to do, or null if it fits. */
+function mismatchOf(theirs: NodeStatus, ours: NodeStatus): string | null {
+  if (theirs.engine !== ours.engine) return `runs ${theirs.engine}; start it with --engine ${ours.engine}`;
+  const { maxClusterVersion = 1 } = theirs;
+  if (maxClusterVersion < (ours.clusterVersion ?? 1)) {
+    const what = `supports cluster version ${maxClusterVersion}, but the cluster has ${ours.clusterVersion}`;
+    return `${what}; upgrade it, and remove maxClusterVersion if it is set`;
+  }
+  if (theirs.persistent !== ours.persistent) return `needs enableDataPersistence ${ours.persistent}, like the leader`;
+  const [has, needs] = [theirs, ours].map(({ groups }) =>
+    Object.entries(groups)
+      .map(([name, { kind }]) => (kind === "kv" ? name : `${name} (state machine)`))
+      .sort()
+      .join(", "),
+  );
+  if (has !== needs) return `has the groups ${has}; start it with the cluster's groups: ${needs}`;
+  for (const [name, { failure, newestRules = Infinity }] of Object.entries(theirs.groups)) {
+    const { rules = 1 } = ours.groups[name] ?? {};
+    if (failure !== null) return `cannot run group ${name}: ${failure}`;
+    if (newestRules < rules) return `has version ${newestRules} of state machine ${name}; upgrade it to ${rules}`;
+  }
+  return null;
+}
+
+/** Refuses members whose living voters are no majority, at the end or while a voter's successor is still a learner. */
+async function checkMajority(members: readonly DesiredMember[], survey: Survey): Promise<void> {
+  const voters = members.filter(({ isVoter }) => isVoter);
+  const problems = new Map(await Promise.all(voters.map(async (v) => [v, await problemOf(v, survey)] as const)));
+  const isSuccessor = ({ id, incarnation, hasJoined }: DesiredMember): boolean =>
+    hasJoined === true && survey.present.some((old) => old.id === id && old.isVoter && old.incarnation !== incarnation);
+  for (const stage of [voters, voters.filter((voter) => !isSuccessor(voter))]) {
+    const dead = stage.flatMap((voter) => problems.get(voter) ?? []);
+    const living = stage.length - dead.length;
+    if (2 * living > stage.length) continue;
+    const what =
+      stage.length === 0
+        ? "this change would leave no voter; add another node first"
+        : `this change would leave ${living} of ${stage.length} voters alive, which is no majority; ` +
+          `first start, replace or remove ${dead.join(", ")}`;
+    throw new MemberChangeError("NO_MAJORITY", what);
+  }
+}
+
+async function problemOf(member: DesiredMember, survey: Survey): Promise<string | null> {
+  const probe = member.address === "" ? "its address is unknown" : await survey.probe(nodeOf(member));
+  if (typeof probe === "string") return `node ${member.id} (${probe})`;
+  if (!isServer(member, probe)) return `node ${member.id} (it has lost its data)`;
+  const isWell = Object.values(allGroups(probe.status)).every(({ failure }) => failure === null);
+  return isWell && !probe.status.isClosing ? null : `node ${member.id} (it has stopped)`;
+}
+
+/** Whether the node that answered holds the data of `member`. If a founder's incarnation is unknown, any node with a vote does. */
+function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): boolean {
+  return incarnation === "" && hasJoined !== true ? !probe.isWaiting : incarnation === probe.incarnation;
+}
+
+function withId<M extends Member>(members: readonly M[], id: number): M | undefined {
+  return members.find((member) => member.id === id);
+}
+
+/** Describes a request for the audit log. */
+export function describeRequest({ add, dryRun, kind, remove }: MemberRequest): string {
+  const node = add === null ? "the node at its address" : `node ${add.id} at ${addressText(add)}`;
+  const what = {
+    add: `add ${node}`,
+    learner: `add ${node} as a learner`,
+    remove: `remove node ${remove}`,
+    replace: `replace node ${remove} with ${node}`,
+  }[kind];
+  return dryRun ? `${what} (dry run)` : what;
+}
+
+export function isMemberRequest(request: unknown): request is MemberRequest {
+  const { add, dryRun, kind, remove } = (request ?? {}) as MemberRequest;
+  if (typeof dryRun !== "boolean" || !(add === null || isNode(add))) return false;
+  if (kind === "add" || kind === "learner") return add !== null && remove === null;
+  return Number.isSafeInteger(remove) && (kind === "replace" || (kind === "remove" && add === null));
+}
+
+function isNode(node: NodeAddress): boolean {
+  try {
+    return nodeSettings.nodes([node], "node").length === 1 && node.port > 0;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,87 @@
+// The state machine of the system group: the users, and the members that the cluster should have.
+
+import type { DesiredMembers, MemberList } from "../../consensus/index.js";
+import { decode, encode } from "../../runtime/index.js";
+import { UserStore, type UserCommand } from "../users/users.js";
+
+/** The desired members, as the system group stores them. */
+export interface Target extends DesiredMembers {
+  /** The ids that were removed most recently, which tell a repeated removal from a mistyped id. */
+  readonly removed: readonly number[];
+}
+
+/** The kinds 1 and 2 change users. */
+const SET_TARGET = 3;
+
+/** Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not change. */
+export type TargetCommand = readonly [kind: typeof SET_TARGET, target: Target];
+
+export const setTarget = (target: Target): TargetCommand => [SET_TARGET, target];
+
+const BEGIN_GROUPS = 4;
+
+/** Records the first members of those groups that have none yet. Only cluster version 2 has this command. */
+export type BeginCommand = readonly [kind: typeof BEGIN_GROUPS, groups: readonly string[]];
+
+export const beginGroups = (groups: readonly string[]): BeginCommand => [BEGIN_GROUPS, groups];
+
+/** The members with which a group begins. */
+type FirstMembers = MemberList | "founders";
+
+export class SystemState extends UserStore {
+  /** Called after the target or a group's first members have changed, while the log entry is still being applied. */
+  onTarget: () => void = () => {};
+  #target: Target | null = null;
+  #firstMembers = new Map<string, FirstMembers>();
+
+  /** The desired members, or null if the members have never been changed. */
+  get target(): Target | null {
+    return this.#target;
+  }
+
+  /** Returns undefined for a group that has not begun, and for all groups until the members are about to change. */
+  firstMembersOf(group: string): FirstMembers | undefined {
+    return this.#firstMembers.get(group);
+  }
+
+  /** Drops the target and the groups' first members, whose nodes mean nothing to a restored cluster. */
+  forgetMembers(): void {
+    this.#target = null;
+    this.#firstMembers.clear();
+  }
+
+  /** A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was not set. */
+  override apply(command: UserCommand | TargetCommand | BeginCommand): boolean {
+    if (command[0] === BEGIN_GROUPS) return this.#begin(command[1]);
+    if (command[0] !== SET_TARGET) return super.apply(command);
+    if (command[1].generation !== (this.#target?.generation ?? 0) + 1) return false;
+    this.#target = command[1];
+    this.onTarget();
+    return true;
+  }
+
+  #begin(groups: readonly string[]): boolean {
+    const target = this.#target;
+    const first = target && {
+      generation: target.generation,
+      members: target.members.map(({ id, incarnation, address, isVoter }) => ({ id, incarnation, address, isVoter })),
+    };
+    for (const group of groups) if (!this.#firstMembers.has(group)) this.#firstMembers.set(group, first ?? "founders");
+    this.onTarget();
+    return true;
+  }
+
+  /** The target and the first members are two more chunks. Without them, the snapshot is that of cluster version 1. */
+  override snapshot(): Uint8Array[] {
+    if (this.#target === null && this.#firstMembers.size === 0) return super.snapshot();
+    return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers])];
+  }
+
+  override restore(chunks: Iterable<Uint8Array>): void {
+    const [users, target, firstMembers] = [...chunks];
+    super.restore(users === undefined ? [] : [users]);
+    this.#target = target === undefined ? null : (decode(target) as Target | null);
+    this.#firstMembers = new Map(firstMembers && (decode(firstMembers) as [string, FirstMembers][]));
+    this.onTarget();
+  }
+}

@@ -1,0 +1,195 @@
+// A node's part in changing the members. The leader of the system group checks a request and stores the new target. In every
+// group, a reconciler then takes the steps while this node leads.
+
+import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../../consensus/index.js";
+import { withDeadline } from "../../runtime/index.js";
+import { StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
+import type { NodeParts } from "../assembly/node-parts.js";
+import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
+import { addressText } from "../config/address-text.js";
+import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
+import type { Group } from "../group/group.js";
+import { MEMBERS_VERSION } from "../identity/identity.js";
+import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
+import { JOINING_SERVICE } from "../protocol/standing.js";
+import { UnavailableError } from "../protocol/unavailable.js";
+import type { MemberAccess } from "./cluster-members.js";
+import { GroupStarts } from "./group-starts.js";
+import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
+import { setTarget, type SystemState, type Target } from "./system-state.js";
+
+const LOG_DEADLINE = { timeoutMs: 5000 };
+/** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */
+const STARTUP_MS = 2500;
+const RETRY_MS = 100;
+
+export class System {
+  readonly starts: GroupStarts;
+  readonly #parts: NodeParts;
+  readonly #state: SystemState;
+  #reconcilers: readonly Reconciler[] = [];
+  #heard: DesiredMembers | null = null;
+
+  constructor(parts: NodeParts, state: SystemState) {
+    this.#parts = parts;
+    this.#state = state;
+    this.starts = new GroupStarts(parts, state);
+  }
+
+  /** Returns the desired members as far as this node has applied them, or null if they have never been changed. */
+  desired(): Target | null {
+    return this.#state.target;
+  }
+
+  /** Notes a peer's desired members. A node that the system group has dropped may still lead a group, and has no other source. */
+  hear(desired: DesiredMembers): void {
+    if (desired.generation <= (this.#newest()?.generation ?? 0)) return;
+    this.#heard = desired;
+    for (const reconciler of this.#reconcilers) reconciler.wake();
+  }
+
+  #newest(): DesiredMembers | null {
+    const applied = this.desired();
+    return (this.#heard?.generation ?? 0) > (applied?.generation ?? 0) ? this.#heard : applied;
+  }
+
+  /** Whether a group still differs from the desired members. */
+  isChanging({ raft }: Group): boolean {
+    const { committed, isChanging } = raft.members();
+    const target = this.desired();
+    return (
+      isChanging || (target !== null && target.generation >= committed.generation && !hasReached(committed, target))
+    );
+  }
+
+  /** Starts a reconciler for each group. */
+  start(): void {
+    const { config, groups, logger, runtime } = this.#parts;
+    const { clock } = runtime;
+    const electionTimeoutMs = config.electionTimeout;
+    this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
+      // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
+      const desired = (): DesiredMembers | null => this.#newest();
+      const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
+      const onError = (err: Error): void => logger.warn({ group, err }, "a change of members failed; retrying");
+      return new Reconciler({ log, clock, desired, electionTimeoutMs, onStep, onError });
+    });
+    this.starts.update();
+    // Wake them from a timer, because the target changes while a log entry is being applied.
+    this.#state.onTarget = () => {
+      clock.setTimeout(() => {
+        this.starts.update();
+        for (const reconciler of this.#reconcilers) reconciler.wake();
+      }, 0);
+    };
+  }
+
+  stop(): void {
+    this.starts.stop();
+    for (const reconciler of this.#reconcilers) reconciler.stop();
+    this.#reconcilers = [];
+  }
+
+  /** Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError */
+  async change(request: MemberRequest): Promise<MemberReply> {
+    const { clients, groups, logger, peers, transport } = this.#parts;
+    const group = groups.get(USERS_GROUP) as Group;
+    const client = clients.clientOf(group);
+    for (;;) {
+      const stored = await client.read(() => this.desired(), LOG_DEADLINE);
+      const { cluster } = group.service.versions;
+      if (cluster < MEMBERS_VERSION) throw new VersionError(versionTooLow(MEMBERS_VERSION, cluster, true));
+      const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
+      const before: Target = { generation: 0, removed: [], ...stored, members };
+      const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);
+      if (
+        request.add?.id === this.#parts.id &&
+        request.remove === this.#parts.id &&
+        !this.#isThisNode(request.add, before)
+      ) {
+        await this.#handOver(group, request.dryRun);
+      }
+      const target = await planChange(request, {
+        ...{ target: before, present, own: nodeStatus(this.#parts) },
+        probe: (node) => this.#probe(node, before),
+        probeNew: (node) => this.#probeNew(node, before),
+      });
+      if (target === before || request.dryRun) return { target, isNew: target !== before };
+      if (stored === null) await this.starts.seal(before);
+      if (await client.submit(setTarget(target), LOG_DEADLINE)) {
+        logger.info({ audit: true, generation: target.generation }, `accepted: ${describeRequest(request)}`);
+        return { target, isNew: true };
+      }
+      // Another command has set a target meanwhile. This one is checked again on top of it.
+    }
+  }
+
+  #isThisNode(node: NodeAddress, { members }: Target): boolean {
+    const { id, transport } = this.#parts;
+    const addresses = [addressText(transport.advertised), members.find((member) => member.id === id)?.address];
+    return node.id === id && addresses.includes(addressText(node));
+  }
+
+  /** A node cannot call a successor that has its own id, so another node must lead. Unless `dryRun`, this method throws. */
+  async #handOver({ raft }: Group, dryRun: boolean): Promise<void> {
+    if (!raft.status().followers.some(({ active, isVoter }) => active && isVoter)) {
+      const what = "no other voter is alive to take over from this node; give its successor another id";
+      throw new MemberChangeError("NO_MAJORITY", what);
+    }
+    if (dryRun) return;
+    await raft.transferLeadership(undefined, LOG_DEADLINE);
+    throw new UnavailableError("it has transferred leadership, because it is the node to be replaced");
+  }
+
+  async #probeNew(node: NodeAddress, target: Target): Promise<Probe | string> {
+    const { clock } = this.#parts.runtime;
+    for (const deadline = clock.now() + STARTUP_MS; ; await clock.sleep(RETRY_MS)) {
+      const probe = await this.#probe(node, target);
+      if (typeof probe !== "string" || clock.now() >= deadline || this.#parts.isClosing) return probe;
+    }
+  }
+
+  async #probe(node: NodeAddress, target: Target): Promise<Probe | string> {
+    const { groups, id, identity, peers } = this.#parts;
+    if (this.#isThisNode(node, target)) {
+      return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
+    }
+    if (node.id !== id) return this.call(node);
+    const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
+    const relay = followers.find(({ active, isVoter }) => active && isVoter);
+    const probe = relay && (await peers.call<Probe | string>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node)));
+    return probe ?? "it does not answer";
+  }
+
+  /** Asks another node what it is. A leader has a follower do so for a node that has the leader's id. */
+  async call(node: NodeAddress): Promise<Probe | string> {
+    const { peers } = this.#parts;
+    const standing = await peers.standingOf(node);
+    if (typeof standing === "string") return standing;
+    const reply = await peers.callAt<AdminReply>(node, `${NODE_SERVICE}.Status`, []);
+    return reply?.ok ? { ...standing, status: reply.status } : "it does not answer";
+  }
+
+  /** Returns the means with which the node's own `members` reaches the cluster. */
+  access(): MemberAccess {
+    const parts = this.#parts;
+    const { clock } = parts.runtime;
+    return {
+      clock,
+      call: async (id, method, args, timeoutMs) => {
+        if (id === parts.id) {
+          return { ok: true, change: await this.change(args as MemberRequest), status: nodeStatus(parts) };
+        }
+        const sent = parts.peers.endsOf(NODE_GROUP).get(id)?.call<AdminReply>(`${NODE_SERVICE}.${method}`, args);
+        const reply = sent && (await withDeadline(clock, method, { timeoutMs }, sent));
+        if (reply === undefined || reply === null) throw new UnavailableError("it does not answer");
+        return reply;
+      },
+      statuses: async () => {
+        if (parts.isClosing) throw new StoppedError("the node was closed; a change that was accepted goes on");
+        return clusterStatus(parts);
+      },
+      isRemoved: (id) => id === parts.id && parts.isRemoved,
+    };
+  }
+}

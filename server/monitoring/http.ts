@@ -1,0 +1,165 @@
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { isIP, type AddressInfo } from "node:net";
+
+import { ListenError, HandshakeLimiter } from "../../transport/index.js";
+import type { ClientFlags } from "../config/client-flags.js";
+import { notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
+import { statusPage } from "./page.js";
+import type { Sample } from "./rates.js";
+
+export interface HttpOptions {
+  readonly host: string;
+  readonly port: number;
+  /** The host names that browsers may use for this server, besides IP addresses and localhost. */
+  readonly names: readonly string[];
+  /** Whether other machines get only the probes and the metrics. */
+  readonly isStatusLocal?: boolean;
+  readonly status: () => NodeStatus;
+  /** Returns the status of every node. */
+  readonly cluster: () => Promise<readonly Sample[]>;
+  /** Returns the flags for the command that the page offers, for a browser on this machine or on another. */
+  readonly clientFlags: (isLocal: boolean) => ClientFlags;
+  readonly metrics: { readonly contentType: string; text(): Promise<string> };
+}
+
+export interface HttpServer {
+  readonly address: { readonly host: string; readonly port: number };
+  close(): Promise<void>;
+}
+
+/**
+ * Serves a dashboard for people, and health, status and metrics for probes. It is read-only, and exposes no keys or
+ * values.
+ *
+ *   /          a live page of the whole cluster
+ *   /cluster   what the page shows, as JSON: the status of each node
+ *   /flags     the flags for the command that the page offers, as JSON; never a secret
+ *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
+ *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
+ *   /status    JSON
+ *   /metrics   for Prometheus
+ *
+ * @throws ListenError
+ */
+export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
+  const { host, port } = options;
+  const server = createServer((request, response) => {
+    handle(options, request, response).catch((error: unknown) => {
+      if (response.headersSent) response.destroy();
+      else send(response, 500, "text/plain", `${String(error)}\n`);
+    });
+  });
+  // Timeouts and a cap on connections keep slow or numerous clients from exhausting the node's file descriptors.
+  server.requestTimeout = 10_000;
+  server.headersTimeout = 5000;
+  const limiter = new HandshakeLimiter(MAX_CONNECTIONS);
+  server.on("connection", (socket) => void limiter.enter(socket));
+  await new Promise<void>((resolve, reject) => {
+    // Errors after the server listens concern single connections that could not be accepted, and are ignored.
+    server.on("error", (cause) => reject(new ListenError(host, port, cause)));
+    // Without `exclusive`, the workers of node:cluster would share one port, and a probe would reach any of their nodes.
+    server.listen({ port, host, exclusive: true }, resolve);
+  });
+  const bound = server.address() as AddressInfo;
+  return {
+    address: { host: bound.address, port: bound.port },
+    close: () =>
+      new Promise((resolve) => {
+        server.close(() => resolve());
+        server.closeAllConnections();
+      }),
+  };
+}
+
+/** The maximum number of open HTTP connections. At the limit, a new connection evicts the oldest one. */
+const MAX_CONNECTIONS = 64;
+/**
+ * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host names that
+ * the node does not know.
+ */
+const PROBE_PATHS = ["/healthz", "/readyz", "/metrics"];
+
+async function handle(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  if (request.method !== "GET" && request.method !== "HEAD") {
+    response.setHeader("allow", "GET, HEAD");
+    return send(response, 405, "text/plain", "only GET and HEAD\n");
+  }
+  const [path = "/"] = (request.url ?? "/").split("?");
+  const isLocal = isLoopback(request.socket.localAddress ?? "");
+  const refusal = refusalOf({ path, host: request.headers.host, port: request.socket.localPort, isLocal }, options);
+  if (refusal !== null) return send(response, 403, "text/plain", `${refusal}\n`);
+  switch (path) {
+    case "/":
+      return sendPage(response);
+    case "/cluster":
+      return send(response, 200, "application/json", `${JSON.stringify(await options.cluster())}\n`);
+    case "/flags":
+      return send(response, 200, "application/json", `${JSON.stringify(options.clientFlags(isLocal))}\n`);
+    case "/healthz":
+      return sendReasons(response, notHealthy(options.status()));
+    case "/readyz":
+      return sendReasons(response, notReady(options.status()));
+    case "/status":
+      return send(response, 200, "application/json", `${JSON.stringify(options.status(), null, 2)}\n`);
+    case "/metrics":
+      return send(response, 200, options.metrics.contentType, await options.metrics.text());
+    default:
+      return send(
+        response,
+        404,
+        "text/plain",
+        "not found; the paths are /, /cluster, /healthz, /readyz, /status and /metrics\n",
+      );
+  }
+}
+
+/** Returns why a request is forbidden, or null. `host` is its Host header, and `isLocal` says that it arrived on loopback. */
+export function refusalOf(
+  { path, host, port, isLocal }: { path: string; host: string | undefined; port: number | undefined; isLocal: boolean },
+  { names, isStatusLocal }: Pick<HttpOptions, "names" | "isStatusLocal">,
+): string | null {
+  if (!isLocal && PROBE_PATHS.includes(path)) return null;
+  if (!isLocal && isStatusLocal) {
+    return `other machines get only ${PROBE_PATHS.join(", ")}; for the rest, forward a port to 127.0.0.1:${port}`;
+  }
+  return isUnknownHost(host, names) ? `unknown host name; use this node's IP address, with port ${port}` : null;
+}
+
+/**
+ * Detects DNS rebinding, in which a web site points its own name at this machine so that its page can read from this server. That
+ * attack needs a host name, so IP addresses and localhost are safe.
+ */
+function isUnknownHost(header: string | undefined, names: readonly string[]): boolean {
+  // A request without a Host header is not DNS rebinding, because browsers always send one.
+  if (header === undefined) return false;
+  const host = header
+    .replace(/:\d+$/, "")
+    .replace(/^\[|\]$/g, "")
+    .toLowerCase();
+  return isIP(host) === 0 && host !== "localhost" && !names.some((name) => name.toLowerCase() === host);
+}
+
+const isLoopback = (address: string): boolean => address === "::1" || /^(::ffff:)?127\./.test(address);
+
+/** The content security policy: the page loads nothing from other origins and cannot be framed. */
+const POLICY =
+  "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; img-src data:; " +
+  "frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
+
+async function sendPage(response: ServerResponse): Promise<void> {
+  response.setHeader("content-security-policy", POLICY);
+  send(response, 200, "text/html; charset=utf-8", await statusPage());
+}
+
+function sendReasons(response: ServerResponse, reasons: readonly string[]): void {
+  send(response, reasons.length === 0 ? 200 : 503, "text/plain", `${reasons.join("\n") || "ok"}\n`);
+}
+
+function send(response: ServerResponse, status: number, type: string, body: string): void {
+  response.writeHead(status, {
+    "content-type": type,
+    "cache-control": "no-store",
+    "x-content-type-options": "nosniff",
+  });
+  response.end(body);
+}

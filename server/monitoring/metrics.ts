@@ -1,0 +1,257 @@
+import { getHeapStatistics } from "node:v8";
+
+import type { Services } from "../../labrpc/internal.js";
+import type { ShardState } from "../../shards/internal.js";
+import { RELEASE } from "../config/release.js";
+import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
+import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
+import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
+import { Counter, Gauge, Histogram, Registry, type LabelValues } from "../vendor/prom-client.js";
+import type { GroupObserver } from "./observer.js";
+
+/** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
+const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
+/** Histogram buckets for applying a command, which takes microseconds. */
+const SHORT_SECONDS = [0.000001, 0.000005, 0.00001, 0.00005, 0.0001, 0.001, 0.01, 0.1, 1];
+
+/** Gauges by metric name, each with its help text and a function that reads it from a status. */
+type Gauges<S> = Readonly<
+  Record<string, readonly [help: string, read: (status: S, node: NodeStatus) => number | null]>
+>;
+
+type GaugeSample = [labels: LabelValues<string>, value: number | null];
+
+function idsOf({ members }: GroupStatus, role: "voter" | "learner"): number[] {
+  return members?.members.filter(({ isVoter }) => isVoter === (role === "voter")).map(({ id }) => id) ?? [];
+}
+
+/** Returns null for a group that is not part of a sharded store. */
+function countShards({ sharding }: GroupStatus, wanted: ShardState): number | null {
+  return sharding?.shards.filter(({ state }) => state === wanted).length ?? null;
+}
+
+const GROUP_GAUGES: Gauges<GroupStatus> = {
+  kvraft_up: ["1 while the group is running, 0 after it has stopped", (group) => (group.failure === null ? 1 : 0)],
+  kvraft_is_leader: ["1 on the leader", (group) => (group.role === "leader" ? 1 : 0)],
+  kvraft_has_leader: ["1 while the node knows a leader", (group) => (group.leader === null ? 0 : 1)],
+  kvraft_caught_up: [
+    "1 while the node has applied what the leader had committed recently",
+    (group) => (group.isCaughtUp ? 1 : 0),
+  ],
+  kvraft_voters: ["voting members of the group", (group) => idsOf(group, "voter").length],
+  kvraft_learners: ["members of the group that do not vote", (group) => idsOf(group, "learner").length],
+  kvraft_is_voter: ["1 on a voting member", (group, node) => (idsOf(group, "voter").includes(node.id) ? 1 : 0)],
+  kvraft_members_changing: [
+    "1 until the group has reached the desired members",
+    (group) => (group.isChangingMembers ? 1 : 0),
+  ],
+  kvraft_state_machine_version: ["active version of the group's state machine", (group) => group.rules ?? null],
+  kvraft_term: ["current term, or ballot in Paxos", (group) => group.term],
+  kvraft_commit_index: ["index of the last committed entry", (group) => group.commitIndex],
+  kvraft_applied_index: ["index of the last applied entry", (group) => group.appliedIndex],
+  kvraft_last_index: ["index of the last entry of the log", (group) => group.lastIndex],
+  kvraft_log_bytes: ["size of the log, excluding the snapshot", (group) => group.logBytes],
+  kvraft_snapshot_index: ["index of the last entry in the snapshot", (group) => group.snapshotIndex],
+  kvraft_snapshot_bytes: ["size of the snapshot", (group) => group.snapshotBytes],
+  kvraft_disk_waiting_writes: ["writes that are not durable yet", (group) => group.disk?.waitingWrites ?? null],
+  kvraft_disk_oldest_wait_seconds: [
+    "age of the oldest write that is not durable yet",
+    (group) => group.disk && group.disk.oldestWaitMs / 1000,
+  ],
+  kvraft_disk_ok: ["1 while the disk accepts writes", (group) => group.disk && (group.disk.health === "ok" ? 1 : 0)],
+  kvraft_keys: ["keys in the store", (group) => group.store?.keys ?? null],
+  kvraft_store_bytes: ["size of the keys and values, plus an overhead per key", (group) => group.store?.bytes ?? null],
+  kvraft_store_fullness: [
+    "used fraction of the store's byte or key limit, whichever is higher",
+    (group) => group.store && fullness(group.store),
+  ],
+  kvraft_store_nearly_full: [
+    "1 while the store is at least 80 % full; writes fail when it is full",
+    (group) => group.store && (fullness(group.store) >= NEARLY_FULL ? 1 : 0),
+  ],
+  kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
+  kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],
+  kvraft_shards: ["shards that the group serves", (group) => countShards(group, "serving")],
+  kvraft_shards_arriving: ["shards that the group is receiving", (group) => countShards(group, "arriving")],
+  kvraft_shards_frozen: ["shards that are frozen and not deleted yet", (group) => countShards(group, "frozen")],
+};
+
+/** A group has samples of these gauges only for the shards that it serves, so that a sum counts each shard once. */
+const SHARD_GAUGES: Gauges<ShardingStatus["shards"][number]> = {
+  kvraft_shard_keys: ["keys in the shard", (shard) => shard.keys],
+  kvraft_shard_bytes: ["size of the shard's keys and values", (shard) => shard.bytes],
+  kvraft_shard_revision: ["revision of the shard, which rises with each write", (shard) => shard.revision],
+};
+
+const PEER_GAUGES: Gauges<PeerStatus> = {
+  kvraft_peer_connected: ["1 while the peer is connected", (peer) => (peer.connection === "ready" ? 1 : 0)],
+  kvraft_peer_queue_bytes: ["bytes queued for sending to the peer", (peer) => peer.queuedBytes],
+};
+
+const NODE_GAUGES: Gauges<NodeStatus> = {
+  kvraft_cluster_version: ["active cluster version on the node", (node) => node.clusterVersion ?? null],
+  kvraft_ready: ["1 while /readyz answers 200", (node) => (notReady(node).length === 0 ? 1 : 0)],
+  kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],
+  kvraft_memory_resident_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
+  kvraft_memory_heap_bytes: ["used JavaScript heap of the process", () => getHeapStatistics().used_heap_size],
+  kvraft_memory_heap_limit_bytes: [
+    "heap size at which the process runs out of memory",
+    () => getHeapStatistics().heap_size_limit,
+  ],
+  kvraft_client_connections: ["open client connections", (node) => node.clients],
+  kvraft_queue_bytes: [
+    "bytes buffered by all connections: requests, partial frames and send queues",
+    (node) => node.queuedBytes,
+  ],
+};
+
+/** A node without `etcdPort` has no samples of these gauges. */
+const ETCD_GAUGES: Gauges<EtcdStatus> = {
+  kvraft_etcd_connections: ["open connections to etcd's API", (etcd) => etcd.connections],
+  kvraft_etcd_watches: ["open watches of etcd's API", (etcd) => etcd.watches],
+};
+
+/** The Prometheus metrics of one node. Each node has its own registry, so that two nodes in one process do not mix. */
+export class NodeMetrics {
+  readonly #registry = new Registry();
+  readonly #elections = this.#counter("kvraft_elections_total", "elections started by the node");
+  readonly #leaders = this.#counter("kvraft_leader_changes_total", "leader changes seen by the node");
+  readonly #snapshots = this.#counter("kvraft_snapshots_total", "snapshots taken or installed", "origin");
+  readonly #errors = this.#counter("kvraft_request_errors_total", "client requests that were not served", "reason");
+  readonly #etcdCalls = this.#counter(
+    "kvraft_etcd_calls_total",
+    "finished calls and streams of etcd's API, by method and gRPC status",
+    "method",
+    "status",
+  );
+  readonly #sync = this.#histogram("kvraft_sync_seconds", "duration of one fsync");
+  readonly #append = this.#histogram("kvraft_append_seconds", "time from a log write until it is durable on this node");
+  readonly #commit = this.#histogram("kvraft_commit_seconds", "time from a log write until it is committed");
+  readonly #apply = this.#histogram("kvraft_apply_seconds", "time to apply one command", SHORT_SECONDS);
+  readonly #request = this.#histogram("kvraft_request_seconds", "latency of client requests", SECONDS, "kind");
+  readonly #snapshot = this.#histogram("kvraft_snapshot_seconds", "time to take a snapshot");
+  /** The groups that have counters. Clients choose the names in their requests, and must not create series. */
+  readonly #groups = new Set<string>();
+  readonly #readStatus: () => NodeStatus;
+  /** The status that all gauges of the current scrape share. */
+  #status: NodeStatus | undefined;
+
+  constructor(readStatus: () => NodeStatus) {
+    this.#readStatus = readStatus;
+    const status = (): NodeStatus => this.#status as NodeStatus;
+    for (const [name, [help, read]] of Object.entries(GROUP_GAUGES)) {
+      this.#gauge(name, help, ["group"], () =>
+        Object.entries(status().groups).map(([group, each]) => [{ group }, read(each, status())]),
+      );
+    }
+    for (const [name, [help, read]] of Object.entries(SHARD_GAUGES)) {
+      this.#gauge(name, help, ["group", "shard"], () =>
+        Object.entries(status().groups).flatMap(([group, { sharding }]) => {
+          const serving = sharding?.shards.filter(({ state }) => state === "serving") ?? [];
+          return serving.map((each): GaugeSample => [{ group, shard: String(each.shard) }, read(each, status())]);
+        }),
+      );
+    }
+    for (const [name, [help, read]] of Object.entries(PEER_GAUGES)) {
+      this.#gauge(name, help, ["peer"], () =>
+        status().peers.map((peer) => [{ peer: String(peer.id) }, read(peer, status())]),
+      );
+    }
+    for (const [name, [help, read]] of Object.entries(NODE_GAUGES)) {
+      this.#gauge(name, help, [], () => [[{}, read(status(), status())]]);
+    }
+    for (const [name, [help, read]] of Object.entries(ETCD_GAUGES)) {
+      this.#gauge(name, help, ["group"], () => {
+        const { etcd } = status();
+        return etcd === undefined ? [] : [[{ group: etcd.group }, read(etcd, status())]];
+      });
+    }
+    this.#gauge("kvraft_build_info", "always 1; the label names the release", ["release"], () => [
+      [{ release: RELEASE }, 1],
+    ]);
+  }
+
+  get contentType(): string {
+    return this.#registry.contentType;
+  }
+
+  async text(): Promise<string> {
+    this.#status = this.#readStatus();
+    if (this.#status.etcd !== undefined) this.#copyCalls(this.#status.etcd);
+    return this.#registry.metrics();
+  }
+
+  /** The etcd port counts its calls itself, because a labelled counter is too slow for every call. */
+  #copyCalls({ group, calls }: EtcdStatus): void {
+    this.#etcdCalls.reset();
+    for (const [method, counts] of Object.entries(calls)) {
+      for (const [status, count] of Object.entries(counts)) this.#etcdCalls.inc({ group, method, status }, count);
+    }
+  }
+
+  electionStarted(group: string): void {
+    this.#elections.inc({ group });
+  }
+
+  leaderChanged(group: string): void {
+    this.#leaders.inc({ group });
+  }
+
+  snapshotStored(group: string, isInstalled: boolean): void {
+    this.#snapshots.inc({ group, origin: isInstalled ? "leader" : "own" });
+  }
+
+  /** Wraps the services for clients, to count the requests that fail. */
+  countingErrors(services: Services): Services {
+    return reportingErrors(services, (group, reason) => {
+      if (this.#groups.has(group)) this.#errors.inc({ group, reason });
+    });
+  }
+
+  /** Starts the series of a group at zero, because Prometheus misses the first increase of a series that had no sample. */
+  observerOf(group: string): GroupObserver {
+    this.#groups.add(group);
+    for (const counter of [this.#elections, this.#leaders]) counter.inc({ group }, 0);
+    for (const origin of ["own", "leader"]) this.#snapshots.inc({ group, origin }, 0);
+    for (const reason of ERROR_REASONS) this.#errors.inc({ group, reason }, 0);
+    const into = (histogram: Histogram, kind?: string): ((ms: number) => void) => {
+      const labels = kind === undefined ? { group } : { group, kind };
+      histogram.zero(labels);
+      const own = histogram.labels(labels);
+      return (ms) => own.observe(ms / 1000);
+    };
+    const answered = { read: into(this.#request, "read"), write: into(this.#request, "write") };
+    return {
+      synced: into(this.#sync),
+      stored: into(this.#append),
+      committed: into(this.#commit),
+      applied: into(this.#apply),
+      answered: (kind, ms) => answered[kind](ms),
+      snapshotTaken: into(this.#snapshot),
+    };
+  }
+
+  /** Registers a counter with the label "group" and any further `labels`. */
+  #counter(name: string, help: string, ...labels: string[]): Counter {
+    return new Counter({ name, help, labelNames: ["group", ...labels], registers: [this.#registry] });
+  }
+
+  #histogram(name: string, help: string, buckets = SECONDS, ...labels: string[]): Histogram {
+    return new Histogram({ name, help, labelNames: ["group", ...labels], buckets, registers: [this.#registry] });
+  }
+
+  /** Registers a gauge. At each scrape, `read` returns the current values with their labels. */
+  #gauge(name: string, help: string, labelNames: string[], read: () => GaugeSample[]): void {
+    const gauge: Gauge = new Gauge({
+      name,
+      help,
+      labelNames,
+      registers: [this.#registry],
+      collect: () => {
+        // Without the reset, a removed peer would keep its last value forever.
+        if (labelNames.length > 0) gauge.reset();
+        for (const [labels, value] of read()) if (value !== null) gauge.set(labels, value);
+      },
+    });
+  }
+}

@@ -1,0 +1,149 @@
+import type { KVServer } from "../../kvraft/internal.js";
+import type { Clock, Disk, DiskFile } from "../../runtime/index.js";
+import type { MakeLog, Replicated } from "../../service/internal.js";
+import { fieldsOf, withWrite } from "../../storage/index.js";
+import type { DurableStorage, Storage, StorageWrite } from "../../storage/index.js";
+
+/** Receives the latencies of one group, in milliseconds. */
+export interface GroupObserver {
+  /** Reports one fsync, including the write if both are a single operation. */
+  synced(ms: number): void;
+  /** Reports the time from the engine's write request until the write is durable. */
+  stored(ms: number): void;
+  /** Reports the time from the engine's write request until its commands are committed and reach the state machine. */
+  committed(ms: number): void;
+  /** Reports the time to apply one command. */
+  applied(ms: number): void;
+  /** Reports the time from a client's request until its reply. */
+  answered(kind: "read" | "write", ms: number): void;
+  /** Reports the time to take a snapshot. */
+  snapshotTaken(ms: number): void;
+}
+
+/** Hooks that wrap a group's storage, state machine and engine, for measurements and tests. */
+export interface GroupWatcher {
+  /** Wraps the storage that the engine writes to. `durable` is null if the node has no persistence. */
+  storage(inner: Storage, durable: DurableStorage | null): Storage;
+  /** Wraps the state machine that receives the committed entries. */
+  state<E, R>(inner: Replicated<E, R>): Replicated<E, R>;
+  /** Wraps the factory of the engine. */
+  engine?(make: MakeLog): MakeLog;
+  /** Called once the group has started. `kv` is null if the group has a custom state machine. */
+  begun?(kv: KVServer | null): void;
+}
+
+/** Wraps a disk to time its syncs. */
+export function timedDisk(disk: Disk, clock: Clock, observer: GroupObserver): Disk {
+  const timed = async <T>(operation: Promise<T>): Promise<T> => {
+    const startedAt = clock.now();
+    const result = await operation;
+    observer.synced(clock.now() - startedAt);
+    return result;
+  };
+  const open = async (path: string, mode: "create" | "existing" | "read"): Promise<DiskFile> => {
+    const file = await disk.open(path, mode);
+    const { writeSynced } = file;
+    return {
+      size: () => file.size(),
+      read: (position, length) => file.read(position, length),
+      write: (bytes, position) => file.write(bytes, position),
+      ...(writeSynced && { writeSynced: (bytes: Uint8Array, position: number) => timed(writeSynced(bytes, position)) }),
+      sync: () => timed(file.sync()),
+      truncate: (size) => file.truncate(size),
+      close: () => file.close(),
+    };
+  };
+  return {
+    open,
+    makeDirectory: (path, isPrivate) => disk.makeDirectory(path, isPrivate),
+    list: (directory) => disk.list(directory),
+    read: (path) => disk.read(path),
+    rename: (from, to) => disk.rename(from, to),
+    remove: (path) => disk.remove(path),
+    syncDirectory: (path) => disk.syncDirectory(path),
+    lock: (directory) => disk.lock(directory),
+  };
+}
+
+/** The commands of one storage write. */
+interface Batch {
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  readonly startedAt: number;
+  isCounted: boolean;
+}
+
+/** Measures a group's latencies on both sides of its engine: at the storage and at the state machine. */
+export class GroupWatch implements GroupWatcher {
+  readonly #clock: Clock;
+  readonly #observer: GroupObserver;
+  /** The batches that were written but not applied yet, in index order. */
+  #batches: Batch[] = [];
+
+  constructor(clock: Clock, observer: GroupObserver) {
+    this.#clock = clock;
+    this.#observer = observer;
+  }
+
+  storage(inner: Storage): Storage {
+    return withWrite(inner, (write, done) => {
+      const startedAt = this.#clock.now();
+      this.#trackWrite(write, startedAt);
+      inner.write(write, (error) => {
+        if (error === null) this.#observer.stored(this.#clock.now() - startedAt);
+        done(error);
+      });
+    });
+  }
+
+  state<E, R>(inner: Replicated<E, R>): Replicated<E, R> {
+    return {
+      apply: (entry, position) => {
+        const startedAt = this.#clock.now();
+        this.#onCommitted(position.index, startedAt);
+        const result = inner.apply(entry, position);
+        this.#observer.applied(this.#clock.now() - startedAt);
+        return result;
+      },
+      snapshot: () => this.#timed(inner.snapshot()),
+      get hasStableSnapshots() {
+        return inner.hasStableSnapshots ?? false;
+      },
+      restore: (chunks, index) => {
+        this.#batches = [];
+        return inner.restore(chunks, index);
+      },
+    };
+  }
+
+  /** Times a snapshot until its last chunk has been consumed. */
+  *#timed(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+    const startedAt = this.#clock.now();
+    yield* chunks;
+    this.#observer.snapshotTaken(this.#clock.now() - startedAt);
+  }
+
+  /**
+   * Starts timing the commands in a storage write. An entry's command is its last field. Trailing entries without one are left
+   * out, because they never reach the state machine.
+   */
+  #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
+    if (firstIndex === 0) return;
+    const hasCommand = (row: StorageWrite["rows"][0]): boolean =>
+      row !== undefined && (fieldsOf(row).at(-1) as Uint8Array).length > 0;
+    const lastIndex = firstIndex + rows.findLastIndex(hasCommand);
+    while ((this.#batches.at(-1)?.lastIndex ?? 0) >= firstIndex) this.#batches.pop();
+    if (lastIndex >= firstIndex) this.#batches.push({ firstIndex, lastIndex, startedAt, isCounted: false });
+  }
+
+  #onCommitted(index: number, now: number): void {
+    while (this.#batches.length > 0) {
+      const batch = this.#batches[0] as Batch;
+      if (batch.firstIndex > index) return;
+      if (!batch.isCounted) this.#observer.committed(now - batch.startedAt);
+      batch.isCounted = true;
+      if (batch.lastIndex > index) return;
+      this.#batches.shift();
+    }
+  }
+}

@@ -1,0 +1,89 @@
+// Assesses a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports,
+// because it matters most in the middle of an upgrade.
+
+import type { Clock } from "../../runtime/index.js";
+import { ConfigError } from "../config/error.js";
+import { groupViews } from "../membership/member-overview.js";
+import { notReady, type GroupStatus } from "../protocol/status.js";
+import type { Sample } from "./rates.js";
+
+/** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
+const CATCH_UP_TIMEOUT_MS = 1000;
+const POLL_INTERVAL_MS = 50;
+
+export interface Readiness {
+  readonly samples: readonly Sample[];
+  /** Returns why a node cannot serve a group now, or any group if none is named. Empty if it can. */
+  problemsOf(sample: Sample, group?: string): string[];
+}
+
+/** Whether a node can be stopped without making a group unavailable, and if not, why. */
+export interface StopVerdict {
+  /** Whether every group keeps a caught-up majority without the node. */
+  readonly canStop: boolean;
+  /** One line for each group that would lack a caught-up majority, followed by the problems of the other nodes. */
+  readonly reasons: readonly string[];
+}
+
+/** Notes each leader's commit index, and polls until all nodes have applied it or the time is up. */
+export async function checkReadiness(poll: () => Promise<Sample[]>, clock: Clock): Promise<Readiness> {
+  let samples = await poll();
+  const targets = commitIndexes(samples);
+  const isBehind = ([name, group]: [string, GroupStatus]): boolean => group.appliedIndex < (targets.get(name) ?? 0);
+  const isCaughtUp = (entry: [string, GroupStatus]): boolean => entry[1].isCaughtUp !== false && !isBehind(entry);
+  const lags = ({ status }: Sample): boolean =>
+    Object.entries(status?.groups ?? {}).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
+  for (const deadline = clock.now() + CATCH_UP_TIMEOUT_MS; samples.some(lags) && clock.now() < deadline;) {
+    await clock.sleep(POLL_INTERVAL_MS);
+    samples = await poll();
+  }
+  const problemsOf = ({ status, error }: Sample, only?: string): string[] => {
+    if (status === null) return [error];
+    if (only !== undefined && !Object.hasOwn(status.groups, only)) return [`it has no group ${only}`];
+    const groups = Object.entries(status.groups).filter(([name]) => only === undefined || name === only);
+    const assessed = groups.map(
+      ([name, group]) => [name, { ...group, isCaughtUp: targets.has(name) && isCaughtUp([name, group]) }] as const,
+    );
+    return notReady({ ...status, groups: Object.fromEntries(assessed) });
+  };
+  return { samples, problemsOf };
+}
+
+/** Returns the commit index of each group that has a leader. A new leader counts once it has committed an entry. */
+function commitIndexes(samples: readonly Sample[]): Map<string, number> {
+  const indexes = new Map<string, number>();
+  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}))) {
+    // If the leader is not among the polled nodes, use the commit index of a follower that reports it has caught up.
+    if (!group.isSettled && group.isCaughtUp !== true) continue;
+    indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));
+  }
+  return indexes;
+}
+
+/** Says whether every group keeps a caught-up majority without node `id`. @throws ConfigError if there is no such node. */
+export function stopVerdict(readiness: Readiness, id: number): StopVerdict {
+  const { samples } = readiness;
+  const statuses = samples.flatMap(({ status }) => status ?? []);
+  // Take the member list from the nodes' statuses too, because the caller may have named only some of the nodes.
+  const members = new Set([...samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
+  if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
+  const others = samples.filter((sample) => sample.id !== id);
+  const groups = groupViews(samples).filter(({ name }) => statuses.some((status) => name in status.groups));
+  const reasons = groups.length === 0 ? ["no node answers"] : [];
+  for (const { name, members: list } of groups) {
+    const voters = list.flatMap((member) => (member.isVoter ? member.id : []));
+    const majority = (voters.length >> 1) + 1;
+    const left = others.filter(
+      (each) => voters.includes(each.id) && readiness.problemsOf(each, name).length === 0,
+    ).length;
+    if (left < majority) reasons.push(`group ${name} needs ${majority} caught-up nodes, and would keep ${left}`);
+  }
+  if (reasons.length === 0) return { canStop: true, reasons };
+  for (const other of members) {
+    if (other === id) continue;
+    const sample = others.find((each) => each.id === other);
+    const problems = sample === undefined ? ["it is not in the list of nodes given"] : readiness.problemsOf(sample);
+    reasons.push(...problems.map((problem) => `node ${other}: ${problem}`));
+  }
+  return { canStop: false, reasons };
+}

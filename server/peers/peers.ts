@@ -1,0 +1,278 @@
+import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
+import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
+import { withDeadline, type Clock } from "../../runtime/index.js";
+import { randomToken } from "../../service/internal.js";
+import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import type { ResolvedNode } from "../config/config.js";
+import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
+import type { Identity } from "../identity/identity.js";
+import type { Sample } from "../monitoring/rates.js";
+import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
+import { groupEnd } from "../protocol/group-routes.js";
+import type { Membership } from "../protocol/members.js";
+import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
+import type { PeerStatus } from "../protocol/status.js";
+import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
+import { refusalOf } from "./local-end.js";
+
+/** The timeout of an admin RPC to a peer. */
+const ADMIN_TIMEOUT_MS = 1000;
+/** Maximum number of nodes whose address is remembered although no list of this node has it. */
+const MAX_HINTS = 64;
+
+/** Whether an RPC can carry entries or snapshots. Heartbeats and votes must not queue behind those (head-of-line blocking). */
+const isBulk = (method: string): boolean => /\.(AppendEntries|InstallSnapshot|Accept|Learn)$/.test(method);
+
+interface Peer extends NodeAddress {
+  readonly end: NodeEnd;
+}
+
+/** The part of a group's log that says who its members are. */
+export type MemberSource = Pick<ReplicatedLog, "members" | "onMembers">;
+
+/** The other members of the cluster, as the logs of this node's groups name them, and the connections to them. */
+export class Peers {
+  /** The members of all groups, this node included, sorted by id. Until a log names any, these are the configured nodes. */
+  nodes: readonly NodeAddress[] = [];
+  /** The options with which the node's listener admits peers and forwards the requests of clients to them. */
+  readonly listenOptions: Pick<ListenOptions, "forwarding" | "instanceId" | "anyNodeId" | "onPeer">;
+  #peers: readonly Peer[] = [];
+  #generation = 0;
+  #logs: readonly MemberSource[] = [];
+  /** The addresses that callers have announced or peers have reported. A node that lags knows its leader only by these. */
+  readonly #hints = new Map<number, NodeAddress>();
+  readonly #listeners = new Set<() => void>();
+  readonly #connections: PeerConnections;
+  readonly #config: ResolvedNode;
+  readonly #identity: Identity;
+  readonly #clock: Clock;
+  readonly #bootId: string;
+
+  /** Connects at once, and reconnects whenever a connection is lost. */
+  constructor(
+    config: ResolvedNode,
+    options: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">,
+    identity: Identity,
+  ) {
+    const { address, myid, clusterId, engine, secret, tls } = config;
+    this.#config = config;
+    this.#identity = identity;
+    this.#clock = options.runtime.clock;
+    this.#bootId = randomToken(options.runtime);
+    const instanceId = (): string | null => identity.announcedInstance;
+    this.listenOptions = {
+      forwarding: { bootId: this.#bootId, peerOf: (id) => this.#peers.find((peer) => String(peer.id) === id)?.end },
+      instanceId,
+      anyNodeId: true,
+      onPeer: (id, advertised) => this.hint({ id: Number(id), address: advertised }),
+    };
+    const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId };
+    this.#connections = new PeerConnections({ ...options, ...caller, clusterId, engine, secret, tls, isBulk });
+    this.#update();
+  }
+
+  /** Follows the members of these logs from now on. */
+  follow(logs: readonly MemberSource[]): void {
+    this.#logs = logs;
+    for (const log of logs) log.onMembers(() => this.#update());
+    this.#update();
+  }
+
+  /** Calls `listener` after the ids of the members have changed. */
+  onChange(listener: () => void): void {
+    this.#listeners.add(listener);
+  }
+
+  /** Remembers where a node can be reached. The address counts only if neither a list nor the configuration has one. */
+  hint({ id, address }: Pick<Member, "id" | "address">): void {
+    const node = nodeAt(id, address);
+    const known = this.#hints.get(id);
+    if (node === undefined || node.port === 0 || (known !== undefined && keyOf(known) === keyOf(node))) return;
+    this.#hints.set(id, node);
+    if (this.#hints.size > MAX_HINTS) this.#hints.delete(this.#hints.keys().next().value as number);
+    this.#update();
+  }
+
+  #update(): void {
+    const { myid, nodes: configured } = this.#config;
+    // The committed members stay reachable during a change, because one of them may still lead.
+    const lists = this.#logs.map((log) => log.members()).flatMap(({ committed, latest }) => [committed, latest]);
+    lists.sort((a, b) => a.generation - b.generation);
+    const named = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
+    const all = named.length > 0 ? named : configured;
+    const before = String(this.ids);
+    this.#generation = lists.at(-1)?.generation ?? 0;
+    this.nodes = [...new Map(all.map((node) => [node.id, node])).values()].sort((a, b) => a.id - b.id);
+    this.#connections.keep(all.filter(({ id }) => id !== myid));
+    this.#peers = this.nodes.flatMap((node) => {
+      const connection = node.id === myid ? undefined : this.#connections.to(node);
+      return connection === undefined ? [] : [{ ...node, end: connection.end }];
+    });
+    if (String(this.ids) !== before) for (const listener of this.#listeners) listener();
+  }
+
+  /** Returns a member's address. A bootstrapped list has none, so it comes from the configuration, or else from the member. */
+  addressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
+    return nodeAt(id, address) ?? this.#config.nodes.find((node) => node.id === id) ?? this.#hints.get(id);
+  }
+
+  get myid(): number {
+    return this.#config.myid;
+  }
+
+  /** The ids of the other members. */
+  get ids(): number[] {
+    return this.#peers.map(({ id }) => id);
+  }
+
+  /** Returns every other node that may know the members: members, configured nodes, and nodes that this one has heard of. */
+  contacts(): NodeAddress[] {
+    const all = [...this.nodes, ...this.#config.nodes, ...this.#hints.values()];
+    return [...new Map(all.map((node) => [keyOf(node), node])).values()].filter(({ id }) => id !== this.#config.myid);
+  }
+
+  /** Fills in the addresses and incarnations that `list` lacks and this node knows. `own` is needed if it was given port 0. */
+  complete(list: MemberList, own: Omit<NodeAddress, "id"> = this.#config.address): MemberList {
+    const identity = this.#identity;
+    const members = list.members.map((member): Member => {
+      const isOwn = member.id === this.#config.myid;
+      const address = isOwn ? own : this.addressOf(member);
+      const known = isOwn ? identity.incarnation : identity.incarnationOf(member.id);
+      return {
+        ...member,
+        address: member.address || (address === undefined ? "" : addressText(address)),
+        incarnation: member.incarnation || (identity.isPersistent ? (known ?? "") : ""),
+      };
+    });
+    return { ...list, members };
+  }
+
+  /** Returns the current members, this node included. Clients learn them from this function alone. */
+  membership(): Membership {
+    const bootIdOf = (id: number): string => this.#peers.find((peer) => peer.id === id)?.end.bootId ?? this.#bootId;
+    return {
+      generation: this.#generation,
+      members: this.nodes.map(({ id, host, port }) => ({ id, host, port, bootId: bootIdOf(id) })),
+    };
+  }
+
+  /** Returns an RPC endpoint for the group on `member`. Calls resolve with null while its address is unknown. */
+  endOf(member: Pick<Member, "id" | "address">, group: string): ClientEnd {
+    return this.#endAt(member.id, () => this.addressOf(member), group);
+  }
+
+  /** Returns an RPC endpoint for the group at the address that node `id` has last announced, whatever the lists say. */
+  callerEndOf(id: number, group: string): ClientEnd {
+    const end = (): ClientEnd => this.#endAt(id, () => this.#hints.get(id), group);
+    return { call: (method, args, hint) => end().call(method, args, hint) };
+  }
+
+  #endAt(id: number, addressOf: () => NodeAddress | undefined, group: string): ClientEnd {
+    let route: { readonly connection: PeerConnection; readonly end: ClientEnd } | undefined;
+    const current = (): ClientEnd | undefined => {
+      if (route === undefined || route.connection.isClosed) {
+        const address = addressOf();
+        const connection = address && this.#connections.to(address);
+        route = connection && { connection, end: groupEnd(connection.end, group) };
+      }
+      if (route !== undefined) route.connection.wasUsed = true;
+      return route?.end;
+    };
+    return {
+      call: (method, args, hint) => current()?.call(method, args, hint) ?? Promise.resolve(null),
+      about: () => current()?.about?.() ?? { name: `node ${id}`, trouble: "its address is unknown" },
+    };
+  }
+
+  /** Returns a lookup of the group's RPC endpoint on each peer, by id. It follows the members. */
+  endsOf(group: string): Pick<ReadonlyMap<number, ClientEnd>, "get"> {
+    const ends = new WeakMap<NodeEnd, ClientEnd>();
+    return {
+      get: (id) => {
+        const end = this.#peers.find((peer) => peer.id === id)?.end;
+        if (end !== undefined && !ends.has(end)) ends.set(end, groupEnd(end, group));
+        return end && ends.get(end);
+      },
+    };
+  }
+
+  /**
+   * Sends an admin RPC to a peer. Resolves to null if there is no reply within a second, and also if the peer refuses or does not
+   * know the method, because every caller can retry.
+   */
+  call<R>(id: number, method: string, args: unknown): Promise<R | null> {
+    const peer = this.#peers.find((each) => each.id === id);
+    return peer === undefined ? Promise.resolve(null) : this.callAt(peer, method, args);
+  }
+
+  /** Like `call`, for a node that need not be a member. */
+  callAt<R>(node: NodeAddress, method: string, args: unknown): Promise<R | null> {
+    return this.#send<R>(node, method, args).catch(() => null);
+  }
+
+  /** Asks any node what it knows of itself and of the members. Resolves to the reason if it does not answer. */
+  async standingOf(node: NodeAddress): Promise<Standing | string> {
+    const reply = await this.#send<Standing>(node, `${JOINING_SERVICE}.Standing`, []).catch((error: unknown) =>
+      error instanceof RemoteError && error.code === "UNKNOWN_SERVICE" ? "it runs an older release" : null,
+    );
+    return reply ?? this.#connections.to(node)?.end.about().trouble ?? "it does not answer";
+  }
+
+  async #send<R>(node: NodeAddress, method: string, args: unknown): Promise<R | null> {
+    const end = this.#connections.to(node)?.end;
+    if (end === undefined) return null;
+    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS };
+    // A connection that was opened for this call may need longer than a call waits for it.
+    const { status, error } = end.state();
+    if (status === "connecting" && error === null && !this.#peers.some((peer) => peer.end === end)) {
+      await end.ready(deadline);
+    }
+    return withDeadline(this.#clock, method, deadline, groupEnd(end, NODE_GROUP).call<R>(method, args));
+  }
+
+  /** Returns an error if most peers refuse this node; see `refusalOf`. */
+  refusal(): RefusedError | null {
+    return refusalOf(this.#peers.map(({ end }) => end));
+  }
+
+  /** Returns each peer's status, or the reason why it did not reply. */
+  statuses(): Promise<Sample[]> {
+    return Promise.all(
+      this.#peers.map(async ({ id, host, port, end }): Promise<Sample> => {
+        const reply = await this.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+        const address = addressText({ host, port });
+        if (reply?.ok) return { id, address, status: reply.status, error: null };
+        return { id, address, status: null, error: end.about().trouble ?? "it does not answer" };
+      }),
+    );
+  }
+
+  isConnected(id: number): boolean {
+    return this.#peers.some((peer) => peer.id === id && peer.end.state().status === "ready");
+  }
+
+  /** Returns the round-trip time to the nearest majority, which includes this node. */
+  roundTripMs(): number {
+    const times = this.#peers.map(({ end }) => end.state().roundTripMs).sort((a, b) => a - b);
+    return times[Math.ceil(times.length / 2) - 1] ?? 0;
+  }
+
+  status(): PeerStatus[] {
+    return this.#peers.map(({ id, host, port, end }) => {
+      const { status, error, inFlight, queuedBytes } = end.state();
+      const address = addressText({ host, port });
+      return { id, address, connection: status, error: error?.message ?? null, inFlight, queuedBytes };
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.#connections.close();
+  }
+}
+
+/** The inverse of `addressText`. Returns undefined for "", the unknown address. */
+function nodeAt(id: number, address: string): NodeAddress | undefined {
+  const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(address) ?? [];
+  return host === undefined || Number(port) > 65_535 ? undefined : { id, host, port: Number(port) };
+}

@@ -1,0 +1,56 @@
+import { makeService, type Service } from "../../labrpc/internal.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
+import type { KnownPeer } from "../identity/identity.js";
+import type { Target } from "../membership/system-state.js";
+import type { Admission } from "../shards/protocol.js";
+import type { UserRecord } from "../users/users.js";
+import type { NodeStatus } from "./status.js";
+
+/** The admin service, which every node serves in the reserved group "node". */
+export const NODE_SERVICE = "Node";
+export const PEER_SERVICE = "Peer";
+
+/** The desired members after a request, and whether the request changed them. */
+export interface MemberReply {
+  readonly target: Target;
+  readonly isNew: boolean;
+}
+
+/** The reply to an admin RPC. Errors are sent as data, so that their code reaches the caller. */
+export type AdminReply =
+  | {
+      readonly ok: true;
+      readonly status: NodeStatus;
+      readonly users?: readonly UserRecord[];
+      readonly change?: MemberReply;
+      readonly admission?: Admission;
+    }
+  | { readonly ok: false; readonly code: string; readonly message: string; readonly leader: number | null };
+
+/** The reply to the `Meet` RPC, with which a node introduces itself to a peer. */
+export interface MeetReply {
+  /** The random id of the replying node's data directory, which changes if the directory is wiped. */
+  readonly incarnation: string;
+  /** The replying node's record of the caller, after this call. */
+  readonly known: KnownPeer;
+  /** Whether the replying node has itself been refused because it lost its data. */
+  readonly isRefused: boolean;
+}
+
+/** Creates the service with which nodes introduce themselves. Only peers may call it. */
+export function makePeerService(
+  meet: (id: number, incarnation: string, replace: boolean) => Promise<MeetReply>,
+): Service {
+  return makeService(PEER_SERVICE, {
+    Meet: (args: unknown, caller): Promise<MeetReply> => {
+      const [id, incarnation, replace] = Array.isArray(args) ? (args as unknown[]) : [];
+      if (typeof id !== "number" || typeof incarnation !== "string" || typeof replace !== "boolean") {
+        throw new InvalidArgumentError("malformed request: expected a node id, an incarnation and a boolean");
+      }
+      if (caller !== undefined && caller.name !== String(id)) {
+        throw new InvalidArgumentError(`node "${caller.name}" cannot introduce node ${id}`);
+      }
+      return meet(id, incarnation, replace);
+    },
+  });
+}

@@ -1,0 +1,63 @@
+// A node's report about itself and the members, and a peer's conclusions from it about its own place. A node that
+// waits to be added has no log to read, and a removed node never gets the entry that removes it, so both have to ask.
+
+import type { Member, MemberList } from "../../consensus/index.js";
+
+/** The service, in the reserved group "node", that only peers may call. Release 0.1.0 does not have it. */
+export const JOINING_SERVICE = "Joining";
+
+export interface Standing {
+  /** The incarnation of the node's data directory, or "" if it has none. */
+  readonly incarnation: string;
+  readonly instanceId: string | null;
+  readonly isAdmitted: boolean;
+  /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */
+  readonly isWaiting: boolean;
+  /** Whether the node became a member by being added, and not by bootstrapping. */
+  readonly hasJoined: boolean;
+  readonly clusterVersion: number;
+  /** The incarnation with which the node first met the caller, or null if it has not. */
+  readonly known: string | null;
+  /** The committed and the latest members of each of its groups. */
+  readonly lists: readonly MemberList[];
+  readonly desired: MemberList | null;
+}
+
+/** A node's id and incarnation. */
+export type Self = Pick<Member, "id" | "incarnation">;
+
+/** Returns the list with the highest generation, and the later one among equals. */
+export function newestOf(lists: readonly MemberList[]): MemberList {
+  const none: MemberList = { generation: 0, members: [] };
+  return lists.reduce((newest, list) => (list.generation >= newest.generation ? list : newest), none);
+}
+
+/** Whether `list` has exactly this incarnation. An unknown one does not count: it may stand for a disk that is lost. */
+export function namesExactly(list: MemberList | null, self: Self): boolean {
+  return list?.members.some((member) => isExactly(member, self)) === true;
+}
+
+/** Whether a node that was added has its place in every group: as a voter, unless it is meant to stay a learner. */
+export function hasItsPlace(self: Self, lists: readonly MemberList[], desired: MemberList | null): boolean {
+  const own = (list: MemberList | null): Member | undefined => list?.members.find((member) => isExactly(member, self));
+  return lists.every((list) => own(list)?.isVoter === true || own(desired)?.isVoter === false);
+}
+
+function isExactly({ id, incarnation }: Member, self: Self): boolean {
+  return id === self.id && incarnation === self.incarnation;
+}
+
+/** Whether `member` may be this node. */
+export function mayBe({ id, incarnation }: Member, self: Self): boolean {
+  return id === self.id && (incarnation === self.incarnation || incarnation === "" || self.incarnation === "");
+}
+
+/**
+ * Whether a peer's lists prove that a member was removed. The peer may lag, and the steps of one change share a generation. So all
+ * its groups must be past generation `addedAt`, which added the member, and have reached `seen`, the newest that the member knows.
+ */
+export function provesRemoval({ lists, desired }: Standing, self: Self, addedAt: number, seen: number): boolean {
+  const isRecent = lists.length > 0 && lists.every(({ generation }) => generation > addedAt && generation >= seen);
+  const all = desired === null ? lists : [...lists, desired];
+  return isRecent && !all.some(({ members }) => members.some((member) => mayBe(member, self)));
+}

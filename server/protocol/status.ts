@@ -1,0 +1,191 @@
+import type { DesiredMembers, MemberList } from "../../consensus/index.js";
+import type { FollowerStatus, Role } from "../../raft/internal.js";
+import type { ShardReport } from "../../shards/internal.js";
+import type { StorageStats } from "../../storage/index.js";
+import type { EndState } from "../../transport/index.js";
+import { USERS_GROUP } from "../config/settings.js";
+
+/** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
+export interface StoreStatus {
+  readonly keys: number;
+  readonly maxKeys: number | null;
+  readonly bytes: number;
+  readonly maxBytes: number | null;
+  /** The size of the change history, which `maxHistoryBytes` bounds. */
+  readonly historyBytes: number;
+  readonly revision: number;
+  readonly sessions: number;
+}
+
+/** Returns how full a store is, from 0 to 1, by bytes or by keys, whichever is closer to its limit. */
+export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): number {
+  return Math.max(keys / (maxKeys ?? Infinity), bytes / (maxBytes ?? Infinity));
+}
+
+/** The fraction of a store's byte or key limit at which the status and the metrics warn that it is nearly full. */
+export const NEARLY_FULL = 0.8;
+
+/** The client operations that a node has served since it started. */
+export interface Answered {
+  readonly operations: number;
+  /** A histogram with buckets up to 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 ms, and above. */
+  readonly latencies: readonly number[];
+}
+
+/** A key/value group's part in a sharded store, as this node's replica has it. */
+export interface ShardingStatus {
+  /** The id of the store. It is "" in the group with the map until `init` has finished. */
+  readonly store: string;
+  /** The name under which the group has joined, or null if it only holds the map. */
+  readonly name: string | null;
+  readonly hasMap: boolean;
+  /** The shards that the group serves, receives or has frozen. */
+  readonly shards: readonly Pick<ShardReport, "shard" | "epoch" | "state" | "keys" | "bytes" | "revision">[];
+}
+
+/** The status of one group on one node. Nodes are identified by their ids. */
+export interface GroupStatus {
+  readonly kind: "kv" | "custom";
+  /** The reason why the group has stopped, or null while it is running. */
+  readonly failure: string | null;
+  readonly role: Role;
+  /** Whether this node is the leader and has committed everything that earlier leaders may have committed. */
+  readonly isSettled: boolean;
+  /**
+   * Whether this node has applied what the leader had recently committed. Release 0.1.0 reports neither this nor the versions.
+   */
+  readonly isCaughtUp?: boolean;
+  /** The cluster version and the state machine version at `appliedIndex`. */
+  readonly clusterVersion?: number;
+  readonly rules?: number;
+  /** The newest version of a custom state machine that this node can apply. */
+  readonly newestRules?: number;
+  /** The committed members. In the list with which a cluster began, addresses and incarnations are "". */
+  readonly members?: MemberList;
+  /** Whether the group has not reached the desired members yet. */
+  readonly isChangingMembers?: boolean;
+  readonly term: number;
+  readonly leader: number | null;
+  readonly votedFor: number | null;
+  readonly commitIndex: number;
+  readonly appliedIndex: number;
+  readonly durableIndex: number;
+  /** The index of the first entry in the log. */
+  readonly firstIndex: number;
+  /** The index of the last entry in the log. */
+  readonly lastIndex: number;
+  readonly lastTerm: number;
+  /** The size of the retained log in bytes, excluding the snapshot. */
+  readonly logBytes: number;
+  /**
+   * The index of the last entry in the newest snapshot. While `disk.isSavingSnapshot` is true, that snapshot is not durable yet.
+   */
+  readonly snapshotIndex: number;
+  /** The size of the snapshot on disk. */
+  readonly snapshotBytes: number;
+  /** The replication progress of each follower. It is empty unless this node is the leader. */
+  readonly followers: readonly FollowerStatus[];
+  /** The storage statistics, or null if the node has no persistence. */
+  readonly disk: (StorageStats & { readonly dir: string; readonly recovered: string | null }) | null;
+  /** The status of the key/value store, or null if the group has a custom state machine. */
+  readonly store: StoreStatus | null;
+  /** The group's shards. It is absent unless the group is part of a sharded store; then `store` has the sums over the shards. */
+  readonly sharding?: ShardingStatus;
+  /** The client operations since the start, or null if latencies are not measured. */
+  readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
+}
+
+/** The state of a node's outbound connection to one peer. */
+export interface PeerStatus {
+  readonly id: number;
+  readonly address: string;
+  readonly connection: EndState["status"];
+  /** The reason why the peer is not connected, or null. */
+  readonly error: string | null;
+  readonly inFlight: number;
+  readonly queuedBytes: number;
+}
+
+/** The state of a node's port for etcd's API. */
+export interface EtcdStatus {
+  /** The address that the port listens on. Clients connect to `url`. */
+  readonly address: string;
+  readonly url: string;
+  readonly group: string;
+  readonly connections: number;
+  readonly watches: number;
+  /** The number of finished calls and streams since the start, by method and then by the name of the gRPC status. */
+  readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
+  /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */
+  readonly peerUrls: Readonly<Record<number, string>>;
+}
+
+/** Whether one of a node's groups holds the shard map of the store with this id. */
+export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): boolean {
+  return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
+}
+
+/** The status of a node, as plain data. */
+export interface NodeStatus {
+  readonly id: number;
+  readonly clusterId: string;
+  /** The version of the package. Nodes of release 0.1.0 report neither this nor the cluster versions. */
+  readonly release?: string;
+  /** The cluster version that all groups of this node have reached. */
+  readonly clusterVersion?: number;
+  /** The highest cluster version that this node accepts: the newest of its release, capped by the setting of the same name. */
+  readonly maxClusterVersion?: number;
+  /** The address that the node listens on. Peers and clients connect to `advertised`. */
+  readonly address: string;
+  readonly advertised: string;
+  readonly http: string | null;
+  /** The port for etcd's API. It is absent unless `etcdPort` is set. */
+  readonly etcd?: EtcdStatus;
+  /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
+  readonly isOpeningEtcd?: true;
+  readonly pid: number;
+  readonly uptimeMs: number;
+  readonly persistent: boolean;
+  readonly engine: string;
+  /** Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than wiped. */
+  readonly isAdmitted: boolean;
+  readonly isClosing: boolean;
+  readonly groups: Readonly<Record<string, GroupStatus>>;
+  /** The group that holds the desired members, from cluster version 2. With a secret or TLS, it is `groups.users` instead. */
+  readonly system?: GroupStatus;
+  /** The members that the cluster should have, or null if they have never been changed. */
+  readonly desired?: DesiredMembers | null;
+  /** Whether the node has learned that it is no longer a member. */
+  readonly isRemoved?: boolean;
+  readonly peers: readonly PeerStatus[];
+  readonly clients: number;
+  /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */
+  readonly queuedBytes: number;
+}
+
+/** Returns a node's groups, including the system group where `groups` omits it. */
+export function allGroups(status: NodeStatus | null): Readonly<Record<string, GroupStatus>> {
+  return { ...status?.groups, ...(status?.system && { [USERS_GROUP]: status.system }) };
+}
+
+/** Returns the reasons why a node cannot serve at the moment. The list is empty if it can. */
+export function notReady(status: NodeStatus): string[] {
+  const reasons: string[] = [];
+  if (status.isRemoved) return ["the node was removed from the cluster"];
+  if (status.isClosing) reasons.push("the node is closing");
+  if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
+  for (const [name, group] of Object.entries(status.groups)) {
+    if (group.failure !== null) reasons.push(`group ${name} has stopped: ${group.failure}`);
+    else if (group.leader === null) reasons.push(`group ${name} knows no leader`);
+    else if (group.disk?.health === "full") reasons.push(`group ${name}: the disk is full`);
+    else if (group.isCaughtUp === false) reasons.push(`group ${name} has not caught up with its leader`);
+  }
+  return reasons;
+}
+
+/** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */
+export function notHealthy(status: NodeStatus): string[] {
+  return Object.entries(allGroups(status))
+    .filter(([, group]) => group.failure !== null)
+    .map(([name, group]) => `group ${name} has stopped: ${group.failure}`);
+}

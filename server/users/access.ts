@@ -1,0 +1,156 @@
+import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
+import type { Caller } from "../../labrpc/internal.js";
+import { errorOf, KvraftError, type Clock } from "../../runtime/index.js";
+import { NotPermittedError } from "../../service/internal.js";
+import { RateLimitedLogger, type Logger } from "../../transport/index.js";
+import type { UserStore } from "./users.js";
+
+/** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
+export class BusyError extends errorOf("BUSY") {}
+
+/** After an operator command, the next one waits this many times as long as the command took, within the bounds below. */
+const COOLDOWN_FACTOR = 9;
+const MIN_COOLDOWN_MS = 100;
+const MAX_COOLDOWN_MS = 5000;
+const MAX_WAITING = 16;
+const CATCH_UP_TIMEOUT_MS = 3000;
+const CATCH_UP_POLL_MS = 20;
+
+/** Authorizes the callers of a node, and writes the audit log of operator commands and denied requests. */
+export class Access {
+  /** Checks each request to a key/value group against the caller's key prefixes. */
+  readonly guard: KvGuard = {
+    canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
+    command: (caller, op) => this.#denial(caller, op, touchedByWrite),
+    question: (caller, query) => this.#denial(caller, query, touchedByQuery),
+    writablePrefix: (name, key) =>
+      name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
+    operator: (caller) => {
+      if (caller.role === "node" || this.#isOperator(caller)) return null;
+      this.logDenial(caller, "manage shards");
+      return `${nameOf(caller)} may not manage shards: that requires the operator role`;
+    },
+  };
+  readonly #users: UserStore;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  /** Denials are logged at a limited rate, because any client can cause them. */
+  readonly #denials: RateLimitedLogger;
+  /** Resolves when the last queued operator command has finished. */
+  #queueTail: Promise<void> = Promise.resolve();
+  #cooldownUntilMs = 0;
+  #waiting = 0;
+
+  constructor(users: UserStore, clock: Clock, logger: Logger) {
+    this.#users = users;
+    this.#clock = clock;
+    this.#logger = logger;
+    this.#denials = new RateLimitedLogger(logger, clock);
+  }
+
+  /** Cancels the timer of the denial log. */
+  close(): void {
+    this.#denials.close();
+  }
+
+  /**
+   * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep the
+   * cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other nodes, so it
+   * gets the shortest cooldown.
+   * @throws NotPermittedError, BusyError
+   */
+  async operate<T>(
+    caller: Caller | undefined,
+    what: string,
+    act: () => Promise<T>,
+    { isCheap = false } = {},
+  ): Promise<T> {
+    if (caller === undefined || caller.role === "node") return act();
+    await this.checkOperator(caller, what);
+    if (this.#waiting >= MAX_WAITING)
+      throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
+    const end = await this.#acquire();
+    const startedAt = this.#clock.now();
+    try {
+      const result = await act();
+      this.#audit("info", caller, what);
+      return result;
+    } catch (error) {
+      this.#audit("info", caller, `${what}: ${error instanceof KvraftError ? error.code : "failed"}`);
+      throw error;
+    } finally {
+      const now = this.#clock.now();
+      const busyMs = isCheap ? 0 : now - startedAt;
+      this.#cooldownUntilMs = now + Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
+      end();
+    }
+  }
+
+  /**
+   * Checks that the caller is an operator, after waiting for this node's replica of the users to catch up.
+   * @throws NotPermittedError; BusyError if catching up takes too long.
+   */
+  async checkOperator(caller: Caller | undefined, what: string): Promise<void> {
+    if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;
+    for (const deadline = this.#clock.now() + CATCH_UP_TIMEOUT_MS; !this.#users.isCurrent();) {
+      if (this.#clock.now() >= deadline)
+        throw new BusyError("this node has not caught up with the cluster's users; try again");
+      await this.#clock.sleep(CATCH_UP_POLL_MS);
+    }
+    if (this.#isOperator(caller)) return;
+    this.logDenial(caller, what);
+    throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
+  }
+
+  /** A named user must still have the role with which it has connected. */
+  #isOperator({ role, name }: Caller): boolean {
+    return role === "operator" && (name === "" || this.#users.find(name)?.role === "operator");
+  }
+
+  /** Records a denied request in the audit log. The role of a caller that has failed to authenticate is unknown. */
+  logDenial(caller: Partial<Caller>, what: string): void {
+    this.#audit("warn", caller, `denied: ${what}`);
+  }
+
+  /** Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one run. */
+  async #acquire(): Promise<() => void> {
+    const before = this.#queueTail;
+    let end = (): void => {};
+    this.#queueTail = new Promise<void>((resolve) => (end = resolve));
+    this.#waiting++;
+    await before;
+    const cooldownMs = this.#cooldownUntilMs - this.#clock.now();
+    if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);
+    this.#waiting--;
+    return end;
+  }
+
+  #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
+    if (!isUser(caller)) return null;
+    const user = this.#users.find(caller.name);
+    const touched = touchedBy(what);
+    for (const right of ["read", "write"] as const) {
+      const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
+      if (key === undefined) continue;
+      const shown = JSON.stringify(key.slice(0, 100));
+      this.logDenial(caller, `${right} ${shown}`);
+      return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add`;
+    }
+    return null;
+  }
+
+  /** Writes one line of the audit log. */
+  #audit(level: "info" | "warn", { role, name, address }: Partial<Caller>, text: string): void {
+    const logger = level === "info" ? this.#logger : this.#denials;
+    logger[level]({ audit: true, role, user: name, address }, text);
+  }
+}
+
+/** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
+function isUser({ role, name }: Caller): boolean {
+  return role !== "node" && name !== "";
+}
+
+function nameOf({ name }: Caller): string {
+  return name === "" ? "this caller" : `user "${name}"`;
+}

@@ -1,0 +1,87 @@
+import { relative } from "node:path";
+
+import { test } from "vitest";
+
+import { LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
+import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
+import { ENGINES, titleFor, type Subject } from "../../../tools/labs/subjects.js";
+import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
+import { unwatch, watch } from "../../../tools/labs/watchdog.js";
+import { parseLabSettings } from "./settings.js";
+
+const settings = parseLabSettings(process.env);
+
+/** The wall-clock limit of one run. A simulated run takes a second or two, unless it is a runaway. */
+const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
+/** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
+const WATCHDOG_GRACE_MS = 10_000;
+
+/** The command that runs one seed of one test again; as printed it works in any sh. */
+export function replayCommand(file: string, name: string, seed: number, time: "virtual" | "real"): string {
+  const pattern = name.replaceAll(/[\\^$.*+?()[\]{}|]/g, String.raw`\$&`);
+  const mode = time === "real" ? "LAB_TIME=real " : "";
+  return `${mode}LAB_SEED=${seed} npx vitest run ${file} -t "^${pattern}$"`;
+}
+
+/** Prints a test's lines in one write that bypasses vitest, so that concurrent files do not interleave them. */
+function print(lines: readonly string[]): void {
+  process.stdout.write(`${lines.join("\n")}\n`);
+}
+
+async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promise<void> {
+  const name = titleFor(subject, labTest.title);
+  const { seeds, time } = settings;
+  const outcomes: Outcome[] = [];
+  const failures: { seed: number; error: unknown }[] = [];
+  const started = performance.now();
+  for (const seed of seeds) {
+    const replay = replayCommand(file, name, seed, time);
+    watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
+    try {
+      outcomes.push(await runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS }));
+    } catch (error) {
+      failures.push({ seed, error });
+      const details = error instanceof LabError ? error.details.map((line) => `  ${line}`) : [];
+      print([
+        `Test: ${name} ...`,
+        `  ... FAILED with seed ${seed}: ${messageOf(error)}`,
+        ...details,
+        `  again: ${replay}`,
+      ]);
+    } finally {
+      unwatch();
+    }
+  }
+  const [first] = failures;
+  if (first) {
+    const list = failures.map(({ seed }) => seed).join(", ");
+    const which = seeds.length === 1 ? `seed ${first.seed}` : `seeds ${list} of ${seeds.length}`;
+    throw new LabError(
+      `${messageOf(first.error)}\nfailed with ${which}; again: ${replayCommand(file, name, first.seed, time)}`,
+      undefined,
+      { cause: first.error },
+    );
+  }
+  print(seeds.length === 1 ? outcomes[0]!.lines : summary(name, outcomes, performance.now() - started));
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * Declares the tests of a suite for each engine; Raft's have the labs' own names. A test runs in a simulation, once
+ * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
+ * after 60 s of real time where time is virtual.
+ */
+export function runSuite(suite: Suite, engines: readonly Subject[] = ENGINES): void {
+  const timeout = (REAL_LIMIT_MS + 2 * WATCHDOG_GRACE_MS) * settings.seeds.length;
+  for (const labTest of suite.tests) {
+    for (const engine of engines.filter((each) => concerns(labTest, each))) {
+      // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
+      test(titleFor(engine, labTest.title), { timeout }, async ({ task }) => {
+        await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));
+      });
+    }
+  }
+}

@@ -1,0 +1,61 @@
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+
+import type { Command } from "commander";
+
+import { inspectBackup } from "../../../server/backup/inspect.js";
+import { ConfigError } from "../../../server/config/error.js";
+import { inspect } from "../../../server/group/inspect.js";
+import { formatInspection } from "../../../storage/index.js";
+import { addCommand } from "../command.js";
+import { Exit, type Outside } from "../outside.js";
+import { visible } from "../visible.js";
+import { describeBackup, fileBytes } from "./files.js";
+
+/** Adds `kvraft inspect`, which reads a backup or a data directory without modifying it. */
+export function inspectCommand(program: Command, outside: Outside): void {
+  const description = "show the contents of a backup, or of a data, node or group directory, and any corruption";
+  addCommand(program, outside, { usage: "inspect <path>", description, flags: {} }, async (texts, [path = ""]) => {
+    if (isFile(path)) {
+      const backup = await inspectBackup(fileBytes(path, outside));
+      outside.out(visible(`${texts["json"] ? JSON.stringify(backup) : describeBackup(backup, Date.now())}\n`));
+      return Exit.ok;
+    }
+    const found = await Promise.all(logDirectories(path).map((each) => inspect(each)));
+    const text = texts["json"] ? JSON.stringify(found, errorsAsData) : found.map(formatInspection).join("\n\n");
+    outside.out(visible(`${text}\n`));
+    return found.every((each) => each.problem === null) ? Exit.ok : Exit.node;
+  });
+}
+
+/** Whether the path is "-", a file or a pipe. If it cannot be read, the error is that of a directory. */
+function isFile(path: string): boolean {
+  try {
+    return path === "-" || !statSync(path).isDirectory();
+  } catch {
+    return false;
+  }
+}
+
+/** Returns `dir` if it is a group's directory, and otherwise the group directories below it. */
+function logDirectories(dir: string): string[] {
+  const found: string[] = [];
+  const visit = (path: string, depth: number): void => {
+    const entries = readdirSync(path, { withFileTypes: true });
+    if (entries.some(({ name }) => /^(wal|snapshot)-\d+\.(log|snap)/.test(name))) found.push(path);
+    else if (depth > 0) for (const entry of entries) if (entry.isDirectory()) visit(join(path, entry.name), depth - 1);
+  };
+  try {
+    visit(dir, 2);
+    // A sharded store has one more level, for its clusters.
+    if (found.length === 0) visit(dir, 3);
+  } catch (error) {
+    throw new ConfigError("dir", `${dir} cannot be read (${(error as NodeJS.ErrnoException).code})`);
+  }
+  if (found.length === 0) throw new ConfigError("dir", `${dir} and its subdirectories hold no node data`);
+  return found.sort();
+}
+
+function errorsAsData(_key: string, value: unknown): unknown {
+  return value instanceof Error ? { code: (value as { code?: unknown }).code, message: value.message } : value;
+}

@@ -1,0 +1,182 @@
+import { createReadStream } from "node:fs";
+import { addAbortSignal, Readable } from "node:stream";
+
+import type { Command } from "commander";
+
+import { boolean, integer, nonEmpty, setting } from "../../../runtime/index.js";
+import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
+import { ConfigError } from "../../../server/config/error.js";
+import { nodeSettings } from "../../../server/config/settings.js";
+import { combine, readConfigFile } from "../../../server/config/sources.js";
+import { addCommand, readFlags, type Texts } from "../command.js";
+import { interruptible } from "../interruption.js";
+import { Exit, type Outside } from "../outside.js";
+import { ProgressBar } from "../progress.js";
+import { visible } from "../visible.js";
+import { counted, describeShards } from "./files.js";
+
+const ownFlags = {
+  config: setting(
+    nonEmpty,
+    undefined,
+    "<file>",
+    "the new cluster's configuration file, instead of the next four flags",
+  ),
+  nodes: setting(nodeSettings.nodes, undefined, "<list>", "the nodes of the new cluster: 1=host:port,2=host:port,..."),
+  dataDir: setting(nonEmpty, undefined, "<dir>", "where to write node-ID for each node"),
+  engine: setting(nodeSettings.engine, undefined, "<name>", "raft or paxos (default: as in the backup)"),
+  clusterId: setting(nonEmpty, undefined, "<name>", "name of the new cluster (default: as in the backup)"),
+  shardGroups: setting(
+    nonEmpty,
+    undefined,
+    "<groups>",
+    'for a sharded store, the new nodes of each group: "east=1=host:port,...;west=..."',
+  ),
+  above: setting(
+    integer(0, Number.MAX_SAFE_INTEGER),
+    undefined,
+    "<n>",
+    "begin above this revision, if the clock is behind",
+  ),
+  skipMissedJobs: setting(boolean, false, "", "do not run the jobs of every() again for the periods since the backup"),
+};
+
+/** The report names at most this many jobs and users. `--json` has them all. */
+const MAX_LISTED = 20;
+
+/** Adds `kvraft restore`, which writes the data directories of a new cluster. */
+export function restoreCommand(program: Command, outside: Outside): void {
+  const description = 'make a new cluster from a backup, offline; "-" reads standard input';
+  addCommand(program, outside, { usage: "restore <file>", description, flags: ownFlags }, (texts, [file = ""]) =>
+    run(file, texts, outside),
+  );
+}
+
+async function run(file: string, texts: Texts, outside: Outside): Promise<number> {
+  const { environment } = outside;
+  const { config = environment["KVRAFT_CONFIG"] || undefined, above, skipMissedJobs } = readFlags(ownFlags, texts);
+  const shardGroups = texts["shardGroups"] === undefined ? undefined : parseGroups(texts["shardGroups"]);
+  const { nodes, dataDir, engine, clusterId } = nodeSettings;
+  const shared = { nodes, dataDir, engine, clusterId };
+  // The nodes will start with this file, so what it leaves out must get their defaults and not the backup's values.
+  const inFile = config === undefined ? {} : { ...defaultsOf(shared), ...readConfigFile(config) };
+  const given = combine(shared, { file: inFile, environment, flags: texts });
+  if (given.nodes === undefined) {
+    throw new ConfigError("nodes", "name the nodes of the new cluster with --nodes 1=host:port,... or --config FILE");
+  }
+  if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
+  const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
+  const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
+  const report = await interruptible((signal) =>
+    restore(read(file, outside, bar, signal), { ...options, shardGroups, above, skipMissedJobs, signal }),
+  ).finally(() => bar.clear());
+  outside.out(visible(`${texts["json"] === undefined ? describe(report) : JSON.stringify(report)}\n`));
+  return Exit.ok;
+}
+
+/** Splits "east=LIST;west=LIST". `restore` checks the lists. */
+function parseGroups(text: string): Record<string, string> {
+  const groups = new Map<string, string>();
+  for (const part of text.split(";").filter((each) => each.trim() !== "")) {
+    const [, name, nodes] = /^\s*([^=,\s]+)\s*=(.*=.*)$/s.exec(part) ?? [];
+    if (name === undefined || nodes === undefined)
+      throw new ConfigError(
+        "shardGroups",
+        `--shard-groups: ${JSON.stringify(part)} is not NAME=1=host:port,2=host:port,...`,
+      );
+    if (groups.has(name)) throw new ConfigError("shardGroups", `--shard-groups names ${name} twice; remove one`);
+    groups.set(name, nodes);
+  }
+  return Object.fromEntries(groups);
+}
+
+function defaultsOf(settings: Readonly<Record<string, { readonly defaultValue: unknown }>>): Record<string, unknown> {
+  const defaults = Object.entries(settings).map(([name, { defaultValue }]) => [name, defaultValue] as const);
+  return Object.fromEntries(defaults.filter(([, value]) => value !== undefined));
+}
+
+async function* read(
+  file: string,
+  outside: Outside,
+  bar: ProgressBar,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
+  let bytes = 0;
+  try {
+    const source = file === "-" ? await inputOf(outside) : createReadStream(file, { highWaterMark: 1 << 20 });
+    // A pipe that stays open would keep the process alive after Ctrl-C.
+    if (source instanceof Readable) addAbortSignal(signal, source);
+    for await (const chunk of source) {
+      bytes += (chunk as Uint8Array).length;
+      bar.update(null, `read ${Math.round(bytes / 2 ** 20)} MiB`);
+      yield chunk as Uint8Array;
+    }
+  } catch (error) {
+    throw new ConfigError("file", `the backup ${file} cannot be read (${(error as NodeJS.ErrnoException).code})`);
+  }
+  bar.update(null, "writing the nodes");
+}
+
+async function inputOf(outside: Outside): Promise<AsyncIterable<Uint8Array> | Uint8Array[]> {
+  return outside.inputStream?.() ?? [await outside.input()];
+}
+
+function describe(report: RestoreReport): string {
+  const { backup, jobs, users, revision, shardClusters = [] } = report;
+  const lines = [
+    `restored the backup of ${timeOf(backup.createdAtMs)} as cluster "${report.clusterId}", engine ${report.engine}`,
+    ...[report, ...shardClusters].flatMap(describeGroups),
+    `revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`,
+  ];
+  if (revision > Date.now() * 1000) {
+    lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
+  }
+  if (backup.source === "directory")
+    lines.push("the backup is from one node's directory, and may lack acknowledged writes");
+  if (jobs.length > 0) {
+    const what = report.areMissedJobsSkipped
+      ? "these jobs begin anew"
+      : "these jobs run again for the periods since their last run, unless you restore with --skip-missed-jobs";
+    lines.push("", `${what}:`, ...listed(jobs.map(({ name, lastRunMs }) => `${name}, last run ${timeOf(lastRunMs)}`)));
+  }
+  if (users.length > 0) {
+    const what =
+      "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
+    lines.push("", `${what}:`, ...listed(users));
+  }
+  const settingsOf = ({ engine, clusterId }: RestoredCluster): string =>
+    `engine ${engine} and cluster id "${clusterId}"`;
+  const directoriesOf = ({ nodes }: RestoredCluster): string[] => nodes.map(({ directory }) => `  ${directory}`);
+  const old = report.shardClusters === undefined ? "all old nodes" : "all old nodes, of the map and of every group";
+  lines.push(
+    "",
+    `stop ${old}, then copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
+    ...directoriesOf(report),
+  );
+  for (const cluster of shardClusters) {
+    const names = cluster.shardGroups?.map(({ name }) => name).join(" and ");
+    lines.push(`the cluster of ${names}, with ${settingsOf(cluster)}:`, ...directoriesOf(cluster));
+  }
+  return lines.join("\n");
+}
+
+function describeGroups({ stores, customGroups, shardGroups, emptiedGroups }: RestoredCluster): string[] {
+  const lines = stores.map(({ group, keys, leases }) => {
+    if (emptiedGroups?.includes(group))
+      return `group ${group}: left empty, because the backup lacks the rest of its sharded store`;
+    const content = `${counted(keys, "key")}, ${counted(leases, "lease")}`;
+    const member = shardGroups?.find((each) => each.group === group);
+    return member
+      ? `shard group ${member.name}: ${content}, ${describeShards(member.shards)}`
+      : `group ${group}: ${content}`;
+  });
+  return [...lines, ...customGroups.map((group) => `group ${group}: a program's own state, unchanged`)];
+}
+
+function listed(items: readonly string[]): string[] {
+  const more = items.length > MAX_LISTED ? [`and ${items.length - MAX_LISTED} more`] : [];
+  return [...items.slice(0, MAX_LISTED), ...more].map((item) => `  ${item}`);
+}
+
+/** Any client may have written any number into a job's progress key. */
+const timeOf = (ms: number): string => new Date(ms).toJSON() ?? String(ms);

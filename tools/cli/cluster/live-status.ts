@@ -1,0 +1,157 @@
+import type { KvClient } from "../../../server/connect.js";
+import { loadBetween, viewOf, type Load, type Sample } from "../../../server/monitoring/rates.js";
+import type { Outside } from "../outside.js";
+import { onLeave } from "../signals.js";
+import { visible } from "../visible.js";
+
+const REFRESH_MS = 1000;
+/** The characters of a sparkline, in eight heights. */
+const BARS = "▁▂▃▄▅▆▇█";
+const MAX_POINTS = 300;
+
+interface DataPoint {
+  readonly reads: Load;
+  readonly writes: Load;
+  readonly lag: number;
+}
+
+export interface WatchOptions {
+  readonly client: KvClient;
+  readonly group: string;
+  readonly timeoutMs: number;
+  readonly json: boolean;
+  /** Formats the table of `kvraft status` for a terminal of this width. */
+  readonly tableOf: (samples: readonly Sample[], columns: number) => string;
+}
+
+/**
+ * Shows the cluster every second until Ctrl-C: full-screen on a terminal, and otherwise as one line per sample. Returns the last
+ * statuses.
+ */
+export async function watch(options: WatchOptions, outside: Outside): Promise<Sample[]> {
+  const { client, group, timeoutMs, json, tableOf } = options;
+  const screen = outside.isTerminal && !json ? new Screen(outside.out) : null;
+  const stop = new AbortController();
+  const leave = onLeave(() => stop.abort());
+  const points: DataPoint[] = [];
+  let samples: Sample[] = await client.status({ timeoutMs });
+  let atMs = performance.now();
+  try {
+    while (!stop.signal.aborted) {
+      await pause(REFRESH_MS, stop.signal);
+      if (stop.signal.aborted) break;
+      const next = await client.status({ timeoutMs: Math.min(timeoutMs, REFRESH_MS) });
+      const nowMs = performance.now();
+      const seconds = (nowMs - atMs) / 1000;
+      const load = (kind: "reads" | "writes"): Load => loadBetween(samples, next, { group, kind, seconds });
+      const lag = Math.max(0, ...viewOf(next, group).nodes.map((node) => node.lag ?? 0));
+      points.push({ reads: load("reads"), writes: load("writes"), lag });
+      if (points.length > MAX_POINTS) points.shift();
+      [samples, atMs] = [next, nowMs];
+      if (json) outside.out(visible(`${JSON.stringify(samples)}\n`));
+      else if (screen === null) outside.out(visible(`${lineOf(samples, group, points.at(-1) as DataPoint)}\n`));
+      else
+        screen.show(() => [
+          headOf(samples, group),
+          "",
+          tableOf(samples, screen.columns),
+          "",
+          ...plots(points, screen.columns),
+        ]);
+    }
+  } finally {
+    leave();
+    screen?.close();
+  }
+  return samples;
+}
+
+function headOf(samples: readonly Sample[], group: string): string {
+  const { leader, term } = viewOf(samples, group);
+  const alive = samples.filter(({ status }) => status !== null).length;
+  const leads = leader === null ? "no node leads" : `node ${leader} leads term ${term}`;
+  return `${leads}, ${alive} of ${samples.length} nodes answer   (Ctrl-C to stop)`;
+}
+
+const count = (value: number): string => Math.round(value).toLocaleString("en-US");
+const ms = (value: number | null): string => (value === null ? "-" : `${value.toFixed(1)} ms`);
+
+/** Formats one sample as a line, for output that is not a terminal. */
+function lineOf(samples: readonly Sample[], group: string, { reads, writes, lag }: DataPoint): string {
+  const { leader, term, nodes } = viewOf(samples, group);
+  const away = nodes.filter(({ trouble }) => trouble !== null).map(({ id }) => id);
+  return [
+    new Date().toISOString(),
+    leader === null ? "no node leads" : `node ${leader} leads term ${term}`,
+    `${count(writes.perSecond)} writes/s p99 ${ms(writes.p99Ms)}`,
+    `${count(reads.perSecond)} reads/s p99 ${ms(reads.p99Ms)}`,
+    `${lag} entries behind`,
+    ...(away.length === 0 ? [] : [`in trouble: node ${away.join(", ")}`]),
+  ].join("; ");
+}
+
+/** Returns a sparkline for each metric, with the newest value on the right. */
+export function plots(points: readonly DataPoint[], columns: number): string[] {
+  const rows: [name: string, value: (point: DataPoint) => number | null, text: (value: number | null) => string][] = [
+    ["writes/s", ({ writes }) => writes.perSecond, (value) => count(value ?? 0)],
+    ["reads/s", ({ reads }) => reads.perSecond, (value) => count(value ?? 0)],
+    ["write p99", ({ writes }) => writes.p99Ms, ms],
+    ["read p99", ({ reads }) => reads.p99Ms, ms],
+    ["behind", ({ lag }) => lag, (value) => count(value ?? 0)],
+  ];
+  const [nameWidth, valueWidth] = [11, 10];
+  const width = Math.max(0, Math.min(columns - nameWidth - valueWidth - 2, 120));
+  return rows.map(([name, valueOf, text]) => {
+    const values = width === 0 ? [] : points.slice(-width).map(valueOf);
+    const most = Math.max(...values.map((value) => value ?? 0));
+    const bar = (value: number | null): string =>
+      value === null ? " " : (BARS[most === 0 ? 0 : Math.round((value / most) * (BARS.length - 1))] as string);
+    const newest = points.at(-1);
+    const last = text(newest === undefined ? null : valueOf(newest));
+    return `${name.padEnd(nameWidth)}${last.padStart(valueWidth)}  ${values.map(bar).join("")}`;
+  });
+}
+
+/** Draws on the terminal's alternate screen, so that the previous contents return afterwards. */
+class Screen {
+  readonly #out: (text: string) => void;
+  #lines: () => string[] = () => [];
+  readonly #redraw = (): void => this.#draw();
+
+  constructor(out: (text: string) => void) {
+    this.#out = out;
+    out("\u001B[?1049h\u001B[?25l\u001B[HAsking the nodes ...");
+    process.stdout.on("resize", this.#redraw);
+  }
+
+  get columns(): number {
+    return process.stdout.columns || 80;
+  }
+
+  show(lines: () => string[]): void {
+    this.#lines = lines;
+    this.#draw();
+  }
+
+  /** Redraws the screen. Long lines are truncated, because wrapping would make the display jump. */
+  #draw(): void {
+    const lines = this.#lines().flatMap((text) => visible(text).split("\n"));
+    const shown = lines.slice(0, process.stdout.rows || 24).map((line) => `${line.slice(0, this.columns)}\u001B[K`);
+    this.#out(`\u001B[H${shown.join("\r\n")}\u001B[J`);
+  }
+
+  close(): void {
+    process.stdout.off("resize", this.#redraw);
+    this.#out("\u001B[?25h\u001B[?1049l");
+  }
+}
+
+function pause(forMs: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, forMs);
+    signal.addEventListener("abort", () => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });
+}

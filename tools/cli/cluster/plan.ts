@@ -1,0 +1,216 @@
+// The data directory of `kvraft cluster`: its configuration files, and the ports that they name.
+//
+// A plain cluster keeps its nodes' files in the directory itself. A sharded store has one cluster per group, in g1/, g2/ and so on,
+// and all share the secret. Either way, cluster.json at the top is the clients' configuration. It is written last, so a directory
+// without it gets new configuration files.
+
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { createServer, type AddressInfo, type Server } from "node:net";
+import { join } from "node:path";
+
+import { resolveCluster, resolveNode } from "../../../server/config/config.js";
+import { ConfigError } from "../../../server/config/error.js";
+import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
+import { DEFAULT_ENGINE } from "../../../server/config/settings.js";
+import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../server/config/settings.js";
+import { readConfigFile } from "../../../server/config/sources.js";
+import { nodeDisk } from "../../../storage/index.js";
+import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
+
+export const HOST = "127.0.0.1";
+/** The file with the cluster's secret, generated at the first start. The configurations of nodes and clients point to it. */
+export const SECRET_FILE = "secret";
+const OWN_FILES = /^(cluster\.json|secret|g\d|node-\d+(\.json|\.log)?)$/;
+/** A node's HTTP port is its RPC port plus this offset. */
+export const HTTP_OFFSET = 1000;
+export const CLOSE_TIMEOUT_MS = 5000;
+
+/** The flags of `kvraft cluster`. Those that are undefined follow the previous run. */
+export interface ClusterFlags {
+  readonly dataDir: string;
+  readonly size: number;
+  readonly shardGroups: number | undefined;
+  readonly port: number;
+  readonly etcdPort: number | undefined;
+  readonly engine: EngineName | undefined;
+  readonly logLevel: LogLevel;
+}
+
+export interface Planned extends NodeAddress {
+  readonly httpPort: number;
+  readonly etcdPort?: number;
+}
+
+/** One cluster. */
+export interface Plan {
+  /** The cluster's name as a group of a sharded store, or undefined if it is a plain cluster. */
+  readonly group: string | undefined;
+  readonly directory: string;
+  readonly nodes: readonly Planned[];
+  readonly engine: EngineName;
+}
+
+export const nodeFile = (directory: string, id: number): string => join(directory, `node-${id}.json`);
+const directoryOf = (dataDir: string, group: string | undefined): string =>
+  group === undefined ? dataDir : join(dataDir, group);
+const groupName = (index: number): string => `g${index + 1}`;
+
+/** Creates or updates the data directory, and returns its clusters. The first one is for clients. @throws ConfigError */
+export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Plan[]> {
+  const { dataDir, etcdPort, logLevel, size } = flags;
+  const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
+  const groups = groupsOf(flags, isNew);
+  await makeDirectories(dataDir, groups);
+  const wanted = groups.map((group, i) => (isNew ? makePlan(flags, group, i) : readPlan(flags, group)));
+  const nodes = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
+  const plans = wanted.map((plan, i) => ({ ...plan, nodes: nodes.slice(i * size, (i + 1) * size) }));
+  for (const plan of plans) writePlan(plan, logLevel);
+  const first = plans[0] as Plan;
+  if (first.group !== undefined)
+    writeJson(join(dataDir, CLUSTER_FILE), { nodes: addressesOf(first), secretFile: SECRET_FILE });
+  return plans;
+}
+
+/** Returns the `group` of each cluster. @throws ConfigError if the flags contradict the directory or each other. */
+function groupsOf({ dataDir, shardGroups, etcdPort }: ClusterFlags, isNew: boolean): (string | undefined)[] {
+  // A restored directory has the nodes' data, but no configuration yet.
+  const mark = isNew ? "node-1" : CLUSTER_FILE;
+  let count = 0;
+  while (existsSync(join(dataDir, groupName(count), mark))) count++;
+  if (count === 0 && !existsSync(join(dataDir, mark))) count = shardGroups ?? 0;
+  if (shardGroups !== undefined && shardGroups !== count) {
+    const found = count === 0 ? "a cluster that is not sharded" : `a store with --shard-groups ${count}`;
+    const message = `${dataDir} holds ${found}; leave out --shard-groups to resume it, or use another --data-dir`;
+    throw new ConfigError("shardGroups", message);
+  }
+  if (count === 0) return [undefined];
+  if (etcdPort !== undefined) {
+    const why = "etcd's API needs one revision for all keys, and each shard has its own";
+    throw new ConfigError("etcdPort", `--etcd-port does not work with a sharded store: ${why}`);
+  }
+  return Array.from({ length: count }, (_, i) => groupName(i));
+}
+
+async function makeDirectories(dataDir: string, groups: readonly (string | undefined)[]): Promise<void> {
+  try {
+    // The user may have named a directory with other contents, which must stay readable. Only our own is made private.
+    await nodeDisk.makeDirectory(dataDir, holdsOnly(OWN_FILES, dataDir));
+    keepSecret(join(dataDir, SECRET_FILE));
+    for (const group of groups) {
+      const directory = directoryOf(dataDir, group);
+      if (group !== undefined) await nodeDisk.makeDirectory(directory, holdsOnly(OWN_FILES, directory));
+    }
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); choose another one`);
+  }
+}
+
+/** Reads the previous run's ports and engine, so that nodes and clients find each other again. */
+function readPlan({ dataDir, size, engine: wanted }: ClusterFlags, group: string | undefined): Plan {
+  const directory = directoryOf(dataDir, group);
+  const file = join(directory, CLUSTER_FILE);
+  let nodes: Planned[];
+  let engine: EngineName = DEFAULT_ENGINE;
+  try {
+    nodes = resolveCluster(readConfigFile(file)).nodes.map((node) => {
+      const name = nodeFile(directory, node.id);
+      const { http, etcd, engine: found } = resolveNode(readConfigFile(name));
+      engine = found;
+      if (http === undefined) throw new ConfigError("httpPort", `${name} has no httpPort`);
+      return { ...node, httpPort: http.port, ...(etcd && { etcdPort: etcd.port }) };
+    });
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error;
+    const message = `${dataDir} holds an incomplete cluster: ${error.message}; fix that file, or use another --data-dir`;
+    throw new ConfigError(error.field, message);
+  }
+  if (nodes.length !== size) {
+    const what = group === undefined ? "a cluster" : "groups";
+    const message = `${dataDir} holds ${what} of ${nodes.length} nodes, not ${size}; give --size ${nodes.length}`;
+    throw new ConfigError("size", `${message}, or another --data-dir`);
+  }
+  if (wanted !== undefined && wanted !== engine) {
+    const message = `${dataDir} holds a cluster with the engine ${engine}, not ${wanted}; use another --data-dir`;
+    throw new ConfigError("engine", message);
+  }
+  return { group, directory, nodes, engine };
+}
+
+const addressesOf = ({ nodes }: Plan): NodeAddress[] => nodes.map(({ id, host, port }) => ({ id, host, port }));
+const writeJson = (file: string, value: object): void => writePrivately(file, `${JSON.stringify(value, null, 2)}\n`);
+
+function writePlan(plan: Plan, logLevel: LogLevel): void {
+  const { group, directory, engine } = plan;
+  const nodes = addressesOf(plan);
+  // Paths in a configuration file are relative to that file.
+  const secretFile = group === undefined ? SECRET_FILE : `../${SECRET_FILE}`;
+  for (const { id, httpPort, etcdPort } of plan.nodes) {
+    const settings = {
+      engine,
+      httpPort,
+      ...(etcdPort !== undefined && { etcdPort }),
+      closeTimeout: CLOSE_TIMEOUT_MS,
+      logLevel,
+    };
+    const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
+    writeJson(nodeFile(directory, id), config);
+  }
+  writeJson(join(directory, CLUSTER_FILE), { nodes, secretFile });
+}
+
+function makePlan(flags: ClusterFlags, group: string | undefined, index: number): Plan {
+  const { dataDir, size, port: first, engine = DEFAULT_ENGINE } = flags;
+  const nodes = Array.from({ length: size }, (_, i) => {
+    const port = first === 0 ? 0 : first + index * size + i;
+    return { id: i + 1, host: HOST, port, httpPort: first === 0 ? 0 : port + HTTP_OFFSET };
+  });
+  return { group, directory: directoryOf(dataDir, group), nodes, engine };
+}
+
+/** Unlike the other ports, these may change from run to run, because no data refer to them. Port 0 keeps earlier ones. */
+function withEtcdPorts(plan: readonly Planned[], first: number | undefined): readonly Planned[] {
+  if (first === undefined) return plan;
+  const taken = plan.flatMap(({ port, httpPort }) => [port, httpPort]);
+  const clash = first === 0 ? undefined : taken.find((port) => port >= first && port < first + plan.length);
+  if (clash !== undefined) {
+    const message = `--etcd-port ${first}: a node already uses port ${clash}; choose another one, such as 2379`;
+    throw new ConfigError("etcdPort", message);
+  }
+  return plan.map((node, i) => ({ ...node, etcdPort: first === 0 ? (node.etcdPort ?? 0) : first + i }));
+}
+
+/**
+ * Binds every port once, to report a port in use before any node starts, and to replace port 0 with a free one. All ports are
+ * held at the same time, so that they are distinct.
+ */
+async function probe(plan: readonly Planned[]): Promise<Planned[]> {
+  const servers: Server[] = [];
+  const hold = async (wanted: number): Promise<number> => {
+    const server = createServer();
+    servers.push(server);
+    await once(server.listen(wanted, HOST), "listening");
+    return (server.address() as AddressInfo).port;
+  };
+  try {
+    const found: Planned[] = [];
+    for (const node of plan) found.push({ ...node, port: await hold(node.port), httpPort: await hold(node.httpPort) });
+    for (const [i, { etcdPort }] of plan.entries()) {
+      if (etcdPort !== undefined) found[i] = { ...(found[i] as Planned), etcdPort: await hold(etcdPort) };
+    }
+    return found;
+  } catch (error) {
+    const { port, code } = error as NodeJS.ErrnoException & { port?: number };
+    if (plan.some(({ etcdPort }) => etcdPort === port)) {
+      const message = `port ${port} cannot be used (${code}): etcd or another cluster may be running`;
+      throw new ConfigError("etcdPort", `${message}. Choose a different --etcd-port`);
+    }
+    throw new ConfigError(
+      "port",
+      `port ${port} cannot be used (${code}): another cluster may be running. Choose a different --data-dir and --port`,
+    );
+  } finally {
+    await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
+  }
+}

@@ -1,0 +1,97 @@
+import type { Command } from "commander";
+
+import { nonEmpty, setting, withDeprecatedNames } from "../../../runtime/index.js";
+import { resolveNode, type ResolvedNode } from "../../../server/config/config.js";
+import { nodeSettings, type NodeConfig } from "../../../server/config/settings.js";
+import { combine, readConfigFile, unknownVariables } from "../../../server/config/sources.js";
+import type { KvNode } from "../../../server/node.js";
+import { startNode } from "../../../server/start.js";
+import type { Logger } from "../../../transport/index.js";
+import { addCommand, readFlags, warn, type Texts } from "../command.js";
+import { jsonLogger } from "../json-logger.js";
+import { Exit, type Outside } from "../outside.js";
+import { onStop } from "../signals.js";
+
+/** The IPC message that `serve` sends to its parent process once it is listening. */
+export interface ReadyMessage {
+  readonly type: "ready";
+  readonly id: number;
+  readonly address: string;
+  readonly http: string | null;
+  /** The advertised URL of etcd's API, if the node serves it. */
+  readonly etcd?: string;
+}
+
+/** After `closeTimeout`, the disk gets `DISK_MS` to finish, and the process is forced to exit after `GRACE_MS`. */
+const DISK_MS = 1500;
+const GRACE_MS = 2000;
+
+const nodeFlags = withDeprecatedNames(nodeSettings);
+const ownFlags = {
+  config: setting(
+    nonEmpty,
+    undefined,
+    "<file>",
+    "configuration file (JSON with comments); KVRAFT_* variables override it, flags override both",
+  ),
+};
+
+export function serveCommand(program: Command, outside: Outside): void {
+  const description = "run one node of a cluster, until SIGTERM or SIGINT";
+  const flags = { ...ownFlags, ...nodeFlags };
+  addCommand(program, outside, { usage: "serve", description, flags }, (texts) => serve(texts, outside));
+}
+
+async function serve(texts: Texts, outside: Outside): Promise<number> {
+  const { environment } = outside;
+  const path = readFlags(ownFlags, texts).config ?? (environment["KVRAFT_CONFIG"] || undefined);
+  const file = path === undefined ? {} : readConfigFile(path);
+  const unknown = unknownVariables(environment);
+  const configure = (): [Partial<NodeConfig>, ResolvedNode] => {
+    try {
+      const given = combine(nodeSettings, { file, environment, flags: texts });
+      return [given, resolveNode(given)];
+    } catch (error) {
+      // A misspelt variable is the likely cause of a missing setting, and there is no logger yet.
+      for (const { meant, message } of unknown) if (meant !== undefined) warn(outside, message);
+      throw error;
+    }
+  };
+  const [config, { myid, logLevel, closeTimeout }] = configure();
+  const logger = jsonLogger(logLevel, { node: myid }, outside.err);
+  for (const { variable, message } of unknown) logger.warn({ variable }, message);
+  // The cast is safe, because `resolveNode` has checked that the required settings are present.
+  const node = await startNode({ ...(config as NodeConfig), logger });
+  announce(node, texts["json"] !== undefined, outside);
+  return untilStopped(node, closeTimeout, logger);
+}
+
+function announce(node: KvNode, json: boolean, outside: Outside): void {
+  const { id, address, http, etcd } = node.status();
+  const message: ReadyMessage = { type: "ready", id, address, http, ...(etcd && { etcd: etcd.url }) };
+  const where = (http === null ? "" : `, http://${http}`) + (etcd === undefined ? "" : `, etcd's API at ${etcd.url}`);
+  outside.out(json ? `${JSON.stringify(message)}\n` : `node ${id} listens on ${address}${where}\n`);
+  // The parent may have disconnected during the start.
+  if (process.connected) process.send?.(message);
+}
+
+/** Waits for a signal, a failure or the removal of the node, and closes the node. Returns the exit code. */
+async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger): Promise<number> {
+  const exitCode = await new Promise<number>((resolve) => {
+    onStop((why) => {
+      logger.info({ why }, "stopping; a second signal exits immediately");
+      resolve(Exit.ok);
+    });
+    // A node that has lost a group is of little use, so exit. A restart recovers whatever is recoverable.
+    node.on("error", () => resolve(Exit.node));
+    node.on("removed", () => resolve(Exit.removed));
+  });
+  // This timer is never cleared, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
+  setTimeout(() => {
+    logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
+    process.exit(Exit.node);
+  }, closeTimeoutMs + GRACE_MS).unref();
+  await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS });
+  if (process.connected) process.disconnect();
+  return exitCode;
+}

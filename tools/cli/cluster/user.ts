@@ -1,0 +1,113 @@
+import type { Command } from "commander";
+
+import {
+  InvalidArgumentError,
+  listOf,
+  nonEmpty,
+  oneOf,
+  setting,
+  boolean,
+  type Setting,
+} from "../../../runtime/index.js";
+import type { UserSettings } from "../../../server/client/cluster-users.js";
+import type { UserRecord } from "../../../server/users/users.js";
+import { readFlags, warn, type Texts } from "../command.js";
+import { addActions, type CommandResult, type ClientContext } from "../options.js";
+import type { Outside } from "../outside.js";
+import { table } from "../table.js";
+
+const prefixes = listOf(nonEmpty, "prefixes of keys");
+/** Only blanks after a comma are dropped. A blank at the end belongs to its prefix, and dropping it would grant more. */
+const prefixFlag = (help: string): Setting<readonly string[], undefined> =>
+  Object.assign(setting(prefixes, undefined, "<prefixes>", help), {
+    fromText: (text: string) => text.split(/,\s*/).filter((prefix) => prefix !== ""),
+  });
+const role = oneOf(["client", "operator"]);
+
+const userFlags = {
+  all: setting(boolean, false, "", "let the user read and write every key"),
+  read: prefixFlag("key prefixes the user may read, such as app/,config/"),
+  write: prefixFlag("key prefixes the user may write"),
+  role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
+  newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
+};
+
+const SECRET_NOTICE =
+  "this is the user's secret; it cannot be shown again. Save it in a file, and pass that as secretFile\n";
+
+type Action = (context: ClientContext, name: string, texts: Texts, outside: Outside) => Promise<CommandResult>;
+
+const actions: Readonly<Record<string, Action>> = { add, list, remove };
+
+/** Adds `kvraft user` with its actions add, list and remove. */
+export function userCommand(program: Command, outside: Outside): void {
+  addActions(program, outside, outside.err)(
+    "user <add|list|remove> [name]",
+    "manage the cluster's users; add prints the secret of a new user",
+    async (context, [action = "", name = ""], texts) => {
+      if (action !== "list") await warnIfOneGroup(context, outside);
+      return (actions[action] as Action)(context, name, texts, outside);
+    },
+    userFlags,
+    async ([typed = "", name]) => {
+      const action = typed.toLowerCase();
+      if (!Object.hasOwn(actions, action))
+        throw new InvalidArgumentError(`user: unknown action "${typed}"; use add, list or remove`);
+      if (name === undefined && action !== "list")
+        throw new InvalidArgumentError(`user ${action}: the user name is missing`);
+      return [action, name ?? ""];
+    },
+  );
+}
+
+/** Only the cluster with the shard map passes a change on to the others. Elsewhere a removed user would keep most of its access. */
+async function warnIfOneGroup({ client, limits }: ClientContext, outside: Outside): Promise<void> {
+  const { status } = await client.users.read(limits.timeoutMs);
+  const parts = Object.values(status.groups).flatMap(({ sharding }) => sharding ?? []);
+  if (parts.length === 0 || parts.some(({ hasMap }) => hasMap)) return;
+  const advice = "to change all groups, connect to the cluster with the shard map";
+  warn(outside, `this changes only group ${parts[0]?.name} of a sharded store; ${advice}`);
+}
+
+async function add(
+  { client, limits }: ClientContext,
+  name: string,
+  texts: Texts,
+  { err }: Outside,
+): Promise<CommandResult> {
+  const { all, read, write, ...flags } = readFlags(userFlags, texts);
+  const rights = { read: all ? [""] : read, write: all ? [""] : write };
+  const given = Object.entries({ ...flags, ...rights }).filter(([, value]) => value !== undefined);
+  const isKnown = (await client.users.list(limits)).some((user) => user.name === name);
+  if (!isKnown && !all && read === undefined && write === undefined) {
+    throw new InvalidArgumentError(`user ${name} needs permissions; pass --all, or --read and --write with prefixes`);
+  }
+  const secret = await client.users.set(name, Object.fromEntries(given) as UserSettings, limits);
+  if (secret === null)
+    return { json: { name, secret }, text: isKnown ? `user ${name} is changed` : `user ${name} is added` };
+  if (texts["json"] === undefined) err(SECRET_NOTICE);
+  return { json: { name, secret }, text: secret, isExact: true };
+}
+
+async function remove({ client, limits }: ClientContext, name: string): Promise<CommandResult> {
+  await client.users.remove(name, limits);
+  return { json: { name, removed: true }, text: `user ${name} is removed` };
+}
+
+async function list({ client, limits }: ClientContext): Promise<CommandResult> {
+  const users = await client.users.list(limits);
+  const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
+  const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
+  return { json, text: table([["name", "role", "authentication", "reads", "writes"], ...rows]) };
+}
+
+function authMethodOf({ name, verifier }: UserRecord): string {
+  if (verifier !== null) return "its secret";
+  return name === "default" ? "any unnamed credential" : "its certificate";
+}
+
+const keys = (given: readonly string[]): string =>
+  given.includes("") ? "all keys" : given.map(quoted).join(", ") || "nothing";
+
+/** Quotes a prefix that could be mistaken for several, or for the words of the table. */
+const quoted = (prefix: string): string => (/[\s,"\\\p{Cc}]|^nothing$/u.test(prefix) ? JSON.stringify(prefix) : prefix);

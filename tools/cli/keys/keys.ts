@@ -1,0 +1,209 @@
+import type { Command } from "commander";
+
+import { CrossFolderError, type Change, type Entry } from "../../../kvraft/internal.js";
+import { InvalidArgumentError, TimeoutError, setting, integer, boolean } from "../../../runtime/index.js";
+import { decodeText } from "../../../server/config/typed-files.js";
+import { addCommand, readFlags, type Texts } from "../command.js";
+import { addActions, blame, clientFlags, withClient, type CommandResult, type ClientContext } from "../options.js";
+import { Exit, type Outside } from "../outside.js";
+import { onLeave } from "../signals.js";
+import { checkArguments } from "../value.js";
+import { visible } from "../visible.js";
+import { cellOf, fieldOf, rowsOf } from "./cells.js";
+import { parseTransaction, type Parsed } from "./txn.js";
+
+/** The keys that `list` reads with one call. --timeout applies to each call, so that it does not limit the size of a list. */
+const PAGE_KEYS = 10_000;
+
+const listFlags = {
+  limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print (default: all)"),
+  keysOnly: setting(boolean, false, "", "omit the values"),
+};
+
+const watchFlags = {
+  from: setting(integer(1), undefined, "<revision>", "start at this revision (default: the next change)"),
+};
+
+const TXN_FOOTER = `
+Each line is a comparison or an operation. Put strings with spaces in double quotes, as in JSON.
+  if      value KEY =|!= VALUE, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
+  then    put KEY VALUE [ttl DURATION], append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
+  else    the same operations as "then"; they run if any comparison fails
+A VALUE is TEXT, or bytes: hex ff0001, base64 /wAB. A line that begins with # is a comment.
+
+  kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold yes' 'else get stock'
+
+Without arguments the lines are read from standard input. The exit code is 1 if a comparison failed.
+`;
+
+/** Adds the commands that work on several keys: list, watch and txn. */
+export function keyCommands(program: Command, outside: Outside): void {
+  const add = addActions(program, outside, outside.err);
+  const checked = (args: readonly string[]): Promise<readonly string[]> => {
+    checkArguments(args);
+    return Promise.resolve(args);
+  };
+
+  const list = async (
+    context: ClientContext,
+    [prefix = ""]: readonly string[],
+    texts: Texts,
+  ): Promise<CommandResult> => {
+    const { limit = Infinity, keysOnly } = readFlags(listFlags, texts);
+    const { entries, revision, more } = await listPages(context, prefix, limit, keysOnly).catch((error: unknown) => {
+      if (!(error instanceof CrossFolderError)) throw error;
+      return scanShards(context, prefix, limit, keysOnly).catch(blame("list"));
+    });
+    const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
+    if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
+    const rows = texts["json"] ? [] : entries.map(({ key, value }) => (keysOnly ? [key] : [key, value]));
+    return { json, text: rowsOf(rows, outside.isTerminal) };
+  };
+  add("list|ls [prefix]", "print the keys with this prefix, and their values", list, listFlags, checked);
+
+  addCommand(
+    program,
+    outside,
+    {
+      usage: "watch [prefix]",
+      description: "print each change to keys with this prefix, until Ctrl-C",
+      flags: { ...watchFlags, ...clientFlags },
+    },
+    async (texts, args) => {
+      const [prefix = ""] = await checked(args);
+      const { from } = readFlags(watchFlags, texts);
+      return withClient(texts, outside, (reached) =>
+        watch(reached, prefix, from, texts["json"] !== undefined, outside),
+      );
+    },
+  );
+
+  const transact = async (
+    { client, limits }: ClientContext,
+    { comparisons, steps, otherwise }: Parsed,
+  ): Promise<CommandResult> => {
+    const { ok, revision, results } = await client.clerk
+      .compare(comparisons, steps, otherwise, limits)
+      .catch(blame("txn"));
+    const done = ok ? steps : otherwise;
+    const json = results.map((result) => (typeof result === "object" && result !== null ? jsonOf(result) : result));
+    const read = results.flatMap((result, i) => {
+      const [what, key] = done[i] ?? [];
+      if (what !== "get") return [];
+      return [[key, (result as Entry | null)?.value ?? null]];
+    });
+    const head = ok ? `ok, revision ${revision}` : `no: a comparison does not hold at revision ${revision}`;
+    return {
+      json: { ok, revision, results: json },
+      text: [head, ...(read.length > 0 ? [rowsOf(read, outside.isTerminal)] : [])].join("\n"),
+      isNo: !ok,
+    };
+  };
+  addActions(program, outside, outside.out)(
+    "txn [line...]",
+    "run an atomic transaction: compare keys, then read and write",
+    transact,
+    {},
+    async (args) => {
+      if (args.length > 0) return parseTransaction(await checked(args));
+      const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
+      const bad = lines.findIndex((line) => line.includes("\uFFFD"));
+      if (bad >= 0)
+        throw new InvalidArgumentError(`line ${bad + 1} of standard input is not UTF-8 text; save it as UTF-8`);
+      return parseTransaction(lines);
+    },
+    TXN_FOOTER,
+  );
+}
+
+interface Listing {
+  readonly entries: readonly Entry[];
+  /** Null if the keys come from several shards, which have no common revision. */
+  readonly revision: number | null;
+  readonly more: boolean;
+}
+
+async function listPages(
+  { client, limits }: ClientContext,
+  prefix: string,
+  limit: number,
+  keysOnly: boolean,
+): Promise<Listing> {
+  const entries: Entry[] = [];
+  let [revision, more] = [0, true];
+  while (more && entries.length < limit) {
+    const page = await client.clerk.list(prefix, {
+      ...limits,
+      keysOnly,
+      limit: Math.min(limit - entries.length, PAGE_KEYS),
+      ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
+    });
+    entries.push(...page.entries);
+    ({ revision, more } = page);
+  }
+  return { entries, revision, more };
+}
+
+/** Lists a prefix that spans the folders of a sharded store. One key beyond the limit shows whether there are more. */
+async function scanShards(
+  { client, limits }: ClientContext,
+  prefix: string,
+  limit: number,
+  keysOnly: boolean,
+): Promise<Listing> {
+  const entries: Entry[] = [];
+  const options = { ...limits, keysOnly, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
+  for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
+  return { entries: entries.slice(0, limit), revision: null, more: entries.length > limit };
+}
+
+async function watch(
+  { client, limits }: ClientContext,
+  prefix: string,
+  from: number | undefined,
+  json: boolean,
+  { out }: Outside,
+): Promise<number> {
+  const stop = new AbortController();
+  const leave = onLeave(() => stop.abort());
+  // A watch waits through outages without limit, so a read beside it finds out whether the cluster serves at all.
+  let failure: unknown;
+  const probe = client.clerk.list(prefix, { ...limits, signal: stop.signal, limit: 1, keysOnly: true });
+  probe.catch(blame("watch")).catch((error: unknown) => {
+    if (!(error instanceof TimeoutError)) return;
+    failure = error;
+    stop.abort();
+  });
+  try {
+    for await (const { revision, changes } of client.clerk.watch(prefix, {
+      signal: stop.signal,
+      ...(from !== undefined && { from }),
+    })) {
+      const lines = json
+        ? [JSON.stringify({ revision, changes: changes.map(changeOf) })]
+        : changes.map((change) => [revision, ...wordsOf(change)].join("\t"));
+      out(visible(`${lines.join("\n")}\n`));
+    }
+  } catch (error) {
+    if (!stop.signal.aborted) throw error;
+  } finally {
+    leave();
+    stop.abort();
+  }
+  if (failure !== undefined) throw failure;
+  return Exit.ok;
+}
+
+const wordsOf = (change: Change): string[] =>
+  change.type === "put"
+    ? ["put", cellOf(change.entry.key), cellOf(change.entry.value)]
+    : ["delete", cellOf(change.key)];
+
+const changeOf = (change: Change): object =>
+  change.type === "put" ? { type: "put", ...jsonOf(change.entry) } : change;
+
+/** Converts an entry for JSON output. A binary value goes into the field `base64` instead of `value`. */
+function jsonOf({ key, value, ...numbers }: Entry, keysOnly = false): object {
+  if (keysOnly) return { key, ...numbers };
+  return { key, ...fieldOf(value), ...numbers };
+}

@@ -1,0 +1,129 @@
+import type { Command } from "commander";
+
+import { MAX_TTL_MS } from "../../../kvraft/commands.js";
+import type { Value } from "../../../kvraft/internal.js";
+import { InvalidArgumentError, readText, setting, integer, boolean, TimeoutError } from "../../../runtime/index.js";
+import { readFlags, type Texts } from "../command.js";
+import { addActions, blame, type CommandResult, type ClientContext } from "../options.js";
+import type { Outside } from "../outside.js";
+import { checkArguments, readValue, textFlags, valueFlags, valueOf } from "../value.js";
+import { cellOf, fieldOf } from "./cells.js";
+
+const casFlags = {
+  byVersion: setting(boolean, false, "", "treat <expected> as the key's version; 0 means that the key is absent"),
+};
+
+const putFlags = {
+  ttl: setting(integer(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
+  ...valueFlags,
+};
+
+const deleteFlags = {
+  prefix: setting(boolean, false, "", "delete all keys with the prefix <key>"),
+};
+
+/** Adds the commands that work on one key: get, put, append, del and cas. */
+export function storeCommands(program: Command, outside: Outside): void {
+  const add = addActions(program, outside, outside.err);
+  const checked = async (args: readonly string[]): Promise<readonly string[]> => {
+    checkArguments(args);
+    return args;
+  };
+  const withValue = async (args: readonly string[], texts: Texts): Promise<[key: string, value: Value]> => {
+    const [key = "", value] = await checked(args);
+    return [key, await readValue(value, texts, outside)];
+  };
+  const withText = async (args: readonly string[], texts: Texts): Promise<[key: string, text: string]> => {
+    const [key, value] = await withValue(args, texts);
+    if (typeof value === "string") return [key, value];
+    throw new InvalidArgumentError("the value is not UTF-8 text, and only text can be appended; store bytes with put");
+  };
+  const withExpected = async (args: readonly string[], texts: Texts): Promise<Swap> => {
+    const [key = "", given = "", value] = await checked(args);
+    const { byVersion } = readFlags(casFlags, texts);
+    const expected = byVersion ? readText(integer(), given, "<expected>") : valueOf(given, texts, "<expected>");
+    return [key, expected, await readValue(value, texts, outside)];
+  };
+  const put = async (
+    { client, limits }: ClientContext,
+    [key, value]: [string, Value],
+    texts: Texts,
+  ): Promise<CommandResult> => {
+    const { ttl } = readFlags(putFlags, texts);
+    await client.clerk.put(key, value, { ...limits, ...(ttl !== undefined && { ttlMs: ttl }) });
+    return { json: { key, ok: true }, text: "ok" };
+  };
+  const append = async ({ client, limits }: ClientContext, [key, text]: [string, string]): Promise<CommandResult> => {
+    await client.clerk.append(key, text, limits);
+    return { json: { key, ok: true }, text: "ok" };
+  };
+  const get = async (
+    { client, limits }: ClientContext,
+    [key = ""]: readonly string[],
+    texts: Texts,
+  ): Promise<CommandResult> => {
+    const found = await client.clerk.entry(key, limits).catch(blame("get"));
+    if (found === null) return { json: { key, value: null, version: 0 }, text: `no key "${key}"`, isNo: true };
+    const { value, version } = found;
+    const json = { key, ...fieldOf(value), version };
+    if (typeof value === "string") return { json, text: value, isExact: true };
+    if (outside.isTerminal && !texts["json"])
+      outside.err("the value is bytes, shown in hex; a file or pipe gets them unchanged\n");
+    return { json, text: cellOf(value), bytes: value };
+  };
+  const remove = async (
+    { client, limits }: ClientContext,
+    [key = ""]: readonly string[],
+    texts: Texts,
+  ): Promise<CommandResult> => {
+    if (readFlags(deleteFlags, texts).prefix) {
+      const deleted = await client.clerk.deleteRange(key, limits).catch(blame("del"));
+      const text = deleted === 0 ? `no key begins with "${key}"` : `deleted ${deleted} key${deleted === 1 ? "" : "s"}`;
+      return { json: { prefix: key, deleted }, text, isNo: deleted === 0 };
+    }
+    const existed = await client.clerk.delete(key, limits);
+    return { json: { key, existed }, text: existed ? "deleted" : `no key "${key}"`, isNo: !existed };
+  };
+  add("get <key>", "print the value of a key (byte for byte if the output is a file or pipe)", get, {}, checked);
+  add("put|set <key> [value]", 'set a key; the value "-" is read from standard input', put, putFlags, withValue);
+  add("append <key> [value]", "append to a value, or create the key", append, textFlags, withText);
+  add("del|delete|rm <key>", "delete a key", remove, deleteFlags, checked);
+  const casOwn = { ...casFlags, ...valueFlags };
+  add("cas <key> <expected> [value]", "set a key if it has the expected value", compareAndSet, casOwn, withExpected);
+}
+
+/** The arguments of `cas`. A number is the expected version. */
+type Swap = readonly [key: string, expected: Value | number, value: Value];
+
+const isSame = (a: Value, b: Value): boolean =>
+  typeof a === "string" || typeof b === "string" ? a === b : Buffer.compare(a, b) === 0;
+
+async function compareAndSet(
+  { client: { clerk }, limits }: ClientContext,
+  [key, expected, value]: Swap,
+): Promise<CommandResult> {
+  if (typeof expected === "number") {
+    const { ok, version } = await clerk.putIf(key, value, expected, limits);
+    return {
+      json: { key, ok, version },
+      text: ok ? `ok, version ${version}` : `no: its version is ${version}`,
+      isNo: !ok,
+    };
+  }
+  const deadline = performance.now() + limits.timeoutMs;
+  do {
+    const found = await clerk.entry(key, limits).catch(blame("cas"));
+    if (found === null) {
+      return { json: { key, ok: false, value: null, version: 0 }, text: `no: there is no key "${key}"`, isNo: true };
+    }
+    if (!isSame(found.value, expected)) {
+      const shown = typeof found.value === "string" ? JSON.stringify(found.value) : cellOf(found.value);
+      const json = { key, ok: false, ...fieldOf(found.value), version: found.version };
+      return { json, text: `no: the value is ${shown}`, isNo: true };
+    }
+    const { ok, version } = await clerk.putIf(key, value, found.version, limits);
+    // If the put failed, another client wrote the key in between, perhaps with the same value, so read it again.
+    if (ok) return { json: { key, ok, version }, text: `ok, version ${version}` };
+  } while (performance.now() < deadline);
+  throw new TimeoutError(`cas: other clients kept writing "${key}" for ${limits.timeoutMs} ms; try again`, false);
+}

@@ -1,0 +1,99 @@
+import {
+  describeChange,
+  describeScaleLoads,
+  describeShards,
+  describeViolation,
+  type FaultKind,
+  type Outcome,
+  type Plan,
+} from "../../sweep/index.js";
+import type { Shrunk, Tally, Unreached } from "../../sweep/runner/index.js";
+
+/** Summarizes a plan in one line. */
+export function describePlan(plan: Plan): string {
+  const { engine = "raft", servers, clients, faults, raft, kv, core, members } = plan;
+  const operations = clients.reduce((sum, client) => sum + client.operations.length, 0);
+  const flags = (["preVote", "checkQuorum", "leaseReads"] as const).filter((name) => raft[name]).join(" ");
+  const snapshots = kv.maxRaftState < 0 ? "no snapshots" : `snapshots from ${kv.maxRaftState} bytes`;
+  return [
+    ...describeShards(plan),
+    `${servers} servers${engine === "raft" ? "" : ` of ${engine}`}`,
+    `${clients.length} clients`,
+    `${operations} operations`,
+    ...describeScaleLoads(plan),
+    `heartbeat ${raft.heartbeatMs} ms, election ${raft.electionTimeoutMinMs}-${raft.electionTimeoutMaxMs} ms`,
+    ...(flags === "" ? [] : [flags]),
+    snapshots,
+    `faults: ${describeFaults(faults.map(({ kind }) => kind))}`,
+    ...(members === undefined ? [] : [`${members.first} members at first`, ...members.changes.map(describeChange)]),
+    `then ${core.servers.map((i) => `S${i}`).join(" ")} healed${core.others.map(({ server, fate }) => `, S${server} ${fate}`).join("")}`,
+  ].join("; ");
+}
+
+function describeFaults(kinds: readonly FaultKind[]): string {
+  const counts = new Map<FaultKind, number>();
+  for (const kind of kinds) counts.set(kind, (counts.get(kind) ?? 0) + 1);
+  return [...counts].map(([kind, count]) => (count > 1 ? `${count} ${kind}` : kind)).join(", ") || "none";
+}
+
+/** Formats a failure as one line, with everything needed to reproduce it. */
+export function failureLine({ seed, violation }: Outcome, plan: Plan, code: string): string {
+  const what = violation === null ? "" : describeViolation(violation);
+  return `FAILED seed ${seed} of ${code} [${describePlan(plan)}] ${what} | replay: ${replayCommand(plan)}`;
+}
+
+export function replayCommand({
+  engine = "raft",
+  nodes,
+  seed,
+  shards,
+}: Pick<Plan, "engine" | "nodes" | "seed" | "shards">): string {
+  const mode = nodes ? "--nodes " : shards ? "--shards " : "";
+  return `npx kvraft sweep ${engine === "raft" ? "" : `--engine ${engine} `}${mode}--replay ${seed}`;
+}
+
+/** Returns a line that says that shrinking stopped early, or "" if it finished. `before` is the original plan. */
+export function describeStop({ plan, runs, isDone }: Shrunk, before: Plan, planFile: string): string {
+  if (isDone) return "";
+  const stopped = `stopped after ${runs.toLocaleString("en-US")} runs`;
+  // Do not suggest continuing if nothing shrank, because the same runs would give the same result.
+  if (plan === before) return `${stopped}, in which nothing smaller violated the same invariant\n`;
+  return `${stopped}, before all was tried; to go on from here: npx kvraft sweep --shrink ${planFile}\n`;
+}
+
+/** Summarizes the results of a sweep. */
+export function describeSweep(tally: Tally, seconds: number, warmRate: number): string {
+  const { neverReached, failures, seeds, simulatedMs, operations } = tally;
+  const warm = warmRate > 0 ? ` (${Math.round(warmRate)} in the second half)` : "";
+  return (
+    `${seeds} seeds in ${seconds.toFixed(1)} s, ${Math.round(seeds / seconds)} a second${warm}; ` +
+    `${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${operations} operations\n` +
+    `never reached: ${neverReached.length === 0 ? "nothing" : neverReached.join(", ")}\n` +
+    (failures.length === 0 ? "all invariants held" : `${failures.length} FAILED`)
+  );
+}
+
+/** Returns a line for each kind of fault and each rare state, with how many seeds reached it and how often. */
+export function coverageLines(tally: Tally): string[] {
+  const line = (name: string, label: string, words = ""): string => {
+    const { seeds, times } = tally.reached(name);
+    return `  ${label.padEnd(28)} ${String(seeds).padStart(8)} ${String(times).padStart(10)}${words}`;
+  };
+  return [
+    "faults                            seeds      times",
+    ...tally.faults.map((name) => line(name, name.replace("fault.", "").replace("hook.", "crash at "))),
+    "",
+    "rare states",
+    ...Object.entries(tally.marks).map(([name, words]) => line(name, name, `  ${words}`)),
+  ];
+}
+
+/** Returns a line for each function or branch of the product that no seed has reached. */
+export function codeLines(unreached: readonly Unreached[] | null): string[] {
+  if (unreached === null) return ["", "use at least two workers to list the code that no seed has reached"];
+  return [
+    "",
+    `code that no seed has reached (${unreached.length})`,
+    ...unreached.map(({ file, line, text }) => `  ${`${file}:${line}`.padEnd(36)} ${text}`),
+  ];
+}

@@ -1,0 +1,27 @@
+import { InvalidArgumentError } from "../../../runtime/index.js";
+import { ENGINES, type EngineName } from "../../sweep/index.js";
+
+/**
+ * Parses a list of regression seeds and returns those for `engine`. Each line has the engine (omitted for Raft), the seed, and a
+ * description of the bug that it found. The lines for a sharded sweep begin with "shards". Empty lines and comments after # are ignored.
+ * @throws InvalidArgumentError naming the line
+ */
+export function parseSeedList(text: string, engine: EngineName = "raft", isSharded = false): number[] {
+  const seeds: number[] = [];
+  for (const [i, line] of text.split("\n").entries()) {
+    const whole = line.replace(/#.*/, "").trim();
+    if (whole === "") continue;
+    const all = whole.replace(/^shards\s+/, "");
+    const [name = ""] = all.split(/\s/);
+    const isNamed = name in ENGINES;
+    const words = isNamed ? all.slice(name.length).trim() : all;
+    const [first = ""] = words.split(/\s/);
+    const seed = Number(first);
+    if (!/^\d+$/.test(first) || !Number.isSafeInteger(seed)) {
+      throw new InvalidArgumentError(`line ${i + 1} must begin with an integer seed, not "${first}"`);
+    }
+    if (words === first) throw new InvalidArgumentError(`line ${i + 1}: describe the bug that seed ${seed} found`);
+    if ((isNamed ? name : "raft") === engine && (all !== whole) === isSharded) seeds.push(seed);
+  }
+  return seeds;
+}

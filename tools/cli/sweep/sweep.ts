@@ -1,0 +1,266 @@
+import { execFileSync } from "node:child_process";
+import { existsSync, readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+
+import type { Command } from "commander";
+
+import {
+  InvalidArgumentError,
+  KvraftError,
+  nonEmpty,
+  oneOf,
+  setting,
+  integer,
+  boolean,
+} from "../../../runtime/index.js";
+import type { Resolved } from "../../../runtime/index.js";
+import { decodeText } from "../../../server/config/typed-files.js";
+import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
+import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../../sweep/index.js";
+import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../../sweep/runner/index.js";
+import { addCommand, readFlags } from "../command.js";
+import { Exit, type Outside } from "../outside.js";
+import { keepResults, makeFolder, readPlan, writePage, writePlan } from "./files.js";
+import { codeLines, coverageLines, describePlan, describeStop, describeSweep } from "./format.js";
+import { failureLine, replayCommand } from "./format.js";
+import { checkModes } from "./modes.js";
+import { Progress } from "./progress.js";
+import { parseSeedList } from "./seed-list.js";
+
+const MAX_SEEDS = 1e9;
+const MAX_WORKERS = 256;
+/** A run counts as stuck after this long. A normal one takes milliseconds. */
+const STUCK_MS = 60_000;
+const SEEDS_A_DAY = 1e6;
+
+const sweepFlags = {
+  engine: setting(oneOf(ENGINE_NAMES), "raft", "<name>", "consensus algorithm"),
+  nodes: setting(boolean, false, "", "run whole nodes over simulated connections; takes about four times as long"),
+  shards: setting(boolean, false, "", "run sharded stores whose shards move between groups"),
+  seeds: setting(integer(1, MAX_SEEDS), 1000, "<number>", "number of seeds"),
+  from: setting(integer(0, Number.MAX_SAFE_INTEGER - MAX_SEEDS), 1, "<seed>", "first seed"),
+  today: setting(boolean, false, "", "derive the first seed from today's date (UTC)"),
+  also: setting(
+    nonEmpty,
+    undefined,
+    "<file>",
+    'first run the seeds in this file, one per line: "[shards] [paxos] SEED why"',
+  ),
+  workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
+  seconds: setting(integer(1, 1e6), undefined, "<seconds>", "start no more seeds after this time"),
+  maxFailures: setting(integer(1, 1e6), 10, "<number>", "start no more seeds after this many failures"),
+  checkDeterminism: setting(boolean, false, "", "run each seed twice, once unobserved, and compare"),
+  coverage: setting(
+    boolean,
+    false,
+    "",
+    "print how many seeds reached each fault and each rare state, and which code none has reached",
+  ),
+  dir: setting(
+    nonEmpty,
+    "kvraft-sweep",
+    "<folder>",
+    "output folder for summary.json and each failure's plan and HTML page",
+  ),
+  replay: setting(nonEmpty, undefined, "<seed|file>", "run one seed, or the plan in a file, and print its events"),
+  shrink: setting(nonEmpty, undefined, "<seed|file>", "minimize a failing run and write it as a test"),
+  inspect: setting(nonEmpty, undefined, "<file>", "with --replay or --shrink: write the run as an HTML page"),
+  to: setting(nonEmpty, undefined, "<file>", "with --shrink: file for the test (default: seed-N.test.ts)"),
+  quiet: setting(boolean, false, "", "with --replay: print only the verdict"),
+};
+type SweepFlags = Resolved<typeof sweepFlags> & { readonly json: boolean };
+
+/** Adds `kvraft sweep`, which simulates one cluster per seed and checks the invariants of each run. */
+export function sweepCommand(program: Command, outside: Outside): void {
+  const description = "simulate thousands of clusters with injected faults and check their invariants";
+  const footer =
+    "\nExit codes: 0 all invariants held, 1 one was violated, 2 invalid options, or a file that cannot be read or written";
+  addCommand(program, outside, { usage: "sweep", description, flags: sweepFlags, footer }, async (texts) => {
+    checkModes(texts);
+    const flags = { ...readFlags(sweepFlags, texts), json: texts["json"] !== undefined };
+    const { replay, shrink } = flags;
+    const read = (source: string): Plan => readPlanOf(source, flags, texts["engine"] !== undefined);
+    if (replay !== undefined) return replayOne(read(replay), replay, flags, outside);
+    if (shrink !== undefined) return shrinkOne(read(shrink), flags, outside);
+    return sweepMany(flags, outside);
+  });
+}
+
+async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<number> {
+  const { checkDeterminism, coverage, dir, engine, nodes, shards, json, maxFailures, seeds, workers } = flags;
+  const also = flags.also === undefined ? [] : readSeedList(flags.also, flags);
+  await makeFolder("--dir", dir);
+  const firstSeed = flags.today ? seedOfToday() : flags.from;
+  const code = codeName();
+  const count = seeds + also.length;
+  const progress = new Progress(count, err, process.stderr.isTTY);
+  const stop = new AbortController();
+  const onSignal = (): void => stop.abort();
+  process.once("SIGINT", onSignal);
+  if (!json) {
+    const more = also.length === 0 ? "" : `, and ${also.length} that failed once`;
+    out(`seeds ${firstSeed} to ${firstSeed + seeds - 1}${more}, on ${workers} threads\n`);
+  }
+  function* all(): Generator<number> {
+    yield* also;
+    for (let i = 0; i < seeds; i++) yield firstSeed + i;
+  }
+  try {
+    const { tally, seconds, unreached, warmRate } = await sweep({
+      ...{
+        engine,
+        nodes,
+        shards,
+        checkDeterminism,
+        seeds: all(),
+        count,
+        workers,
+        maxFailures,
+        stuckMs: STUCK_MS,
+        signal: stop.signal,
+        watchesCode: coverage && workers > 1,
+      },
+      seconds: flags.seconds ?? Infinity,
+      onRun: (sums, outcome) => {
+        if (!outcome.ok) {
+          progress.clear();
+          err(`${failureLine(outcome, planOf(outcome.seed, flags), code)}\n`);
+        }
+        progress.update(sums);
+      },
+    });
+    progress.clear();
+    const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond: warmRate };
+    const head = { code, engine, nodes, shards, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
+    const summary = { ...head, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
+    const unwritten = await keepResults(dir, flags, summary, tally.failures, (seed, file) =>
+      err(`seed ${seed}: open ${file} in a browser to see what happened\n`),
+    );
+    if (json) out(`${JSON.stringify(summary)}\n`);
+    else {
+      if (coverage) out(`${[...coverageLines(tally), ...codeLines(unreached)].join("\n")}\n`);
+      const where = unwritten === null ? `summary in ${join(dir, "summary.json")}` : "not all of it could be written";
+      out(`${describeSweep(tally, seconds, warmRate)}; ${where}\n`);
+    }
+    if (unwritten !== null) {
+      err(`kvraft: ${unwritten.message} [${unwritten.code}]\n`);
+      return Exit.usage;
+    }
+    return tally.failures.length === 0 ? Exit.ok : Exit.no;
+  } finally {
+    process.removeListener("SIGINT", onSignal);
+  }
+}
+
+/** Reads a plan, and rejects a file whose engine differs from --engine, because the user has probably picked the wrong file. */
+function readPlanOf(source: string, drawing: Drawing, isGivenEngine: boolean): Plan {
+  const plan = readPlan(source, drawing);
+  const { engine } = drawing;
+  const { engine: own = "raft" } = plan;
+  if (!isGivenEngine || own === engine) return plan;
+  throw new InvalidArgumentError(`--engine ${engine} cannot be used with ${source}, which is a plan for ${own}`);
+}
+
+async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<number> {
+  if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
+  const isSeed = /^\d+$/.test(source);
+  const replay = isSeed ? replayCommand(plan) : `npx kvraft sweep --replay ${source}`;
+  const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await record();
+  async function record(): Promise<Outcome> {
+    const program = await programOf(plan);
+    const recorded = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });
+    if (flags.inspect !== undefined) writeInspector(flags.inspect, recorded.record);
+    if (flags.json || flags.quiet) return recorded.outcome;
+    out(`${describePlan(plan)}\n\n`);
+    for (const line of recordLines(recorded.record)) out(`${line}\n`);
+    out("\n");
+    return recorded.outcome;
+  }
+  if (flags.json) out(`${JSON.stringify(outcome)}\n`);
+  else out(`${verdict(outcome)}\n`);
+  return outcome.ok ? Exit.ok : Exit.no;
+}
+
+async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside): Promise<number> {
+  const { testFile, planFile } = shrinkTargets(before, flags);
+  const shrunk = await shrinkPlan(before, {
+    onSmaller: (plan, runs) => err(`after ${runs} runs: ${describePlan(plan)}\n`),
+  });
+  if (shrunk === null) {
+    out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
+    return Exit.ok;
+  }
+  const { plan, outcome } = shrunk;
+  const name = `seed ${before.seed}, made smaller: ${outcome.violation?.rule}`;
+  writeText(testFile, testOfPlan(plan, name, outcome));
+  writePlan(planFile, plan);
+  if (flags.inspect !== undefined) await writePage(flags.inspect, plan, `npx kvraft sweep --replay ${planFile}`);
+  out(
+    `${verdict(outcome)}\n${shrunk.runs} runs; what is left: ${describePlan(plan)}\n` +
+      `a test for test/tools/sweep/ is in ${testFile}, the plan in ${planFile}\n${describeStop(shrunk, before, planFile)}`,
+  );
+  return Exit.no;
+}
+
+/** Returns the output files of --shrink. It checks that they are writable up front, because shrinking takes minutes. */
+function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile: string; planFile: string } {
+  const testFile = to ?? `seed-${seed}.test.ts`;
+  if (!testFile.endsWith(".ts")) {
+    throw new InvalidArgumentError(`--to ${testFile}: the output is a test, so its name must end in .test.ts or .ts`);
+  }
+  const planFile = `${testFile.replace(/(\.test)?\.ts$/, "")}.json`;
+  checkWritable(to === undefined ? "the test" : "--to", testFile);
+  checkWritable("the plan", planFile);
+  if (inspect === undefined) return { testFile, planFile };
+  if ([testFile, planFile].some((file) => resolve(file) === resolve(inspect))) {
+    throw new InvalidArgumentError(`--inspect ${inspect}: the test and the plan go to ${testFile} and ${planFile}`);
+  }
+  checkWritable("--inspect", inspect);
+  return { testFile, planFile };
+}
+
+function verdict({ seed, violation, hash, events, simulatedMs, operations, unanswered }: Outcome): string {
+  const figures = `${events} events in ${(simulatedMs / 1000).toFixed(1)} simulated s, hash ${hash}`;
+  if (violation === null)
+    return `seed ${seed}: all invariants held; ${operations} operations, ${unanswered} unanswered; ${figures}`;
+  return `seed ${seed} violated "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
+}
+
+function readSeedList(file: string, { engine, shards }: Drawing): number[] {
+  let text: string;
+  try {
+    text = decodeText(readFileSync(file));
+  } catch (cause) {
+    throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
+  }
+  try {
+    return parseSeedList(text, engine, shards);
+  } catch (cause) {
+    throw new KvraftError("INVALID_ARGUMENT", `--also ${file}: ${(cause as Error).message}`, { cause });
+  }
+}
+
+/** Derives the first seed from the date, so that each day has its own million seeds: 2026-11-21 gives 20261121000000. */
+function seedOfToday(): number {
+  return Number(new Date().toISOString().slice(0, 10).replaceAll("-", "")) * SEEDS_A_DAY;
+}
+
+/** Returns the git commit if this code runs from its repository, and otherwise the package's version. */
+function codeName(): string {
+  for (const up of ["../../../", "../../../../"]) {
+    const root = fileURLToPath(new URL(up, import.meta.url));
+    if (!existsSync(join(root, "package.json"))) continue;
+    const { version } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { version: string };
+    if (!existsSync(join(root, ".git"))) return `v${version}`;
+    try {
+      const git = (...words: string[]): string =>
+        execFileSync("git", ["-C", root, ...words], { encoding: "utf8" }).trim();
+      return `${git("rev-parse", "--short", "HEAD")}${git("status", "--porcelain") === "" ? "" : " with changes"}`;
+    } catch {
+      return `v${version}`;
+    }
+  }
+  return "an unknown version";
+}
