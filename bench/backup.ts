@@ -52,7 +52,9 @@ async function measure(): Promise<Finding[]> {
   const { id } = await nodes.until(client, isLeader);
   const pids = [nodes.process(id).pid as number, process.pid];
   const before = pids.map(residentOf);
-  let [peaks, read, seconds] = [before, 0, 0];
+  let peaks = before;
+  let read = 0;
+  let seconds = 0;
   const backUp = async (): Promise<void> => {
     const begun = performance.now();
     for await (const part of readParts(client.backup())) {

@@ -93,7 +93,10 @@ async function run(engine: EngineName): Promise<boolean> {
   const count = Number(options.items);
   await using nodes = await Nodes.prepare(fileURLToPath(import.meta.url), options.dir, IDS.length, (myid, cluster) => {
     const config: PaxosConfig = {
-      ...{ nodes: cluster.addresses, myid, dataDir: cluster.root, timeout: 1000 },
+      nodes: cluster.addresses,
+      myid,
+      dataDir: cluster.root,
+      timeout: 1000,
       enableDataPersistence: !options.memory,
     };
     return ["--node", JSON.stringify(config), "--engine", engine];

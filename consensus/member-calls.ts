@@ -83,7 +83,8 @@ export class MemberCalls {
   }
 
   #publish(): void {
-    const [before, now] = [this.#view, this.view()];
+    const before = this.#view;
+    const now = this.view();
     this.#view = now;
     const hasSameLists = isSameList(before.latest, now.latest) && isSameList(before.committed, now.committed);
     if (hasSameLists && before.isChanging === now.isChanging && before.isRemoved === now.isRemoved) return;

@@ -73,9 +73,15 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     const { commitIndex, term } = server.raft.status();
     const { leader } = replica;
     return {
-      ...{ header: replica.header(), version: ETCD_VERSION, errors, leader: leader === null ? 0 : memberIdOf(leader) },
-      ...{ dbSize: bytes + historyBytes, dbSizeInUse: bytes + historyBytes },
-      ...{ raftIndex: commitIndex, raftTerm: term, raftAppliedIndex: lastApplied },
+      header: replica.header(),
+      version: ETCD_VERSION,
+      errors,
+      leader: leader === null ? 0 : memberIdOf(leader),
+      dbSize: bytes + historyBytes,
+      dbSizeInUse: bytes + historyBytes,
+      raftIndex: commitIndex,
+      raftTerm: term,
+      raftAppliedIndex: lastApplied,
       isLearner: (await host.members()).some(({ id, isVoter }) => id === host.id && !isVoter),
     };
   };

@@ -22,9 +22,19 @@ const CLEANUP_ATTEMPTS = 10;
 
 const NO_KEY = { key: "", rangeEnd: "", prevKv: false } as const;
 const RANGE: M.RangeRequest = {
-  ...{ key: "", rangeEnd: "", limit: 1, revision: 0, sortOrder: SortOrder.ascend, sortTarget: SortTarget.created },
-  ...{ serializable: true, keysOnly: false, countOnly: false },
-  ...{ minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 },
+  key: "",
+  rangeEnd: "",
+  limit: 1,
+  revision: 0,
+  sortOrder: SortOrder.ascend,
+  sortTarget: SortTarget.created,
+  serializable: true,
+  keysOnly: false,
+  countOnly: false,
+  minModRevision: 0,
+  maxModRevision: 0,
+  minCreateRevision: 0,
+  maxCreateRevision: 0,
 };
 const PUT: M.PutRequest = { key: "", value: "", lease: 0, prevKv: false, ignoreValue: false, ignoreLease: false };
 const NO_OP: M.RequestOp = { requestRange: null, requestPut: null, requestDeleteRange: null, requestTxn: null };
@@ -147,7 +157,8 @@ class Queues {
     const queue = queueOf(request.name);
     for (const right of ["read", "write"] as const) call.rights.check(right, queue.key, queue.rangeEnd);
     const lease = await this.leaseFor(request, call);
-    const [key, value] = [`${queue.key}${lease.toString(16)}`, request.value];
+    const key = `${queue.key}${lease.toString(16)}`;
+    const value = request.value;
     // Unlike etcd, a second call writes the key again. The cleanup of a cancelled first call then leaves the key alone, and so cannot
     // delete a lock that the second call has acquired.
     const { header: joined, prevKv } = await this.#kv.put({ ...PUT, key, value, lease, prevKv: true }, call);

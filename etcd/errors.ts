@@ -3,9 +3,20 @@ import { Failure } from "../kvraft/internal.js";
 
 /** gRPC's status codes. */
 export const Status = {
-  ...{ ok: 0, cancelled: 1, unknown: 2, invalidArgument: 3, deadlineExceeded: 4, notFound: 5, permissionDenied: 7 },
-  ...{ resourceExhausted: 8, failedPrecondition: 9, outOfRange: 11, unimplemented: 12, internal: 13 },
-  ...{ unavailable: 14, unauthenticated: 16 },
+  ok: 0,
+  cancelled: 1,
+  unknown: 2,
+  invalidArgument: 3,
+  deadlineExceeded: 4,
+  notFound: 5,
+  permissionDenied: 7,
+  resourceExhausted: 8,
+  failedPrecondition: 9,
+  outOfRange: 11,
+  unimplemented: 12,
+  internal: 13,
+  unavailable: 14,
+  unauthenticated: 16,
 } as const;
 
 /** An error that is sent to an etcd client, with this gRPC status and message. Code `ETCD`. */

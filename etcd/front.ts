@@ -78,7 +78,13 @@ export async function openFront(options: FrontOptions): Promise<Front> {
   let isSharded = false;
   const services: Services = {
     ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, MAX_CALLS_IN_FLIGHT),
-    ...{ health, leaseKeepAlive, lock, campaign, observe, watch: watches.watch, authenticate: auth.authenticate },
+    health,
+    leaseKeepAlive,
+    lock,
+    campaign,
+    observe,
+    watch: watches.watch,
+    authenticate: auth.authenticate,
     identify: (credentials) => {
       const rights = auth.identify(credentials);
       if (isSharded) throw shardedError();
@@ -98,7 +104,15 @@ export async function openFront(options: FrontOptions): Promise<Front> {
     replica.close();
   };
   const listener = await listen({
-    ...{ host, port, names, tls, services, memory, clock: runtime.clock, logger, onCall },
+    host,
+    port,
+    names,
+    tls,
+    services,
+    memory,
+    clock: runtime.clock,
+    logger,
+    onCall,
     hasLeader: () => replica.leader !== null,
     leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
   }).catch((error: unknown) => {

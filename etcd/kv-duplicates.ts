@@ -28,7 +28,8 @@ export function checkDuplicates(steps: readonly EtcdStep[]): Writes {
   for (const step of steps) if (step[0] === StepKind.delete) addDelete(step);
   for (const step of steps) {
     if (step[0] !== StepKind.txn) continue;
-    const [success, failure] = [checkDuplicates(step[2]), checkDuplicates(step[3])];
+    const success = checkDuplicates(step[2]);
+    const failure = checkDuplicates(step[3]);
     for (const key of success.puts) addPut(key);
     for (const key of failure.puts) if (!success.puts.has(key)) addPut(key);
     for (const nested of [...success.deletes, ...failure.deletes]) addDelete(nested);
@@ -55,7 +56,8 @@ class IntervalSet {
 
   /** Counts the leading bounds that satisfy a condition, by binary search. */
   #countWhile(holds: (bound: ByteString) => boolean): number {
-    let [low, high] = [0, this.#bounds.length];
+    let low = 0;
+    let high = this.#bounds.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
       if (holds(this.#bounds[middle] as ByteString)) low = middle + 1;

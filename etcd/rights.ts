@@ -129,7 +129,8 @@ export class CallerRights implements Rights {
 
   /** Returns the user's current prefixes. A stream that was opened with a secret that has since been replaced has none. */
   #prefixes(right: Right): readonly Prefix[] {
-    const [now, then] = [this.#find(this.user), this.#authenticated];
+    const now = this.#find(this.user);
+    const then = this.#authenticated;
     const isSame = now === then || String(now?.verifier) === String(then?.verifier);
     return isSame ? prefixesOf(now, right) : [];
   }

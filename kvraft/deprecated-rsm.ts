@@ -70,7 +70,15 @@ const COMMON_OPTIONS = ["stateMachine", "maxRaftState", "runtime", "maxPendingBy
 const MAKE_OPTIONS = [...COMMON_OPTIONS, "log", "snapshot"];
 const START_OPTIONS = [
   ...COMMON_OPTIONS,
-  ...["servers", "me", "ids", "persister", "maxLogEntries", "config", "onFollowerDataLoss", "onAmnesia", "engine"],
+  "servers",
+  "me",
+  "ids",
+  "persister",
+  "maxLogEntries",
+  "config",
+  "onFollowerDataLoss",
+  "onAmnesia",
+  "engine",
 ];
 
 /** Returns the error for a call's options instead of throwing it, because the call must reject. */

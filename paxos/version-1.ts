@@ -19,7 +19,8 @@ export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonl
     old === 0 ? 0 : ballotOf(Math.floor(old / ids.length), ids[old % ids.length] as number);
   const votes = new Map<number, Row>();
   let chosen = 0;
-  let [lastIndex, lastTerm] = [0, 0];
+  let lastIndex = 0;
+  let lastTerm = 0;
   for (const row of rows as readonly Row[]) {
     const { buffer, byteOffset, length } = row[2] as Uint8Array;
     const data = Buffer.from(buffer, byteOffset, length);
@@ -27,7 +28,10 @@ export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonl
     assert(kind !== undefined && kind <= Kind.filler, "the storage holds no votes; was it written by another engine?");
     const [known, a, b, c] = [1, 7, 13, 19].map((at) => data.readUIntBE(at, 6)) as [number, number, number, number];
     chosen = Math.max(chosen, known);
-    if (kind === Kind.mark && a === snapshot?.index) [lastIndex, lastTerm] = [b, renew(c)];
+    if (kind === Kind.mark && a === snapshot?.index) {
+      lastIndex = b;
+      lastTerm = renew(c);
+    }
     if (kind <= Kind.noop)
       votes.set(a, [renew(b), renew(c), kind === Kind.noop ? EntryType.noop : EntryType.command, data.subarray(25)]);
   }

@@ -54,7 +54,8 @@ export const QUANTITIES: ReadonlyMap<string, Quantity> = new Map([
 function parse({ factorOf, scale = 1 }: Quantity, given: string): number | undefined {
   const text = given.trim();
   if (/^-?\d+(\.\d+)?$/.test(text)) return Number(text);
-  let [sum, length] = [0, 0];
+  let sum = 0;
+  let length = 0;
   for (const [term, amount, unit = ""] of text.matchAll(/(\d+(?:\.\d+)?|\.\d+)\s*([a-z]+)\s*/giy)) {
     sum += Number(amount) * (factorOf(unit) ?? NaN);
     length += term.length;

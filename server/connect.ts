@@ -111,7 +111,9 @@ export class KvClient implements AsyncDisposable {
       routes.onRestored();
     });
     this.shards = new ClusterShards({
-      ...{ routes, group, clock: runtime.clock },
+      routes,
+      group,
+      clock: runtime.clock,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) => (await this.#callAny("AdmitGroup", request, timeoutMs)).admission!,
       connectTo: (other) => new KvClient(optionsForGroup(link, other)),
@@ -414,7 +416,8 @@ export function connect(options: WithUnits<SeedOptions>): KvClient;
 export function connect(options: ClientOptions): KvClient;
 export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUnits<ClientSettings>): KvClient {
   // The settings convert the values that have units.
-  const [target, options] = [first as Seeds | SeedOptions | undefined, second as ClientSettings | undefined];
+  const target = first as Seeds | SeedOptions | undefined;
+  const options = second as ClientSettings | undefined;
   configured(() => checkIsOptions("connect", options ?? {}, CLIENT_OPTIONS));
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
   if (!isSeeds(target)) {

@@ -90,7 +90,8 @@ function owningClerk(node: KvNode, runtime: Runtime): Clerk {
   const owner = { name: "the store", isClosed: false };
   const end = untilClosed(untilFailed(node.groupOf(DEFAULT_GROUP)), owner);
   const clerk = makeClerk([end], { runtime, maxBytes: resolveLimits().maxClientFrameBytes });
-  const [close, dispose] = [clerk.close.bind(clerk), clerk[Symbol.asyncDispose].bind(clerk)];
+  const close = clerk.close.bind(clerk);
+  const dispose = clerk[Symbol.asyncDispose].bind(clerk);
   const stop = (): Promise<void> => {
     owner.isClosed = true;
     return node.close();

@@ -28,8 +28,17 @@ export async function startNode(options: WithUnits<NodeOptions>): Promise<KvNode
 
 const NODE_OPTIONS = [
   ...Object.keys(withDeprecatedNames(nodeSettings)),
-  ...["stateMachines", "groupSettings", "services", "maxRaftStates"],
-  ...["measure", "logger", "runtime", "disk", "sockets", "limits", "watch"],
+  "stateMachines",
+  "groupSettings",
+  "services",
+  "maxRaftStates",
+  "measure",
+  "logger",
+  "runtime",
+  "disk",
+  "sockets",
+  "limits",
+  "watch",
 ];
 
 /** Creates a node without starting it, so that the caller can attach listeners before the first event. @throws ConfigError */

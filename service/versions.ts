@@ -112,12 +112,14 @@ export class Upgrader {
     const { inForce, log, propose, readBarrier } = this.#options;
     // After a restart, a version entry may be in the log but not applied yet. Once caught up, skip the read barrier.
     if (log.lag?.().isCurrent !== true) await readBarrier();
-    const [peers, members] = [this.#options.peers(), log.members?.().latest];
+    const peers = this.#options.peers();
+    const members = log.members?.().latest;
     const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
     // A server that was added during the poll has not been asked, so the next poll decides.
     if (members !== undefined && !isSameList(members, log.members().latest)) return;
     const answers = reports.filter((report) => report !== null);
-    const [now, next] = [inForce(), this.#agreed(answers, peers.length)];
+    const now = inForce();
+    const next = this.#agreed(answers, peers.length);
     if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
   }
 

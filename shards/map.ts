@@ -108,7 +108,10 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
     .flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<StoredLeftover>(entry) ?? []) : []))
     .filter(({ group, isDormant }) => isDormant !== true || newest.has(group.name));
   return {
-    ...{ revision, config, placements, isPaused: byKey.has(PAUSE_KEY) },
+    revision,
+    config,
+    placements,
+    isPaused: byKey.has(PAUSE_KEY),
     store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
     current: parse(byKey.get(CURRENT_KEY)) as number,
     leftovers: leftovers.map(({ shard, epoch, group }) => ({ shard, epoch, group: resolve(group) })),

@@ -69,7 +69,8 @@ export async function survey(directory: Directory, check: Checksum): Promise<Sur
     all.push(await examine(directory, segmentName(sequence), sequence, parse));
   }
   const first = all.findLastIndex(({ content }) => content?.version === 1) + 1;
-  const [oldSegments, segments] = [all.slice(0, first), all.slice(first)];
+  const oldSegments = all.slice(0, first);
+  const segments = all.slice(first);
   const close = async (): Promise<void> => {
     for (const file of files) await file.close();
   };

@@ -103,7 +103,8 @@ export function authMethodsFor(
 
 /** Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's rights. */
 export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
-  const [own, ofClients] = [secretOfNodes(secret), secretOfClients(secret)];
+  const own = secretOfNodes(secret);
+  const ofClients = secretOfClients(secret);
   const all = spellingsOf(own);
   return own !== ofClients && spellingsOf(ofClients).some((each) => all.includes(each)) ? [own] : all;
 }

@@ -65,7 +65,8 @@ export class Forwarder {
       onReply(error instanceof RemoteError ? error : new RemoteError("HANDLER_FAILED", error.message));
     const release = (): void => held.set(held.bytes - bytes);
     held.set(held.bytes + bytes, held.bytes === 0 ? runtime.clock.now() : undefined);
-    const [route, payload] = [copy.subarray(0, 2 + length), copy.subarray(2 + length)];
+    const route = copy.subarray(0, 2 + length);
+    const payload = copy.subarray(2 + length);
     this.#connectionTo(peer).send(
       new SentRequest(route, payload, onReply as (reply: unknown) => void, onError, release),
     );

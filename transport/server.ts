@@ -260,7 +260,10 @@ class TcpServer implements TransportServer, SessionHost {
       let most = 0;
       for (const session of this.#sessions) {
         const cost = session.role === "client" ? session.costAt(nowMs) : 0;
-        if (cost > most) [worst, most] = [session, cost];
+        if (cost > most) {
+          worst = session;
+          most = cost;
+        }
       }
       if (worst === null) return;
       const { maxBytes } = memory;

@@ -121,11 +121,17 @@ async function monitoring(metrics) {
 function serviceLinks({ metadata, spec }) {
   const prefix = metadata.name.toUpperCase().replaceAll("-", "_");
   const [{ name, port }] = spec.ports;
-  const [ip, link] = ["127.0.0.1", `${prefix}_PORT_${port}_TCP`];
+  const ip = "127.0.0.1";
+  const link = `${prefix}_PORT_${port}_TCP`;
   return {
-    ...{ [`${prefix}_SERVICE_HOST`]: ip, [`${prefix}_SERVICE_PORT`]: `${port}` },
-    ...{ [`${prefix}_SERVICE_PORT_${name.toUpperCase()}`]: `${port}`, [`${prefix}_PORT`]: `tcp://${ip}:${port}` },
-    ...{ [link]: `tcp://${ip}:${port}`, [`${link}_PROTO`]: "tcp", [`${link}_PORT`]: `${port}`, [`${link}_ADDR`]: ip },
+    [`${prefix}_SERVICE_HOST`]: ip,
+    [`${prefix}_SERVICE_PORT`]: `${port}`,
+    [`${prefix}_SERVICE_PORT_${name.toUpperCase()}`]: `${port}`,
+    [`${prefix}_PORT`]: `tcp://${ip}:${port}`,
+    [link]: `tcp://${ip}:${port}`,
+    [`${link}_PROTO`]: "tcp",
+    [`${link}_PORT`]: `${port}`,
+    [`${link}_ADDR`]: ip,
   };
 }
 

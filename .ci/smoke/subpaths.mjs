@@ -13,8 +13,14 @@ const promised = {
   "kvraft/labs": ["makeService", "Channel", "encode", "decode"],
   "kvraft/server": ["openStore", "startNode", "connect", "openStorage", "PaxosNode", "PaxosClient"],
   "kvraft/sim": [
-    ...["simulate", "SimulationDeadlock", "checkLinearizable", "realRuntime"],
-    ...["startCluster", "HistoryRecorder", "RunRecorder", "inspectorHtml"],
+    "simulate",
+    "SimulationDeadlock",
+    "checkLinearizable",
+    "realRuntime",
+    "startCluster",
+    "HistoryRecorder",
+    "RunRecorder",
+    "inspectorHtml",
   ],
 };
 

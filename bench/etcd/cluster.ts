@@ -82,7 +82,8 @@ export class EtcdCluster {
         const flags = ["--myid", `${i + 1}`, "--nodes", nodes, "--data-dir", root, "--etcd-port", `${ports[i]}`];
         return spawn(process.execPath, [kvraft, "serve", ...flags], { stdio: "ignore" });
       }
-      const [client, peer] = [url(i), url(count + i)];
+      const client = url(i);
+      const peer = url(count + i);
       const addresses = ["--listen-client-urls", client, "--advertise-client-urls", client]
         .concat("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)
         .concat("--initial-cluster", members, "--initial-cluster-state", "new");

@@ -7,8 +7,12 @@ export interface ScalingPoint {
   readonly linear: number;
 }
 
-const [WIDTH, HEIGHT] = [640, 380];
-const [LEFT, RIGHT, TOP, BOTTOM] = [80, 600, 56, 324];
+const WIDTH = 640;
+const HEIGHT = 380;
+const LEFT = 80;
+const RIGHT = 600;
+const TOP = 56;
+const BOTTOM = 324;
 const COLOR = "#1f6feb";
 
 /** Draws throughput over the number of groups as SVG, with linear axes. */

@@ -32,7 +32,8 @@ async function turn(
   const before = cpuMicros();
   let calls = 0;
   const { perSecond } = await rateOf(clients, TURN_MS, (i) => {
-    const [clerk, key] = [clerks[i] as Clerk, KEYS[(++calls * 7919) % KEYS.length] as string];
+    const clerk = clerks[i] as Clerk;
+    const key = KEYS[(++calls * 7919) % KEYS.length] as string;
     return mix === "put" ? clerk.put(key, VALUE) : clerk.get(key);
   });
   return { perSecond, cpuMicros: (cpuMicros() - before) / calls };

@@ -36,7 +36,11 @@ class Node extends Machine {
     const me = process.me % NODES;
     const persister = await openStorage({ dir: "data", disk: process.disk, runtime: process });
     const server = (process.me < NODES ? startKVServer : startShardServer)({
-      ...{ me, persister, runtime: process, maxRaftState: -1, config: { lossyNetwork: false } },
+      me,
+      persister,
+      runtime: process,
+      maxRaftState: -1,
+      config: { lossyNetwork: false },
       servers: process.servers.slice(process.me - me, process.me - me + NODES),
       limits: { ...NO_LIMITS, historyBytes: 1 << 20 },
     });
@@ -73,7 +77,8 @@ async function putsPerSecond(simulation: SimRuntime, groups: number, clients: nu
   await controller.init(joinGroups(firstConfig(SHARDS), members));
   await controller.resume();
   const pools = Array.from({ length: clients }, (_, i) => new Clerks([], { runtime }, () => makeRouter(optionsOf(i))));
-  let [puts, isOver] = [0, false];
+  let puts = 0;
+  let isOver = false;
   const call = async (clerk: Clerk): Promise<void> => {
     for (; ; puts++) {
       if (isOver) return;

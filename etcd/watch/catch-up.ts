@@ -48,7 +48,11 @@ export function* readPage(
   }
   if (!(yield* pause())) return undefined;
   const batch = new Batch(watch.format);
-  let [current, lastInBatch, revisions, visited, steps] = [0, 0, 0, 0, history.steps];
+  let current = 0;
+  let lastInBatch = 0;
+  let revisions = 0;
+  let visited = 0;
+  let steps = history.steps;
   const spend = (): boolean => {
     const records = history.steps - steps;
     steps = history.steps;
@@ -65,7 +69,10 @@ export function* readPage(
     visited++;
     const { length } = batch.events;
     if (past.key >= from && past.key < to) batch.add(new Change(past, after));
-    if (batch.events.length > length && lastInBatch !== current) [lastInBatch, revisions] = [current, revisions + 1];
+    if (batch.events.length > length && lastInBatch !== current) {
+      lastInBatch = current;
+      revisions = revisions + 1;
+    }
     if (spend() && !(yield* pause())) return undefined;
   }
   spend();

@@ -32,7 +32,10 @@ let lastEventsText = "";
 function listText(field: Field, items: readonly unknown[]): string {
   if (items === lastEvents) return lastEventsText;
   const text = `[${items.map((item) => valueText(field, item)).join()}]`;
-  if (field.type === TYPES.WatchEvent) [lastEvents, lastEventsText] = [items, text];
+  if (field.type === TYPES.WatchEvent) {
+    lastEvents = items;
+    lastEventsText = text;
+  }
   return text;
 }
 

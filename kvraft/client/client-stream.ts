@@ -116,7 +116,8 @@ export class ClientStream {
 
   /** Removes a subscription. `isOver` means that the leader has already dropped it, so no cancellation is sent. */
   unsubscribe(id: number, isOver = false): void {
-    const [listener, session] = [this.#listeners.get(id), this.#session];
+    const listener = this.#listeners.get(id);
+    const session = this.#session;
     if (listener === undefined || session === undefined) return;
     this.#listeners.delete(id);
     this.#withProgress.delete(listener);

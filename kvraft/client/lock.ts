@@ -125,7 +125,8 @@ export class LockQueue {
 
   /** Reads only as many keys as it takes to find that all permits are held. */
   async #isFull(callOptions: CallOptions): Promise<boolean> {
-    let [count, after] = [0, ""];
+    let count = 0;
+    let after = "";
     for (let limit = this.#permits + 1; ; limit *= 2) {
       const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...callOptions });
       count += entries.filter(({ key }) => isInQueue(this.#prefix, key)).length;

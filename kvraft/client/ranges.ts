@@ -99,7 +99,10 @@ export class PageReader {
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
     this.more = more && this.#at !== 0;
     if (this.#at === 0) return [];
-    if (this.#count === 0) [this.revision, this.#total] = [revision, total || undefined];
+    if (this.#count === 0) {
+      this.revision = revision;
+      this.#total = total || undefined;
+    }
     if (more) this.#from = keyAfter((page.at(-1) as KeyValue)[0]);
     if (this.#compacted !== undefined) return this.#unchanged(page, this.#compacted);
     this.#count += page.length;

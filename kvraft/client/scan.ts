@@ -75,7 +75,8 @@ class Cursor {
   /** Moves to the first row of the next page. Returns false at the end of the shard. */
   async turnPage(): Promise<boolean> {
     while (!this.#reader.isDone) {
-      [this.#rows, this.#index] = [await this.#read(), -1];
+      this.#rows = await this.#read();
+      this.#index = -1;
       if (this.advance()) return true;
     }
     return false;

@@ -178,7 +178,8 @@ class Attempt implements Transaction {
   /** Reads up to `limit` stored keys (0 means all), and records the part of the range that this has covered. */
   async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<KeyValue[]> {
     const rows: KeyValue[] = [];
-    let [next, more] = [from, true];
+    let next = from;
+    let more = true;
     let previous: ListResult | undefined;
     let isByteOrder = true;
     while (more && rows.length < (limit || Infinity)) {

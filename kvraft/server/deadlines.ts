@@ -33,7 +33,8 @@ export class Deadlines {
 
   delete(lease: Granted): void {
     if (!this.has(lease)) return;
-    const [last, time] = [this.#leases.pop() as Granted, this.#times.pop() as number];
+    const last = this.#leases.pop() as Granted;
+    const time = this.#times.pop() as number;
     if (last !== lease) this.#sift(lease.heapIndex, last, time);
     lease.heapIndex = -1;
   }

@@ -207,7 +207,8 @@ export class StreamWatch implements Subscription, Subscriber {
       stream.host.onReady(stream);
       return Infinity;
     }
-    const [stepsBefore, bytesBefore] = [history.steps, this.queuedBytes];
+    const stepsBefore = history.steps;
+    const bytesBefore = this.queuedBytes;
     const page = this.next > revision ? ([this.next, []] as const) : changesFrom(view, this.prefix, this.next);
     stream.lagging.delete(this);
     if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);

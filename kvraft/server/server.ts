@@ -39,10 +39,32 @@ export type KVServerOptions = MemberOptions &
 
 /** @internal The type makes the compiler check that this list is complete. */
 export const OPTION_NAMES = Object.keys({
-  ...{ servers: 0, me: 0, ids: 0, persister: 0, runtime: 0, engine: 0, config: 0, readMode: 0, guard: 0, watch: 0 },
-  ...{ maxRaftState: 0, growsWithState: 0, maxLogEntries: 0, maxPendingBytes: 0, limits: 0, maxWatches: 0 },
-  ...{ maxSessions: 0, sessionIdleMs: 0, maxClusterVersion: 0, clusterView: 0 },
-  ...{ onFailure: 0, onFollowerDataLoss: 0, onAmnesia: 0, endOf: 0, incarnation: 0, isJoining: 0 },
+  servers: 0,
+  me: 0,
+  ids: 0,
+  persister: 0,
+  runtime: 0,
+  engine: 0,
+  config: 0,
+  readMode: 0,
+  guard: 0,
+  watch: 0,
+  maxRaftState: 0,
+  growsWithState: 0,
+  maxLogEntries: 0,
+  maxPendingBytes: 0,
+  limits: 0,
+  maxWatches: 0,
+  maxSessions: 0,
+  sessionIdleMs: 0,
+  maxClusterVersion: 0,
+  clusterView: 0,
+  onFailure: 0,
+  onFollowerDataLoss: 0,
+  onAmnesia: 0,
+  endOf: 0,
+  incarnation: 0,
+  isJoining: 0,
 } satisfies Record<keyof KVServerOptions, 0>);
 
 /** Statistics of one server, for monitoring and tests. */

@@ -16,7 +16,8 @@ export interface Removal {
 /** Describes a bulk delete of `items`, which must not be empty. */
 export function removalOf(items: VisibleItems): Removal {
   const { all } = items;
-  const [first, last] = [(all.from().next().value as Item).key, all.last?.key ?? ""];
+  const first = (all.from().next().value as Item).key;
+  const last = all.last?.key ?? "";
   let length = 0;
   while (length < first.length && first[length] === last[length]) length++;
   return {

@@ -323,7 +323,8 @@ export class History {
     const found: number[] = [];
     for (const entry of this.#index.from(prefix)) {
       if (!entry.key.startsWith(prefix)) break;
-      const [from, to] = [firstFrom(entry, first), firstFrom(entry, end)];
+      const from = firstFrom(entry, first);
+      const to = firstFrom(entry, end);
       for (let i = from; i < to; i++) found.push(entry.positions[i] as number);
       this.steps += Math.max(1, to - from);
     }
@@ -358,7 +359,8 @@ function firstFrom({ first, positions }: KeyChanges, position: number): number {
 
 /** Binary search: returns the first number from `low` on and before `high` for which `isReached` is true, or else `high`. */
 export function bisect(low: number, high: number, isReached: (at: number) => boolean): number {
-  let [from, to] = [low, high];
+  let from = low;
+  let to = high;
   while (from < to) {
     const middle = Math.floor((from + to) / 2);
     if (isReached(middle)) to = middle;

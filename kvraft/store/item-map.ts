@@ -91,7 +91,10 @@ export class VisibleItems {
         if (blocks === 1) return from;
         blocks = 1;
       } else if (to === "") return null;
-      else [from, blocks] = [to, 2 * blocks];
+      else {
+        from = to;
+        blocks = 2 * blocks;
+      }
     }
   }
 }
@@ -108,7 +111,8 @@ export class ItemMap extends VisibleItems {
 
   /** `onPurged` is called for each lazily deleted item (see `hide` and `cut`) when its memory is released. */
   constructor(onPurged: (item: Item) => void) {
-    const [map, lists] = [new OrderedMap<Item>(), new Map<Int64, SortedList<Item>[]>()];
+    const map = new OrderedMap<Item>();
+    const lists = new Map<Int64, SortedList<Item>[]>();
     super(map, lists);
     this.#map = map;
     this.#lists = lists;

@@ -179,9 +179,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal */
   get view(): StoreView {
-    const [history, revision, maxReplyBytes] = [this.#history, this.#revision, this.#maxReplyBytes];
+    const history = this.#history;
+    const revision = this.#revision;
+    const maxReplyBytes = this.#maxReplyBytes;
     const { items, leases, compacted, encodeKey } = this.#keys;
-    const [clusterVersion, unknown] = [this.#clusterVersion, this.#unknown];
+    const clusterVersion = this.#clusterVersion;
+    const unknown = this.#unknown;
     return { items, leases, history, revision, compacted, clusterVersion, unknown, maxReplyBytes, encodeKey };
   }
 

@@ -139,7 +139,8 @@ export function changesFrom(view: StoreView, prefix: string, from: number): Chan
   const now: Lookup = (key) => items.get(key);
   const page: RevisionRow[] = [];
   let last: [revision: number, ...ChangeRow[]] = [0];
-  let [bytes, count] = [0, 0];
+  let bytes = 0;
+  let count = 0;
   for (const [{ key, revision }, after] of history.changesFrom(from, view.encodeKey(prefix), now)) {
     if (revision !== last[0]) page.push((last = [revision]));
     const row: ChangeRow = after === null ? [fromByteString(key)] : rowOf(after, unknown);

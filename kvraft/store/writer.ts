@@ -221,7 +221,9 @@ export class Writer {
   #putWithLease(op: Put, item: Item | undefined, context: WriteContext): number | Refusal {
     const lease = leaseOfPut(op);
     if (lease === undefined) return this.#put(op[1], item, op[2], context);
-    const [key, value, ttlMs] = [op[1], op[2], ttlOfPut(op)];
+    const key = op[1];
+    const value = op[2];
+    const ttlMs = ttlOfPut(op);
     if (ttlMs !== undefined) return this.#putFor(key, value, { lease, ttlMs, isRenewed: false }, context);
     if (this.#keys.leaseOf(lease) === undefined) return [Refused.lease, 0, 0];
     return this.#put(key, item, value, context, lease);

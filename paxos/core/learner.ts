@@ -62,7 +62,8 @@ export function requestChosen(state: PaxosState): void {
 function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnapshot | null): void {
   const { commitIndex, learnScale: scale, me: sender, learnRequests } = state;
   const seq = state.nextSeq();
-  const [snapshotIndex, offset] = [incoming?.index ?? 0, learnRequests.nextOffset];
+  const snapshotIndex = incoming?.index ?? 0;
+  const offset = learnRequests.nextOffset;
   const message: Learn = { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale };
   // The members that this server has learned so far may lack the leader, or name an address that it has left.
   const member = learnFrom === state.leader && state.leaderMember?.id === learnFrom ? state.leaderMember : undefined;

@@ -122,7 +122,8 @@ export class AcceptorStore {
   stats(): AcceptorStats {
     let registers = 0;
     for (const { acceptors } of this.#keys.values()) registers += acceptors.size;
-    const [journalBytes, snapshotBytes] = [this.#storage.stateSize(), this.#snapshotBytes];
+    const journalBytes = this.#storage.stateSize();
+    const snapshotBytes = this.#snapshotBytes;
     return { registers, keys: this.#keys.size, journalBytes, snapshotBytes };
   }
 

@@ -64,8 +64,14 @@ export function encodeSnapshot(keys: readonly StoredKey[]): Uint8Array {
       key,
       trimmedBelow,
       registers.map(([version, { lastBallot, votedBallot, votedValue, author }]) => [
-        ...[version, lastBallot.n, lastBallot.proposerId, votedBallot.n, votedBallot.proposerId, encode(votedValue)],
-        ...[author.n, author.proposerId],
+        version,
+        lastBallot.n,
+        lastBallot.proposerId,
+        votedBallot.n,
+        votedBallot.proposerId,
+        encode(votedValue),
+        author.n,
+        author.proposerId,
       ]),
     ]),
   );
@@ -77,11 +83,9 @@ export function decodeSnapshot(bytes: Uint8Array): StoredKey[] {
     key,
     trimmedBelow,
     registers: registers.map(([version, n, id, votedN, votedId, value, authorN, authorId]) => {
-      const [lastBallot, votedBallot, author] = [
-        ballotOf(n, id),
-        ballotOf(votedN, votedId),
-        ballotOf(authorN, authorId),
-      ];
+      const lastBallot = ballotOf(n, id);
+      const votedBallot = ballotOf(votedN, votedId);
+      const author = ballotOf(authorN, authorId);
       return [version, { lastBallot, votedBallot, votedValue: decode(value), author }] as const;
     }),
   }));

@@ -283,7 +283,9 @@ export class Assembly implements NodeParts {
   }
 
   get transportOptions() {
-    const [runtime, sockets, logger] = [this.runtime, this.#sockets, this.logger];
+    const runtime = this.runtime;
+    const sockets = this.#sockets;
+    const logger = this.logger;
     return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
   }
 

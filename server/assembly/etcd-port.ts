@@ -44,7 +44,13 @@ export async function loadEtcdPort(
       });
     };
     const options = {
-      ...{ host, port, tls, runtime, logger, maxWatches, electionTimeoutMs },
+      host,
+      port,
+      tls,
+      runtime,
+      logger,
+      maxWatches,
+      electionTimeoutMs,
       names: [config.address.host, ...(etcd.url === undefined ? [] : [new URL(etcd.url).hostname])],
       server: group.kv as KVServer,
       client: parts.clients.pooledOf(group),
@@ -70,8 +76,13 @@ export async function loadEtcdPort(
       address: front.address,
       url,
       status: () => ({
-        ...{ address: addressText(front.address), url, group: group.name },
-        ...{ connections: front.connections, watches: front.watches, calls: front.calls(), peerUrls: others.urls },
+        address: addressText(front.address),
+        url,
+        group: group.name,
+        connections: front.connections,
+        watches: front.watches,
+        calls: front.calls(),
+        peerUrls: others.urls,
       }),
       close: (timeoutMs) => {
         others.close();

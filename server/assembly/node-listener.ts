@@ -24,8 +24,14 @@ export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joini
   const client = groupServices(groups, "client");
   const { host, port } = address;
   return listen({
-    ...{ ...bind, advertise: port === 0 ? { host } : { host, port } },
-    ...{ clusterId, nodeId: String(myid), engine, secret, tls, allowUnauthenticated },
+    ...bind,
+    advertise: port === 0 ? { host } : { host, port },
+    clusterId,
+    nodeId: String(myid),
+    engine,
+    secret,
+    tls,
+    allowUnauthenticated,
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
     users: parts.users ?? undefined,

@@ -91,7 +91,8 @@ async function* partsOf(
       const header = { ...about, clusterId, engine, groups: groups.map(({ name }) => name) };
       yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
       for (const { name, snapshot, entries } of groups) {
-        const [index, term] = [snapshot?.index ?? 0, (snapshot?.about[0] as number | undefined) ?? 0];
+        const index = snapshot?.index ?? 0;
+        const term = (snapshot?.about[0] as number | undefined) ?? 0;
         yield { type: "group", group: { name, kind: kinds.get(name) as GroupKind, index, term } };
         for await (const bytes of piecesOf(snapshot)) {
           check();
@@ -149,12 +150,14 @@ const bytesOf = (entries: readonly BackupEntry[]): number =>
   entries.reduce((sum, [, , data]) => sum + data.length + ENTRY_OVERHEAD_BYTES, 0);
 
 function* batchesOf(entries: readonly BackupEntry[]): Generator<readonly BackupEntry[]> {
-  let [first, bytes] = [0, 0];
+  let first = 0;
+  let bytes = 0;
   for (const [i, entry] of entries.entries()) {
     bytes += bytesOf([entry]);
     if (bytes < PIECE_BYTES && i < entries.length - 1) continue;
     yield entries.slice(first, i + 1);
-    [first, bytes] = [i + 1, 0];
+    first = i + 1;
+    bytes = 0;
   }
 }
 

@@ -72,7 +72,8 @@ const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes
 export async function* writeBackup(
   parts: AsyncIterable<BackupPart> | Iterable<BackupPart>,
 ): AsyncGenerator<Uint8Array> {
-  let [number, crc] = [0, 0];
+  let number = 0;
+  let crc = 0;
   const frame = (type: number, payload: Uint8Array): Uint8Array => {
     const bytes = new Uint8Array(HEAD_BYTES + payload.length + CRC_BYTES);
     const view = viewOf(bytes);
@@ -218,11 +219,13 @@ class Order {
   }
 
   accepts(part: BackupPart): boolean {
-    const [last, isComplete] = [this.#last, this.isComplete];
+    const last = this.#last;
+    const isComplete = this.isComplete;
     this.#last = part.type;
     if (part.type === "header") {
       if (last === null) this.#isSharded = part.header.isSharded === true;
-      [this.#names, this.#groups] = [part.header.groups, 0];
+      this.#names = part.header.groups;
+      this.#groups = 0;
       return last === null || (this.#isSharded && isComplete);
     }
     if (last === null) return false;

@@ -103,7 +103,10 @@ export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promis
   const config = sharded?.state.config;
   return {
     ...first.header,
-    ...{ bytes, sha256: hash.digest("hex"), groups: groupsOf(first), users },
+    bytes,
+    sha256: hash.digest("hex"),
+    groups: groupsOf(first),
+    users,
     ...(config && { shards: { count: config.shards.length, config: config.number, clusters } }),
     ...(problem !== null && { problem }),
   };

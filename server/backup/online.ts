@@ -289,7 +289,8 @@ class Download {
 
   /** Releases the current capture. If a request is lost, the node's idle timeout does it. */
   async #release(): Promise<void> {
-    const [holders, token] = [[...this.#holders], this.#token];
+    const holders = [...this.#holders];
+    const token = this.#token;
     this.#holders.clear();
     const close = async (id: number): Promise<unknown> => {
       const reply = this.#route.call(id, `${BACKUP_SERVICE}.Close`, [token]);

@@ -199,7 +199,9 @@ function describe(
   });
   const emptiedGroups = stores.filter((each) => replayed.isForeign(each)).map(({ name }) => name);
   return {
-    ...{ clusterId, engine, instanceId },
+    clusterId,
+    engine,
+    instanceId,
     nodes: ids.map((id) => ({ id, directory: nodeDirectory(dataDir, id) })),
     stores: stores.map((each) => {
       const { keys, leases } = replayed.contentsOf(each);

@@ -39,7 +39,8 @@ export function clientFlagsOf(
     return { flags: flags.join(" "), note: notes.join(" ") };
   };
   // Both are computed now, because relative paths change their meaning if the program changes its directory.
-  const [local, remote] = [describe(true), describe(false)];
+  const local = describe(true);
+  const remote = describe(false);
   return (isLocal) => (isLocal ? local : remote);
 }
 

@@ -302,7 +302,9 @@ export class Joining {
   /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
   #checkRemoval(report: Report): void {
     const { identity, config } = this.#options;
-    const [self, lists, { id }] = [this.#self, this.#lists, report.node];
+    const self = this.#self;
+    const lists = this.#lists;
+    const { id } = report.node;
     const seen = newestOf(lists).generation;
     if (!provesRemoval(report, self, identity.joinedAt ?? 0, seen)) return;
     const successor = newestOf(report.lists).members.find((member) => member.id === self.id);

@@ -110,7 +110,9 @@ export class System {
         await this.#handOver(group, request.dryRun);
       }
       const target = await planChange(request, {
-        ...{ target: before, present, own: nodeStatus(this.#parts) },
+        target: before,
+        present,
+        own: nodeStatus(this.#parts),
         probe: (node) => this.#probe(node, before),
         probeNew: (node) => this.#probeNew(node, before),
       });

@@ -218,8 +218,14 @@ export class PaxosClient implements AsyncDisposable {
     const key = keyOf(host, port);
     if (this.#nodes.has(key)) return;
     const end = connectTo({
-      ...{ ...this.#cluster, host, port, as: "client", expectNodeId: id === undefined ? "" : String(id) },
-      ...{ runtime: this.#runtime, logger: this.#logger, limits: this.#limits },
+      ...this.#cluster,
+      host,
+      port,
+      as: "client",
+      expectNodeId: id === undefined ? "" : String(id),
+      runtime: this.#runtime,
+      logger: this.#logger,
+      limits: this.#limits,
     });
     this.#nodes.set(key, end);
     // Discovery is best effort: it fails if the node refuses this client.

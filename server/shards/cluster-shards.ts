@@ -102,7 +102,8 @@ export class ClusterShards<Client = unknown> {
     checkOptions("shards.join", options, [...CHANGE_OPTIONS, "group", "clusterId"]);
     const { group = DEFAULT_GROUP, clusterId, ...others } = options;
     const given = checkGroup({
-      ...{ name, servers: addressesOf(servers) },
+      name,
+      servers: addressesOf(servers),
       ...(group !== DEFAULT_GROUP && { group }),
       ...(clusterId !== undefined && { clusterId }),
     });

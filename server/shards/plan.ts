@@ -34,7 +34,8 @@ export interface ShardProgress {
 export function planOf({ placements }: ShardMapState, config: ShardConfig, samples: readonly GroupSample[]): ShardPlan {
   const reports = new Map(samples.map(({ group, report }) => [group.name, report]));
   const moves = placements.flatMap(({ shard, owner, to: begun }): PlannedMove[] => {
-    const [from, to] = [owner?.name ?? null, config.shards[shard] ?? null];
+    const from = owner?.name ?? null;
+    const to = config.shards[shard] ?? null;
     if (to === null || (to === from && begun === null)) return [];
     const size = from === null ? { keys: 0, bytes: 0 } : reports.get(from)?.shards.find((each) => each.shard === shard);
     // A move that has begun cannot be cancelled, so a shard that should stay has to come back from its target.

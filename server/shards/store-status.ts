@@ -61,7 +61,8 @@ export function statusOf(
       const { report } = samples?.find(({ group }) => group.name === owner?.name) ?? {};
       return report?.shards.find((each) => each.shard === shard && each.epoch === epoch && each.state !== "gone");
     };
-    const [before, after] = [find(first), find(later)];
+    const before = find(first);
+    const after = find(later);
     const rate = (field: "revision" | "reads"): number | null => {
       // Each server counts its own reads, so the count can fall when the leader changes.
       const count = before && after ? after[field] - before[field] : -1;
@@ -77,7 +78,12 @@ export function statusOf(
     const load = loads[shard] as number;
     const target = targetOf(state, placement)?.name ?? null;
     return {
-      ...{ shard, owner: owner?.name ?? null, epoch, to: to?.name ?? null, target, problem: target && problem },
+      shard,
+      owner: owner?.name ?? null,
+      epoch,
+      to: to?.name ?? null,
+      target,
+      problem: target && problem,
       ...(figures[shard] as ShardFigures),
       isHot: load >= MIN_HOT_RATE && load * (loads.length - 1) > HOT_FACTOR * (total - load),
     };
@@ -90,7 +96,9 @@ export function statusOf(
       return [field, isKnown ? sum(owned.map((each) => each[field] ?? 0)) : null] as const;
     });
     return {
-      ...{ name, servers, shards: owned.map(({ shard }) => shard) },
+      name,
+      servers,
+      shards: owned.map(({ shard }) => shard),
       ...(Object.fromEntries(totals) as Record<keyof ShardFigures, number | null>),
       isLeaving: !state.config.groups.some((group) => group.name === name),
       error,

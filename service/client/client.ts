@@ -85,8 +85,20 @@ const CLIENT_OPTIONS = [
 ];
 /** The most frequent names come first, because every call is checked. */
 const SERVICE_CALL_OPTIONS = [
-  ...["name", "key", "span", "signal", "timeoutMs", "claim", "isTracked", "longPoll", "onBegin", "route"],
-  ...["isUrgent", "goesFirst", "waits", "isPart"],
+  "name",
+  "key",
+  "span",
+  "signal",
+  "timeoutMs",
+  "claim",
+  "isTracked",
+  "longPoll",
+  "onBegin",
+  "route",
+  "isUrgent",
+  "goesFirst",
+  "waits",
+  "isPart",
 ];
 
 /** Returns the error for options that a call does not take, so that the call can reject with it. */

@@ -61,7 +61,9 @@ export class Move {
   /** Goes as far as the map that it was given allows. The caller then reads the map again. @throws MoveBlockedError */
   async run(): Promise<void> {
     const { groups, map } = this.#context;
-    const [placement, to, options] = [this.#placement, this.#to, this.#options];
+    const placement = this.#placement;
+    const to = this.#to;
+    const options = this.#options;
     const { shard, owner, epoch } = placement;
     const size =
       owner && placement.to === null ? this.#find(await this.#at(owner, groups.report(owner, options))) : null;
@@ -110,7 +112,8 @@ export class Move {
   #reserve({ shard, bytes, keys }: ShardReport, target: GroupReport): void {
     const { reservations } = this.#context;
     const to = this.#to.name;
-    let [freeBytes, freeKeys] = [target.freeBytes ?? Infinity, target.freeKeys ?? Infinity];
+    let freeBytes = target.freeBytes ?? Infinity;
+    let freeKeys = target.freeKeys ?? Infinity;
     const counted = new Set(target.shards.flatMap((each) => (each.state === "serving" ? each.shard : [])));
     for (const [other, reserved] of reservations) {
       if (other === shard || reserved.to !== to || counted.has(other)) continue;

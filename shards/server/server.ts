@@ -74,8 +74,14 @@ export class ShardServer extends KVServerBase {
   shards(): ShardReport[] {
     const slots = [...this.group.slots].filter(([shard]) => shard !== MAP_SHARD).sort(([a], [b]) => a - b);
     return slots.map(([shard, { epoch, state, store, arrival }]) => ({
-      ...{ shard, epoch, state, keys: store?.size ?? 0, bytes: store?.bytes ?? arrival?.received ?? 0 },
-      ...{ revision: store?.revision ?? 0, reads: this.#hosted.get(shard)?.reads ?? 0, attempt: arrival?.attempt ?? 0 },
+      shard,
+      epoch,
+      state,
+      keys: store?.size ?? 0,
+      bytes: store?.bytes ?? arrival?.received ?? 0,
+      revision: store?.revision ?? 0,
+      reads: this.#hosted.get(shard)?.reads ?? 0,
+      attempt: arrival?.attempt ?? 0,
     }));
   }
 
@@ -235,7 +241,11 @@ export class ShardServer extends KVServerBase {
     const { limits = NO_LIMITS } = this.#options;
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
     return {
-      ...{ member: enrollment?.member ?? null, mapOf, hasPlainData, partBytes: this.#partBytes, shards: this.shards() },
+      member: enrollment?.member ?? null,
+      mapOf,
+      hasPlainData,
+      partBytes: this.#partBytes,
+      shards: this.shards(),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
     };

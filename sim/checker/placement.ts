@@ -65,7 +65,9 @@ export class Placement {
     this.#problem = problem;
     this.state = problem.initial;
     this.calls = new LinkedLists(size, 3);
-    [this.reads, this.writes, this.optional] = [size, size + 1, size + 2];
+    this.reads = size;
+    this.writes = size + 1;
+    this.optional = size + 2;
     this.returns = new LinkedLists(size, 1);
     this.observers = new LinkedLists(size, 1);
     this.seers = new LinkedLists(size, 1);

@@ -229,7 +229,8 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
 
 function differenceOfLists(told: HistoryList, held: HistoryList): Difference | undefined {
   for (let i = 0; i < Math.max(told.entries.length, held.entries.length); i++) {
-    const [one, other] = [told.entries[i], held.entries[i]];
+    const one = told.entries[i];
+    const other = held.entries[i];
     if (one === undefined || other === undefined) return { key: (one ?? other)?.[0] };
     if (one[0] !== other[0]) return { key: one[0] < other[0] ? one[0] : other[0] };
     if (one[1] !== other[1]) return { key: one[0] };

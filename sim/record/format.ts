@@ -38,9 +38,7 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 export const MESSAGE_FIELDS = {
   RequestVote: ["term", "candidate", "seq", "lastLogIndex", "lastLogTerm", "preVote", "transfer"],
   "RequestVote reply": ["term", "requestTerm", "preVote", "granted"],
-  AppendEntries: [
-    ...["term", "leader", "seq", "prevLogIndex", "prevLogTerm", "leaderCommit", "readContext", "entries"],
-  ],
+  AppendEntries: ["term", "leader", "seq", "prevLogIndex", "prevLogTerm", "leaderCommit", "readContext", "entries"],
   "AppendEntries reply": ["term", "seq", "readContext", "index", "hintIndex", "hintTerm"],
   InstallSnapshot: [
     "term",
@@ -71,8 +69,18 @@ export const MESSAGE_FIELDS = {
   "Accept reply": ["ballot", "seq", "readContext", "first", "count", "commitIndex", "wholeTo"],
   Learn: ["server", "seq", "from", "snapshotIndex", "offset", "scale"],
   "Learn reply": [
-    ...["seq", "commitIndex", "votes", "lastIncludedIndex", "lastIncludedTerm", "lastIncludedBallot"],
-    ...["size", "offset", "bytes", "members", "memberList", "membersIndex"],
+    "seq",
+    "commitIndex",
+    "votes",
+    "lastIncludedIndex",
+    "lastIncludedTerm",
+    "lastIncludedBallot",
+    "size",
+    "offset",
+    "bytes",
+    "members",
+    "memberList",
+    "membersIndex",
   ],
   TakeOver: ["ballot", "proposer", "seq"],
   "TakeOver reply": ["ballot"],

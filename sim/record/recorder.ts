@@ -288,8 +288,19 @@ export class RunRecorder {
     const plan = ending.plan ?? this.#options.plan ?? null;
     const { texts, entries } = this.#interner;
     return {
-      ...{ format: RECORD_FORMAT, version: RECORD_VERSION, title, servers, clients, seed, replay, plan },
-      ...{ hash: ending.hash ?? null, outcome, illegal, texts, entries },
+      format: RECORD_FORMAT,
+      version: RECORD_VERSION,
+      title,
+      servers,
+      clients,
+      seed,
+      replay,
+      plan,
+      hash: ending.hash ?? null,
+      outcome,
+      illegal,
+      texts,
+      entries,
       events: { kind: this.#kind, time: this.#time, seq: this.#seq, a: this.#a, b: this.#b, data: this.#data },
     };
   }

@@ -39,7 +39,8 @@ export const processOutside: Outside = {
 
 /** Returns the process as a node sees it. A node must outlive the reader of its log, so it drops lines that are not read. */
 export function nodeOutside(): Outside & { readonly hasBacklog: () => boolean } {
-  const [out, err] = [nonBlocking(process.stdout), nonBlocking(process.stderr)];
+  const out = nonBlocking(process.stdout);
+  const err = nonBlocking(process.stderr);
   const notice = (dropped: number): string => {
     let line = "";
     jsonLogger("warn", {}, (text) => (line = text)).warn({ dropped }, "lines were dropped because the reader stalled");

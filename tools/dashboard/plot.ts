@@ -8,7 +8,8 @@ export interface Line {
 }
 
 const SVG = "http://www.w3.org/2000/svg";
-const [WIDTH, HEIGHT] = [240, 100];
+const WIDTH = 240;
+const HEIGHT = 100;
 
 /** Draws a line chart whose legend shows the newest values. `points` is the number of samples across its width. */
 export function plot(

@@ -145,8 +145,12 @@ export class Display implements Pace {
 
   #frame(nowMs: number): Frame {
     return {
-      ...{ ...this.#options, nowMs, servers: this.#eventLog.servers, eventLog: this.#eventLog },
-      ...{ speed: this.#isPaused ? 0 : this.#speed, hasKeys: this.#outside.listen !== null },
+      ...this.#options,
+      nowMs,
+      servers: this.#eventLog.servers,
+      eventLog: this.#eventLog,
+      speed: this.#isPaused ? 0 : this.#speed,
+      hasKeys: this.#outside.listen !== null,
     };
   }
 

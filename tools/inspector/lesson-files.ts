@@ -101,8 +101,14 @@ export interface LessonReport {
 
 /** What one needs to see to choose times and moments. Messages would be too many. */
 const TOLD: ReadonlySet<number> = new Set([
-  ...[EventKind.start, EventKind.crash, EventKind.snapshot, EventKind.restore],
-  ...[EventKind.invoke, EventKind.return, EventKind.faultBegin, EventKind.faultEnd],
+  EventKind.start,
+  EventKind.crash,
+  EventKind.snapshot,
+  EventKind.restore,
+  EventKind.invoke,
+  EventKind.return,
+  EventKind.faultBegin,
+  EventKind.faultEnd,
 ]);
 
 /** Runs a lesson and lists, in order of time, what happens and where the picture stops. */

@@ -75,7 +75,9 @@ class PlanRecorder {
     this.#plan = plan;
     this.#title = options.title ?? `Seed ${plan.seed}`;
     this.#recorder = new RunRecorder({
-      ...{ title: this.#title, seed: plan.seed, servers: plan.servers },
+      title: this.#title,
+      seed: plan.seed,
+      servers: plan.servers,
       // One more reads every key in the end.
       clients:
         plan.clients.length +

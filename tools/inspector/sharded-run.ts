@@ -37,8 +37,16 @@ export async function runShardedPlan(
   const { verdict, explanation } = checkLinearizable(history);
   if (verdict === "not-linearizable") sim.fail("linearizable", explanation);
   return {
-    ...{ seed, ok: sim.violation === null, violation: sim.violation, operations, unanswered, coverage: {} },
-    ...{ hash: report.traceHash, events: sim.hub.seq, steps: report.events, simulatedMs: report.virtualMs },
+    seed,
+    ok: sim.violation === null,
+    violation: sim.violation,
+    operations,
+    unanswered,
+    coverage: {},
+    hash: report.traceHash,
+    events: sim.hub.seq,
+    steps: report.events,
+    simulatedMs: report.virtualMs,
   };
 }
 
@@ -100,8 +108,12 @@ function shardedProgram({ kv: { maxRaftState, sessionIdleMs }, storage: settings
       const { disk, me } = process;
       const storage = await openStorage({ dir: DIRECTORY, disk, runtime: process, ...settings });
       const server = startShardServer({
-        ...{ servers: process.servers.slice(me, me + 1), ids: [me], me: 0, runtime: process },
-        ...{ maxRaftState, ...(sessionIdleMs !== undefined && { sessionIdleMs }) },
+        servers: process.servers.slice(me, me + 1),
+        ids: [me],
+        me: 0,
+        runtime: process,
+        maxRaftState,
+        ...(sessionIdleMs !== undefined && { sessionIdleMs }),
         persister: watch.storage(storage, storage),
         engine: watch.engine(makeRaft),
         watch: (state) => watch.state(state),

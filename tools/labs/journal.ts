@@ -43,7 +43,11 @@ export class Journal implements CallObserver {
     this.#clock = clock;
     this.#cluster = cluster;
     this.servers = Array.from({ length: size }, () => ({
-      ...{ raft: null, side: 0, term: 0, isLeader: false, applied: 0 },
+      raft: null,
+      side: 0,
+      term: 0,
+      isLeader: false,
+      applied: 0,
     }));
   }
 

@@ -34,7 +34,10 @@ export function recordOf(journal: Journal, { title, seed, replay, text }: Ending
     "call" in fact && pathOf(fact.call).isClient ? pathOf(fact.call).from : -1,
   );
   const recording = new Recording(new Roles(journal), {
-    ...{ title, seed, replay, servers: journal.servers.length },
+    title,
+    seed,
+    replay,
+    servers: journal.servers.length,
     clients: clients.reduce((most, client) => Math.max(most, client), -1) + 1,
     describe: (command) => describeData(command, LONGEST),
   });

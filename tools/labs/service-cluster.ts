@@ -139,7 +139,10 @@ export class ServiceCluster<N extends Node> {
       let bestTerm = -1;
       for (const i of candidates) {
         const state = this.nodes[i]?.raft.getState();
-        if (state?.isLeader && state.term > bestTerm) [best, bestTerm] = [i, state.term];
+        if (state?.isLeader && state.term > bestTerm) {
+          best = i;
+          bestTerm = state.term;
+        }
       }
       if (best >= 0) return best;
       await this.runtime.clock.sleep(20);

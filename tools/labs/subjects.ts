@@ -72,7 +72,12 @@ export interface LabEngine extends Subject {
 function engineOf(name: LabEngine["name"], make: LabEngine["make"]): LabEngine {
   const isRaft = name === "Raft";
   return {
-    ...{ name, isRaft, fillsHoles: !isRaft, sizes: TIGHT_SIZES, make, makeClerk },
+    name,
+    isRaft,
+    fillsHoles: !isRaft,
+    sizes: TIGHT_SIZES,
+    make,
+    makeClerk,
     startKVServer: (options) => startKVServer({ ...options, engine: make }),
     solutions: shippedOn(make),
   };

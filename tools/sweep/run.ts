@@ -127,7 +127,7 @@ class Run {
       if (!isReplaced) this.#sim?.fail(rule, message);
     };
     const oracle = engine.makeOracle(servers, fail, members?.first ?? servers);
-    const watching = [...(oracles ? [oracle] : []), ...[...this.#budget.observers, this.#coverage, ...observers]];
+    const watching = [...(oracles ? [oracle] : []), ...this.#budget.observers, this.#coverage, ...observers];
     const sim = new SimulatedCluster(this.#plan, runtime, watching, this.#program());
     this.#sim = sim;
     this.#upgrades = new Upgrades(sim);

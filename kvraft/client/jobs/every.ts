@@ -205,8 +205,11 @@ export class JobRunner implements Job {
 
   /** Runs the job as long as this process holds the lock. */
   async #lead(lock: Waiter, onDone: () => void): Promise<void> {
-    const [stop, run, abandon] = [new AbortController(), new AbortController(), new AbortController()];
-    const [closing, graceOver] = [this.#closing.signal, this.#graceOver.signal];
+    const stop = new AbortController();
+    const run = new AbortController();
+    const abandon = new AbortController();
+    const closing = this.#closing.signal;
+    const graceOver = this.#graceOver.signal;
     const onChange = (): void => {
       stop.abort();
       if (lock.isClosed) this.#closing.abort();
@@ -259,7 +262,8 @@ export class JobRunner implements Job {
 
   /** Stores a new or changed schedule. Returns null if another process has written first. */
   async #plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
-    const [clock, schedule] = [this.#clock, this.#schedule];
+    const clock = this.#clock;
+    const schedule = this.#schedule;
     const { periodMs } = schedule;
     const { version } = progress;
     let { lastMs } = progress;

@@ -128,7 +128,8 @@ export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], 
 }
 
 function passes(item: Item, step: RangeStep): boolean {
-  const [modified, created] = [item.modified || 1, item.created || 1];
+  const modified = item.modified || 1;
+  const created = item.created || 1;
   const isTooLate = (step[9] > 0 && modified > step[9]) || (step[11] > 0 && created > step[11]);
   return !isTooLate && modified >= step[8] && created >= step[10];
 }
@@ -153,10 +154,12 @@ function* sortRows(rows: EtcdRow[], target: number, sign: number, limit: number)
   while (runs.length > 1) {
     const merged: EtcdRow[][] = [];
     for (let at = 0; at < runs.length; at += 2) {
-      const [left, right] = [runs[at] as EtcdRow[], runs[at + 1] ?? []];
+      const left = runs[at] as EtcdRow[];
+      const right = runs[at + 1] ?? [];
       const run: EtcdRow[] = [];
       for (let i = 0, j = 0; run.length < Math.min(limit, left.length + right.length);) {
-        const [a, b] = [left[i], right[j]];
+        const a = left[i];
+        const b = right[j];
         run.push((a === undefined || (b !== undefined && compare(b, a) < 0) ? right[j++] : left[i++]) as EtcdRow);
         if (work < LUMP) continue;
         yield work;

@@ -176,7 +176,8 @@ function* merge(
   itemOf: (changed: Changed) => Item | undefined,
 ): Generator<Item | null> {
   const items = present[Symbol.iterator]() as Iterator<Item | null, void>;
-  let [item, other] = [items.next().value, changed.next().value];
+  let item = items.next().value;
+  let other = changed.next().value;
   while (item !== undefined || other !== undefined) {
     if (other === undefined || item === null || (item !== undefined && item.key < other.key)) {
       yield item ?? null;

@@ -25,7 +25,8 @@ export class UntouchedKeys implements Keys {
 
   /** Hides the keys in [from, to). An empty `to` means unbounded. */
   touch(from: ByteString, to: ByteString): void {
-    let [start, end] = [from, to || END];
+    let start = from;
+    let end = to || END;
     if (end <= start) return;
     const first = this.#firstEndingAfter(from);
     let last = first;

@@ -130,7 +130,8 @@ class Txn {
       );
     };
     if (!isLarge()) return;
-    const [work, bytes] = [this.#work, this.#bytes];
+    const work = this.#work;
+    const bytes = this.#bytes;
     const untouched = new UntouchedKeys(items, () => this.#charge(WRITE_WORK, 0));
     const written = new Map<string, Written>();
     const read = (step: RangeStep): void => {
@@ -154,7 +155,8 @@ class Txn {
       } else if (step[4] === 0) read(step);
     }
     // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work.
-    [this.#work, this.#bytes] = [work - MAX_TXN_WORK, bytes];
+    this.#work = work - MAX_TXN_WORK;
+    this.#bytes = bytes;
   }
 
   /** Checks and charges a put as `#put` would after the earlier steps, and returns what it would write. */

@@ -47,7 +47,8 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<Sa
       const lag = Math.max(0, ...viewOf(next, group).nodes.map((node) => node.lag ?? 0));
       points.push({ reads: load("reads"), writes: load("writes"), lag });
       if (points.length > MAX_POINTS) points.shift();
-      [samples, atMs] = [next, nowMs];
+      samples = next;
+      atMs = nowMs;
       if (json) outside.out(visible(`${JSON.stringify(samples)}\n`));
       else if (screen === null) outside.out(visible(`${lineOf(samples, group, points.at(-1) as DataPoint)}\n`));
       else
@@ -99,7 +100,8 @@ export function plots(points: readonly DataPoint[], columns: number): string[] {
     ["read p99", ({ reads }) => reads.p99Ms, ms],
     ["behind", ({ lag }) => lag, (value) => count(value ?? 0)],
   ];
-  const [nameWidth, valueWidth] = [11, 10];
+  const nameWidth = 11;
+  const valueWidth = 10;
   const width = Math.max(0, Math.min(columns - nameWidth - valueWidth - 2, 120));
   return rows.map(([name, valueOf, text]) => {
     const values = width === 0 ? [] : points.slice(-width).map(valueOf);

@@ -130,7 +130,8 @@ async function listPages(
   keysOnly: boolean,
 ): Promise<Listing> {
   const entries: Entry[] = [];
-  let [revision, more] = [0, true];
+  let revision = 0;
+  let more = true;
   while (more && entries.length < limit) {
     const page = await client.clerk.list(prefix, {
       ...limits,

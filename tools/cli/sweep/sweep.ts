@@ -109,19 +109,17 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
   }
   try {
     const { tally, seconds, unreached, warmRate } = await sweep({
-      ...{
-        engine,
-        nodes,
-        shards,
-        checkDeterminism,
-        seeds: all(),
-        count,
-        workers,
-        maxFailures,
-        stuckMs: STUCK_MS,
-        signal: stop.signal,
-        watchesCode: coverage && workers > 1,
-      },
+      engine,
+      nodes,
+      shards,
+      checkDeterminism,
+      seeds: all(),
+      count,
+      workers,
+      maxFailures,
+      stuckMs: STUCK_MS,
+      signal: stop.signal,
+      watchesCode: coverage && workers > 1,
       seconds: flags.seconds ?? Infinity,
       onRun: (sums, outcome) => {
         if (!outcome.ok) {

@@ -19,7 +19,8 @@ export class Surface {
   prepare(): void {
     const { clientWidth, clientHeight } = this.canvas;
     const ratio = window.devicePixelRatio || 1;
-    const [width, height] = [Math.round(clientWidth * ratio), Math.round(clientHeight * ratio)];
+    const width = Math.round(clientWidth * ratio);
+    const height = Math.round(clientHeight * ratio);
     if (this.canvas.width !== width) this.canvas.width = width;
     if (this.canvas.height !== height) this.canvas.height = height;
     this.width = clientWidth;

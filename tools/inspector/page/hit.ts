@@ -36,14 +36,18 @@ function messageAt(x: number, y: number, scene: Scene): Message | null {
     const x2 = viewport.x(loaded.run.endAt(message.ends[0]));
     if (x < Math.min(x1, x2) - NEAR_PX || x > Math.max(x1, x2) + NEAR_PX) continue;
     const distance = distanceTo(x, y, x1, lanes.y(message.from), x2, lanes.y(message.to));
-    if (distance < bestDistance) [best, bestDistance] = [message, distance];
+    if (distance < bestDistance) {
+      best = message;
+      bestDistance = distance;
+    }
   }
   return best;
 }
 
 /** From a point to the stretch between two others. */
 function distanceTo(x: number, y: number, x1: number, y1: number, x2: number, y2: number): number {
-  const [dx, dy] = [x2 - x1, y2 - y1];
+  const dx = x2 - x1;
+  const dy = y2 - y1;
   const length = dx * dx + dy * dy;
   const part = length === 0 ? 0 : Math.max(0, Math.min(1, ((x - x1) * dx + (y - y1) * dy) / length));
   return Math.hypot(x - x1 - part * dx, y - y1 - part * dy);

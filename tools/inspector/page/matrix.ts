@@ -68,7 +68,8 @@ function drawCell(
 /** Slanted lines from edge to edge. */
 function hatch(surface: Surface, color: string, x: number, y: number, alpha: number): void {
   for (let sum = 4; sum < SIDE * 2; sum += 5) {
-    const [near, far] = [Math.max(0, sum - SIDE), Math.min(sum, SIDE)];
+    const near = Math.max(0, sum - SIDE);
+    const far = Math.min(sum, SIDE);
     surface.line(color, 1.4, [x + near, y + far, x + far, y + near], alpha);
   }
 }

@@ -191,9 +191,20 @@ export class Run {
     const request = replyTo < 0 ? null : (this.#messageOf[replyTo] as number);
     if (request !== null && this.messages[request]) this.messages[request].reply = number;
     this.#messageOf[event] = number;
-    const [from, to] = [this.a[event] as number, this.b[event] as number];
+    const from = this.a[event] as number;
+    const to = this.b[event] as number;
     this.messages.push({
-      ...{ number, sent: event, from, to, kind, request, content, ends: [], reply: null, copies: 0, isLost: false },
+      number,
+      sent: event,
+      from,
+      to,
+      kind,
+      request,
+      content,
+      ends: [],
+      reply: null,
+      copies: 0,
+      isLost: false,
     });
   }
 
@@ -211,9 +222,19 @@ export class Run {
     const [f, key, argument] = (this.data[event] as number[]).map((id) => this.text(id)) as [string, string, string];
     const number = this.operations.length;
     this.#operationOf[event] = number;
-    const [client, process] = [this.a[event] as number, this.b[event] as number];
+    const client = this.a[event] as number;
+    const process = this.b[event] as number;
     this.operations.push({
-      ...{ number, invoked: event, client, process, f, key, argument, returned: null, outcome: "open", answer: "" },
+      number,
+      invoked: event,
+      client,
+      process,
+      f,
+      key,
+      argument,
+      returned: null,
+      outcome: "open",
+      answer: "",
     });
   }
 

@@ -60,7 +60,10 @@ export class ServerState {
     if (step.d !== undefined) this.durable = step.d;
     if (step.g !== undefined) this.votes = step.g;
     if (step.h !== undefined) this.shard = step.h;
-    if (step.m !== undefined) [this.voters, this.learners] = [step.m, step.n ?? []];
+    if (step.m !== undefined) {
+      this.voters = step.m;
+      this.learners = step.n ?? [];
+    }
     if (step.s !== undefined) this.#snapshot(step.s, step.st ?? 0, step.x === 1);
     if (step.f !== undefined) {
       this.log.length = Math.max(0, Math.min(this.log.length, step.f - this.snapshotIndex - 1));

@@ -38,7 +38,9 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
   const { role, term, isPaused } = span;
   const color = termColor(theme, term);
   const thickness = THICKNESS[role] ?? 2;
-  const [top, bottom, right] = [y - thickness / 2, y + thickness / 2, x + width];
+  const top = y - thickness / 2;
+  const bottom = y + thickness / 2;
+  const right = x + width;
   if (isPaused) {
     surface.line(color, thickness, [x, y, right, y], 1, [3, 4]);
     if (width > 48) surface.text(theme.dim, "11px", "paused", x + 5, y - 10);
@@ -95,7 +97,8 @@ function drawOperation(
   const alpha = (selection?.type === "operation" && frame === null ? 0.35 : 1) * (isKnown || isIllegal ? 1 : 0.55);
   const color = isIllegal ? theme.bad : isKnown ? theme.operation : theme.unknown;
   surface.box(color, x, y, width, height, alpha);
-  const [right, bottom] = [x + width, y + height];
+  const right = x + width;
+  const bottom = y + height;
   if (frame !== null) surface.line(frame, 1.6, [x, y, right, y, right, bottom, x, bottom, x, y]);
   if (width < 26 || height < 8) return;
   const font = height < 11 ? "9px" : "10px";

@@ -35,11 +35,14 @@ function drawArrow(surface: Surface, scene: Scene, message: Message, thickness: 
   const { run } = loaded;
   const { from, to, sent, isLost, ends } = message;
   const color = isLost ? theme.bad : theme[classOf(run, message)];
-  const [x1, y1] = [viewport.x(run.timeAt(sent)), lanes.y(from)];
+  const x1 = viewport.x(run.timeAt(sent));
+  const y1 = lanes.y(from);
   // A lost message ends in a cross partway along its path.
   const part = isLost ? 0.55 : 1;
-  const [dx, dy] = [(viewport.x(run.endAt(message.ends[0])) - x1) * part, (lanes.y(to) - y1) * part];
-  const [x2, y2] = [x1 + dx, y1 + dy];
+  const dx = (viewport.x(run.endAt(message.ends[0])) - x1) * part;
+  const dy = (lanes.y(to) - y1) * part;
+  const x2 = x1 + dx;
+  const y2 = y1 + dy;
   surface.line(color, thickness, [x1, y1, x2, y2], alpha, message.request === null ? [] : [4, 3]);
   if (isLost) surface.cross(color, 1.6, x2, y2, 3 + thickness, alpha);
   else if (ends.length > 0) drawHead(surface.context, x2, y2, Math.atan2(dy, dx), 4 + thickness * 1.3);

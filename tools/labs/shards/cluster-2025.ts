@@ -65,7 +65,11 @@ export class ShardCluster {
     const { runtime, subject } = lab;
     const net = new Network(runtime);
     const shipped = subject.solutions.startConfigStore?.({
-      ...{ servers: [net.makeEnd("0>0", "server-0")], me: 0, persister: new Persister(), maxRaftState: -1, runtime },
+      servers: [net.makeEnd("0>0", "server-0")],
+      me: 0,
+      persister: new Persister(),
+      maxRaftState: -1,
+      runtime,
       onFailure: (error) => lab.fail(error),
     });
     net.addServer("server-0", new Server((shipped ?? subject.solutions.startKVSrv({ runtime })).service));

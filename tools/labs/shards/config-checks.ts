@@ -28,7 +28,8 @@ export function checkConfig(config: ShardConfig, groups: readonly (string | numb
     throw new ShardError(shard, `${which} gives it to ${nameOfGroup(owner)}, expected one of [${names.join()}]`);
   }
   const counts = names.map((name) => shardsOf(config, name).length);
-  const [least, most] = [Math.min(...counts), Math.max(...counts)];
+  const least = Math.min(...counts);
+  const most = Math.max(...counts);
   check(most <= least + 1, `${which} is unbalanced: one group has ${most} shards and another ${least}`);
 }
 

@@ -46,7 +46,13 @@ export function subjectOf(exports: Readonly<Record<string, unknown>>, file: stri
   }
   const { makeRaft, startKVServer, makeClerk } = exports as unknown as Subject & { makeRaft: Subject["make"] };
   return {
-    ...{ name: file, isRaft: true, fillsHoles: false, sizes: LAB_SIZES },
-    ...{ make: makeRaft, startKVServer, makeClerk, solutions: exports as unknown as Solutions },
+    name: file,
+    isRaft: true,
+    fillsHoles: false,
+    sizes: LAB_SIZES,
+    make: makeRaft,
+    startKVServer,
+    makeClerk,
+    solutions: exports as unknown as Solutions,
   };
 }

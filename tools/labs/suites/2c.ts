@@ -68,7 +68,8 @@ suite2C.test("partitioned leader and one follower crash, leader restarts (2C)", 
   const cluster = new RaftCluster(lab, { servers });
   await cluster.one(101, 3, true);
   const leader = await cluster.checkOneLeader();
-  const [first, second] = [(leader + 1) % servers, (leader + 2) % servers];
+  const first = (leader + 1) % servers;
+  const second = (leader + 2) % servers;
   cluster.disconnect(second);
   await cluster.one(102, 2, true);
   cluster.crash1(leader);

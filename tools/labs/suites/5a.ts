@@ -55,7 +55,8 @@ suite5A.test("a group joins (5A)", async (lab) => {
 });
 
 suite5A.test("delete (5A)", async (lab) => {
-  const [maxRaftState, valueLength] = [10_000, 1000];
+  const maxRaftState = 10_000;
+  const valueLength = 1000;
   const cluster = await ShardCluster.start(lab, { maxRaftState });
   // Refused puts fill the log and leave the data alone. The course relies on gets, which need not go through the log.
   const freshSnapshotSize = async (group: string): Promise<number> => {
@@ -73,7 +74,8 @@ suite5A.test("delete (5A)", async (lab) => {
   const before = await freshSnapshotSize("1");
   await cluster.joinNew(1);
   for (let i = 0; i < 5; i++) await cluster.getAll();
-  const [first, second] = [await freshSnapshotSize("1"), await freshSnapshotSize("2")];
+  const first = await freshSnapshotSize("1");
+  const second = await freshSnapshotSize("2");
   const sizes = `the snapshots of groups 1 and 2 take ${first} + ${second} bytes (limit: ${before} + ${maxRaftState})`;
   if (first + second > before + maxRaftState) {
     const [moved] = shardsOf(await cluster.admin.query(), "2");
@@ -150,7 +152,8 @@ suite5A.test("progress while a group joins and leaves (5A)", async (lab) => {
   check(shards === "4,5,10,11" && keys.length === 22, `the shards that stay are ${shards}, unlike the course's`);
 
   const end = lab.clock.now() + 4000;
-  let [gets, changes] = [0, 0];
+  let gets = 0;
+  let changes = 0;
   const changing = startTask(lab, async () => {
     for (; lab.clock.now() < end; changes += 2) {
       await cluster.mustJoin(cluster.createGroup("7"));

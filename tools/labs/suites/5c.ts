@@ -17,7 +17,8 @@ for (const unreliable of [false, true]) {
     const cluster = await ShardCluster.start(lab, { unreliable });
     await cluster.putAll();
     const end = lab.clock.now() + 2000;
-    let [attempts, joins] = [0, 0];
+    let attempts = 0;
+    let joins = 0;
     const administer = async (): Promise<void> => {
       while (lab.clock.now() < end) {
         const controller = await cluster.startController();

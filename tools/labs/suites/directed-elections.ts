@@ -51,7 +51,8 @@ export async function bareMajority(lab: Lab): Promise<void> {
 export async function twoCandidates(lab: Lab, voterFate: "stays up" | "restarts"): Promise<void> {
   // Server 0 gets the first vote in the last round, because only that round catches `!votedFor`.
   for (const first of [1, 2, 0]) {
-    const [second, voter] = [(first + 1) % 3, (first + 2) % 3];
+    const second = (first + 1) % 3;
+    const voter = (first + 2) % 3;
     const directed = new DirectedCluster(lab);
     const { cluster, interceptor } = directed;
     interceptor.pause(...cluster.all);

@@ -33,7 +33,8 @@ export async function lateAppends(lab: Lab): Promise<void> {
   const { cluster, interceptor } = directed;
   await cluster.one(101, 3, true);
   const leader = await cluster.checkOneLeader();
-  const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
+  const follower = (leader + 1) % 3;
+  const other = (leader + 2) % 3;
   // The third server falls behind, so that only the follower can succeed the leader.
   interceptor.pause(other);
   cluster.disconnect(other);

@@ -80,7 +80,8 @@ class WatchedLock {
 suiteLock.test("acquire and release (lock)", async (lab) => {
   const cluster = new KVSrvCluster(lab);
   const lock = new WatchedLock(lab, "l");
-  const [first, second] = [lock.handle(0, cluster.makeClerk()), lock.handle(1, cluster.makeClerk())];
+  const first = lock.handle(0, cluster.makeClerk());
+  const second = lock.handle(1, cluster.makeClerk());
   await lock.whileFree(first.acquire());
   const waiting = lab.spawn(() => second.acquire());
   await lab.sleep(200);
@@ -91,9 +92,11 @@ suiteLock.test("acquire and release (lock)", async (lab) => {
 
 suiteLock.test("one client holds two locks (lock)", async (lab) => {
   const cluster = new KVSrvCluster(lab);
-  const [a, b] = [new WatchedLock(lab, "a"), new WatchedLock(lab, "b")];
+  const a = new WatchedLock(lab, "a");
+  const b = new WatchedLock(lab, "b");
   const clerk = cluster.makeClerk();
-  const [ownA, ownB] = [a.handle(0, clerk), b.handle(0, clerk)];
+  const ownA = a.handle(0, clerk);
+  const ownB = b.handle(0, clerk);
   await a.whileFree(ownA.acquire());
   await b.whileFree(ownB.acquire());
   const waitingForA = lab.spawn(() => a.handle(1, cluster.makeClerk()).acquire());
@@ -128,7 +131,10 @@ function contentionTest(clients: number, unreliable: boolean): void {
       });
     }
     for (let seen = 0, since = lab.clock.now(); finished.size < clients; await lab.sleep(100)) {
-      if (lock.acquisitions > seen) [seen, since] = [lock.acquisitions, lab.clock.now()];
+      if (lock.acquisitions > seen) {
+        seen = lock.acquisitions;
+        since = lab.clock.now();
+      }
       // The extra second lets a release that hangs report itself first.
       else if (lab.clock.now() - since > STALL_MS + 1000) throw new LabError(lock.stalled(), "handsOver");
     }

@@ -70,7 +70,11 @@ export class SimulatedCluster implements ClusterState {
     for (const observer of observers) this.hub.add(observer);
     const network = this.#makeNetwork();
     const context = {
-      ...{ runtime, plan, hub: this.hub, network, program },
+      runtime,
+      plan,
+      hub: this.hub,
+      network,
+      program,
       startServer: sharding?.startServer.bind(sharding),
       desiredAt: (server: number) => this.operator?.desiredAt(server) ?? null,
       machineOf: (server: number) => this.cluster.machine(server),

@@ -33,7 +33,8 @@ export class Transfers {
       if (place === undefined) continue;
       const then = new Map(store.at(place.revision - 1, "").map((entry) => [entry.key, entry]));
       for (const [account, entry] of seen) {
-        const [read, written] = [entry?.modified ?? 0, then.get(account)?.modified ?? 0];
+        const read = entry?.modified ?? 0;
+        const written = then.get(account)?.modified ?? 0;
         if (read === written) continue;
         return `transfer ${id} has read ${account} of revision ${read}, and replaced that of revision ${written}`;
       }

@@ -23,8 +23,16 @@ interface Seen {
 }
 
 const newSeen = (): Seen => ({
-  ...{ isOn: false, role: "follower", term: 0, led: 0, writesInFlight: 0, entriesInFlight: 0, snapshotIndex: 0 },
-  ...{ voters: 0, generation: 0, isChanging: false },
+  isOn: false,
+  role: "follower",
+  term: 0,
+  led: 0,
+  writesInFlight: 0,
+  entriesInFlight: 0,
+  snapshotIndex: 0,
+  voters: 0,
+  generation: 0,
+  isChanging: false,
 });
 
 type Input = { readonly type: string };

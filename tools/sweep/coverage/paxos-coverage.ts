@@ -29,8 +29,13 @@ interface Acceptor {
 }
 
 const newAcceptor = (): Acceptor => ({
-  ...{ commitIndex: 0, promised: 0, promiseInFlight: false, votes: new Map<number, Vote>() },
-  ...{ durableTo: 0, learnFrom: null, incoming: null },
+  commitIndex: 0,
+  promised: 0,
+  promiseInFlight: false,
+  votes: new Map<number, Vote>(),
+  durableTo: 0,
+  learnFrom: null,
+  incoming: null,
 });
 
 const promiseIn = ({ head }: StorageWrite): number => (head?.[0] as number | undefined) ?? 0;

@@ -19,7 +19,12 @@ interface Log {
 }
 
 const newLog = (): Log => ({
-  ...{ voteInFlight: false, terms: [], received: 0, committedIn: 0, commitIndex: 0, hasLed: false },
+  voteInFlight: false,
+  terms: [],
+  received: 0,
+  committedIn: 0,
+  commitIndex: 0,
+  hasLed: false,
 });
 
 /** Counts the rare states of Raft too. */

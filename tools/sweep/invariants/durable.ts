@@ -96,7 +96,8 @@ function differenceOf({ head, base, rows }: Content, stored: StoredState): strin
   if (String(head) !== String(stored.head)) return `${String(stored.head)} instead of ${String(head)}`;
   const end = Math.max(rows.length, start + 1 + stored.rows.length);
   for (let index = start + 1; index < end; index++) {
-    const [found, expected] = [stored.rows[index - start - 1]?.[0], rows[index]?.[0]];
+    const found = stored.rows[index - start - 1]?.[0];
+    const expected = rows[index]?.[0];
     if (found !== expected) return `${String(found)} at index ${index} instead of ${String(expected)}`;
   }
   return null;

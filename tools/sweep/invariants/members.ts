@@ -100,7 +100,8 @@ export class MemberOracle {
   checkChange(leader: number, before: MemberList, next: MemberList, isSettled: boolean): void {
     const what = `leader ${leader} goes from ${describeMembers(before)} to ${describeMembers(next)}`;
     if (!isSettled) this.#fail("changeInTurn", `${what} before it has committed in its term, or the last change`);
-    const [old, now] = [this.#maskOf(before, true), this.#maskOf(next, true)];
+    const old = this.#maskOf(before, true);
+    const now = this.#maskOf(next, true);
     const changed = old ^ now;
     if ((changed & (changed - 1)) !== 0) this.#fail("oneVoterChange", what);
     if ((now & this.bit(leader)) === 0) this.#fail("votersStay", `${what}, without itself`);

@@ -48,7 +48,8 @@ export function runTxn(state: EtcdState, txn: Branches): EtcdTxnResult | Failed 
     }
     const [, key, value, lease, flags] = step;
     const [row] = rowsIn(state, key, "");
-    const [keepsValue, keepsLease] = [flags & PutFlag.ignoreValue, flags & PutFlag.ignoreLease];
+    const keepsValue = flags & PutFlag.ignoreValue;
+    const keepsLease = flags & PutFlag.ignoreLease;
     // An earlier step may have deleted the key or ended the lease.
     failure ??= failureOfPut(state, step);
     if (failure === undefined) state.put(key, keepsValue ? row![1] : value, keepsLease ? row![5] : lease);

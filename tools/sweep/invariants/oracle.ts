@@ -219,7 +219,8 @@ export class Oracle extends LogOracle {
     boot.role = role;
     // Only a leader's message, a proposal or a restart changes a log.
     if (this.#changes.length === 0 || input === "reply" || input === "persisted") return;
-    const [own, used] = [this.#lastChange(state)?.list, state.members.list];
+    const own = this.#lastChange(state)?.list;
+    const used = state.members.list;
     if (own === undefined ? used.generation === 0 : isSameMembers(own, used)) return;
     const expected = describeMembers(own ?? this.members.first);
     this.fail("membersKnown", `server ${server} uses ${describeMembers(used)}, but its log has ${expected}`);

@@ -320,7 +320,8 @@ export const FAULTS = {
       const count =
         hook === "appendReached" ? r.int(1, Math.max(1, context.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
       return {
-        ...{ hook, count },
+        hook,
+        count,
         // Usually the server restarts quickly, while the exchange that it took part in is still in progress.
         forMs: pick(r, [3, 30, when.forMs]),
         nth: r.int(1, hook === "beforeReply" || hook === "write" ? 20 : 2),

@@ -65,7 +65,9 @@ function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: Scena
   ).flat();
   return {
     ...plan,
-    ...{ servers, core, faults },
+    servers,
+    core,
+    faults,
     members: generateMembers(forkRandom(random, "changes"), servers, chaosMs),
     limits: {
       ...limits,

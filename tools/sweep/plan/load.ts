@@ -22,9 +22,18 @@ export type OperationKind = Of<typeof operationKind>;
 
 /** The name of each operation kind in a history. The last two are never recorded. */
 export const HISTORY_NAMES: Readonly<Record<OperationKind, HistoryFunction>> = {
-  ...{ get: "get", read: "read", put: "put", append: "append", putIf: "putif", delete: "delete" },
-  ...{ putFor: "putfor", list: "list", deleteRange: "deleterange", transaction: "txn" },
-  ...{ renew: "read", close: "read" },
+  get: "get",
+  read: "read",
+  put: "put",
+  append: "append",
+  putIf: "putif",
+  delete: "delete",
+  putFor: "putfor",
+  list: "list",
+  deleteRange: "deleterange",
+  transaction: "txn",
+  renew: "read",
+  close: "read",
 };
 
 const operation = allOf(
@@ -126,15 +135,13 @@ export function generateClient(random: Random, client: number, settings: LoadSet
   const operations: Operation[] = [];
   for (let i = 0; i < each; i++) {
     // Every operation consumes the same amount of randomness, whether or not it uses it.
-    const [kindRoll, key, thinkRoll, gaveUpRoll, renewRoll, pipelinedRoll, limitMs] = [
-      random.next(),
-      random.int(0, keys - 1),
-      random.next(),
-      random.next(),
-      random.next(),
-      random.next(),
-      random.int(1, 600),
-    ];
+    const kindRoll = random.next();
+    const key = random.int(0, keys - 1);
+    const thinkRoll = random.next();
+    const gaveUpRoll = random.next();
+    const renewRoll = random.next();
+    const pipelinedRoll = random.next();
+    const limitMs = random.int(1, 600);
     const generated: Operation = {
       kind: kindOf(mix, kindRoll),
       key: `k${key}`,
@@ -169,7 +176,10 @@ export function withRevisedKinds(random: Random, clients: readonly ClientPlan[])
   const keys = [...new Set(clients.flatMap(({ operations }) => operations.map(({ key }) => key)))];
   const revise = (generated: Operation): Operation => {
     // Every operation consumes the same amount of randomness, whether or not it uses it.
-    const [luck, to, isWhole, ttlMs] = [random.next(), pick(random, keys), chance(random, 0.5), random.int(20, 1500)];
+    const luck = random.next();
+    const to = pick(random, keys);
+    const isWhole = chance(random, 0.5);
+    const ttlMs = random.int(20, 1500);
     const { bytes: _, ...small } = generated;
     const range = { ...small, key: "k", ...(!isWhole && { before: to }) };
     switch (generated.kind) {

@@ -48,7 +48,8 @@ export function generateMembers(random: Random, pool: number, chaosMs: number): 
   }
   // The generator follows the desired members as far as it can know them, so that most changes fit.
   const order = [...Array(pool).keys()];
-  const [inside, outside] = [order.slice(0, first), order.slice(first)];
+  const inside = order.slice(0, first);
+  const outside = order.slice(first);
   const changes = times.sort((a, b) => a - b).map((atMs) => generateChange(random, atMs, inside, outside));
   return { first, changes, lagMs };
 }

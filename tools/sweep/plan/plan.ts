@@ -74,8 +74,15 @@ export type DiskPlan = Of<typeof disk>;
 /** The network conditions: see `LinkConditions`. */
 const network = allOf(
   {
-    ...{ delayMs: range, loss: rate, slow: rate, slowMs: range, late: rate, lateMs: range },
-    ...{ duplicate: rate, duplicateMs: range, noticeMs: range },
+    delayMs: range,
+    loss: rate,
+    slow: rate,
+    slowMs: range,
+    late: rate,
+    lateMs: range,
+    duplicate: rate,
+    duplicateMs: range,
+    noticeMs: range,
   },
   { bytesPerMs },
 );

@@ -146,7 +146,8 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
   return {
     ...plan,
     kv: {
-      ...{ ...kv, historyBytes: keepsAll ? WHOLE_HISTORY_BYTES : 4 * KB },
+      ...kv,
+      historyBytes: keepsAll ? WHOLE_HISTORY_BYTES : 4 * KB,
       maxRaftState: ordinary.kv.maxRaftState,
       // Reads and watches must wait while a snapshot is being restored.
       ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),

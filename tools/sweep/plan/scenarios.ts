@@ -81,7 +81,9 @@ function makeLong(random: Random, plan: Plan): Plan {
   }
   return {
     ...plan,
-    ...{ chaosMs, clients, faults },
+    chaosMs,
+    clients,
+    faults,
     // Abandoned sessions must become evictable as quickly as in a short run: if sessions are scarce, clients wait for them.
     kv: { ...plan.kv, sessionIdleMs: plan.chaosMs / 4 },
     limits: { ...plan.limits, livenessMs: livenessMs(clients, plan) },
@@ -109,7 +111,9 @@ function makeCalm(random: Random, plan: Plan): Plan {
     faults: handOvers,
     core: everybody(servers),
     limits: {
-      ...{ ...limits, elections: 0, messagesPerOperation: 11 * servers },
+      ...limits,
+      elections: 0,
+      messagesPerOperation: 11 * servers,
       // With a tiny `maxPendingBytes`, the writes of all clients are serialized.
       slowestMs: kv.maxPendingBytes === undefined ? 700 : 1000,
     },
@@ -120,8 +124,14 @@ function makeCalm(random: Random, plan: Plan): Plan {
 function makeCrowded(random: Random, plan: Plan): Plan {
   const count = random.int(100, 300);
   const settings = {
-    ...{ chaosMs: plan.chaosMs, keys: Math.ceil(count / 4), each: 2, mix: pick(random, MIXES) },
-    ...{ gaveUpRate: 0, renewRate: 0, pipelinedRate: 0, readerRate: 0 },
+    chaosMs: plan.chaosMs,
+    keys: Math.ceil(count / 4),
+    each: 2,
+    mix: pick(random, MIXES),
+    gaveUpRate: 0,
+    renewRate: 0,
+    pipelinedRate: 0,
+    readerRate: 0,
   };
   const load = forkRandom(random, "load");
   const calm = withoutFaults(plan);
@@ -133,12 +143,16 @@ function makeCrowded(random: Random, plan: Plan): Plan {
     ...(isCalm ? calm : plan),
     raft: { ...raft, lossyNetwork: false },
     kv: {
-      ...{ ...plan.kv, maxRaftState: pick(random, [-1, 20 * KB]), maxSessions },
+      ...plan.kv,
+      maxRaftState: pick(random, [-1, 20 * KB]),
+      maxSessions,
       // It is enough that some clients meet backpressure. If hundreds did, the run would take minutes.
       ...(maxPendingBytes !== undefined && { maxPendingBytes: maxPendingBytes * count }),
     },
     limits: {
-      ...{ ...limits, livenessMs: limits.livenessMs + 50 * count, eventsPerSecond: 100_000 },
+      ...limits,
+      livenessMs: limits.livenessMs + 50 * count,
+      eventsPerSecond: 100_000,
       ...(isCalm && { elections: 0 }),
     },
     clients: Array.from({ length: count }, (_, client) =>
@@ -150,7 +164,9 @@ function makeCrowded(random: Random, plan: Plan): Plan {
 /** A run in which clients write more than the store's limits allow, and each server has different limits. */
 function makeFull(random: Random, plan: Plan): Plan {
   const limits = Array.from({ length: plan.servers }, () => ({
-    ...{ valueBytes: random.int(10, 60), stateBytes: random.int(200, 700), keys: random.int(1, 3) },
+    valueBytes: random.int(10, 60),
+    stateBytes: random.int(200, 700),
+    keys: random.int(1, 3),
   }));
   return { ...plan, kv: { ...plan.kv, limits } };
 }
@@ -164,7 +180,9 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
     ...plan,
     // A client cannot keep a short lease alive if only one entry at a time may wait to be applied.
     kv: {
-      ...{ ...kv, maxSessions: 10_000, maxPendingBytes: 1000 * KB },
+      ...kv,
+      maxSessions: 10_000,
+      maxPendingBytes: 1000 * KB,
       historyBytes: pick(random, [500, 3000, 1000 * KB]),
     },
     clients: clients.slice(0, 2),
@@ -230,8 +248,14 @@ function withoutFaults(plan: Plan): Plan {
 }
 
 const put = (client: number, i: number, key: string, bytes: number): Operation => ({
-  ...{ kind: "put", key, value: `${client}.${i}${MARK}`, bytes },
-  ...{ thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: false },
+  kind: "put",
+  key,
+  value: `${client}.${i}${MARK}`,
+  bytes,
+  thinkMs: 0,
+  timeoutMs: 0,
+  byAbort: false,
+  pipelined: false,
 });
 
 /** More writes than the links, or the disks, can carry: many on slow ones, or a few large ones on fast ones. */
@@ -258,7 +282,9 @@ function makeBusy(random: Random, plan: Plan): Plan {
     limits: {
       livenessMs: 60_000,
       eventsPerSecond: plan.limits.eventsPerSecond,
-      ...{ elections: 0, sentPerByte: 3, leastBytesPerMs: bytesPerMs / 2 },
+      elections: 0,
+      sentPerByte: 3,
+      leastBytesPerMs: bytesPerMs / 2,
     },
   };
 }

@@ -55,8 +55,14 @@ export function generateShow(options: ShowOptions): Plan {
   const load = forkRandom(root, "load");
   const each = Math.ceil((chaosMs * LOAD) / 1000 / options.clients);
   const settings = {
-    ...{ chaosMs, keys: 4, each, mix: MIXES[0]!, gaveUpRate: 0.1 },
-    ...{ renewRate: 0, pipelinedRate: 0, readerRate: 0 },
+    chaosMs,
+    keys: 4,
+    each,
+    mix: MIXES[0]!,
+    gaveUpRate: 0.1,
+    renewRate: 0,
+    pipelinedRate: 0,
+    readerRate: 0,
   };
   return {
     seed,

@@ -101,7 +101,8 @@ function generateBytes(random: Random, clients: readonly ClientPlan[], total: nu
   let left = total;
   let hasLargest = total <= LARGEST;
   const generate = (operation: Operation): Operation => {
-    const [luck, extent] = [random.next(), random.next()];
+    const luck = random.next();
+    const extent = random.next();
     if (luck < 0.6 || !operation.value.endsWith(MARK)) return operation;
     const generated = hasLargest ? 16 * (LARGEST / 16) ** extent : (LARGEST * (1 + extent)) / 2;
     const bytes = Math.min(left, Math.round(generated));

@@ -29,12 +29,28 @@ interface Size {
 
 /** Most runs are small: nearly every bug shows with two groups and one moving shard, and a large run costs four times as much. */
 const SMALL: Size = {
-  ...{ chaosMs: [1500, 2500], shards: [1, 1, 2, 2, 3], groups: [2, 2, 2, 3], servers: [1, 1, 1, 1, 2, 3, 3, 3] },
-  ...{ mapServers: [1], movers: [1, 2, 2], changes: [2, 4], operations: [6, 16], workers: 2, tasks: 3 },
+  chaosMs: [1500, 2500],
+  shards: [1, 1, 2, 2, 3],
+  groups: [2, 2, 2, 3],
+  servers: [1, 1, 1, 1, 2, 3, 3, 3],
+  mapServers: [1],
+  movers: [1, 2, 2],
+  changes: [2, 4],
+  operations: [6, 16],
+  workers: 2,
+  tasks: 3,
 };
 const LARGE: Size = {
-  ...{ chaosMs: [3000, 5000], shards: [2, 3, 4, 6], groups: [2, 3, 4], servers: [1, 3, 3, 3, 4, 5] },
-  ...{ mapServers: [2, 3, 3, 5], movers: [2, 3], changes: [3, 7], operations: [8, 24], workers: 4, tasks: 7 },
+  chaosMs: [3000, 5000],
+  shards: [2, 3, 4, 6],
+  groups: [2, 3, 4],
+  servers: [1, 3, 3, 3, 4, 5],
+  mapServers: [2, 3, 3, 5],
+  movers: [2, 3],
+  changes: [3, 7],
+  operations: [8, 24],
+  workers: 4,
+  tasks: 7,
 };
 const LARGE_SHARE = 0.06;
 /** The appends that follow each change of the configuration. */
@@ -65,8 +81,12 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const map = pick(shape, ["plain", "own", "own", "member"] as const);
   const load = pick(shape, ["plain", "plain", "plain", "coordinated", "coordinated", "full"] as const);
   const setting = {
-    ...{ size, chaosMs, faultRate: pick(shape, [0, 0.05, 0.1, 0.1, 0.2, 0.5]), hasClockFaults: chance(shape, 0.3) },
-    ...{ hasLimits: load === "full", historyBytes: pick(shape, [undefined, undefined, undefined, 3000, 1 << 20]) },
+    size,
+    chaosMs,
+    faultRate: pick(shape, [0, 0.05, 0.1, 0.1, 0.2, 0.5]),
+    hasClockFaults: chance(shape, 0.3),
+    hasLimits: load === "full",
+    historyBytes: pick(shape, [undefined, undefined, undefined, 3000, 1 << 20]),
   };
   const groupOf = (number: number): GroupPlan =>
     generateGroup(forkRandom(root, groupName(number)), setting, number > 0 || map === "member");
@@ -83,12 +103,19 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
     seed,
     ...(engine !== "raft" && { engine }),
     ...groupOf(0),
-    ...{ chaosMs, hasRevisions: true, interventions: [], upgrades: [] },
+    chaosMs,
+    hasRevisions: true,
+    interventions: [],
+    upgrades: [],
     limits: { livenessMs: LIVENESS_MS, eventsPerSecond: 100_000 },
     clients: [...clients, generateBursts(forkRandom(root, "bursts"), clients.length, changes, folders)],
     ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), setting, folders)),
     shards: {
-      ...{ count, map, first, groups, changes },
+      count,
+      map,
+      first,
+      groups,
+      changes,
       movers: Array.from({ length: pick(movers, size.movers) }, () => generateMover(movers)),
       strikes: generateStrikes(forkRandom(root, "strikes")),
       scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
@@ -104,7 +131,9 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   const raft = { ...generateRaft(forkRandom(random, "raft")), snapshotChunkBytes: pick(random, [300, 64 << 10]) };
   const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum && raft.preVote);
   const limits = Array.from({ length: servers }, () => ({
-    ...{ valueBytes: random.int(20, 200), stateBytes: random.int(300, 1000), keys: random.int(1, 4) },
+    valueBytes: random.int(20, 200),
+    stateBytes: random.int(300, 1000),
+    keys: random.int(1, 4),
   }));
   const kv: GroupPlan["kv"] = {
     maxRaftState: pick(random, [-1, 200, 400, 2000, 5000]),
@@ -121,7 +150,11 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
   );
   const network = generateNetwork(forkRandom(random, "network"));
   return {
-    ...{ servers, raft, kv, core, faults },
+    servers,
+    raft,
+    kv,
+    core,
+    faults,
     storage: generateStorage(forkRandom(random, "storage")),
     disk: generateDisk(forkRandom(random, "disk")),
     // A move takes dozens of round trips in a row, so on the ordinary sweep's slowest networks none would end in time.
@@ -137,14 +170,14 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
 function generateLoad(random: Random, { chaosMs, size }: Setting, folders: readonly string[]): ClientPlan[] {
   const count = pick(random, [1, 2, 2]);
   const settings = {
-    ...{
-      chaosMs,
-      keys: random.int(1, 2),
-      each: random.int(...size.operations),
-      mix: pick(random, [...MIXES, { append: 6, get: 1 }]),
-    },
-    ...{ gaveUpRate: pick(random, [0, 0.15]), renewRate: pick(random, [0, 0.05]) },
-    ...{ pipelinedRate: pick(random, [0, 0.5, 0.9, 0.9]), readerRate: 0.1 },
+    chaosMs,
+    keys: random.int(1, 2),
+    each: random.int(...size.operations),
+    mix: pick(random, [...MIXES, { append: 6, get: 1 }]),
+    gaveUpRate: pick(random, [0, 0.15]),
+    renewRate: pick(random, [0, 0.05]),
+    pipelinedRate: pick(random, [0, 0.5, 0.9, 0.9]),
+    readerRate: 0.1,
   };
   const clients = Array.from({ length: count }, (_, c) =>
     generateClient(forkRandom(random, `client ${c}`), c, settings),
@@ -171,13 +204,19 @@ function generateBursts(
   const operations: Operation[] = [];
   let nowMs = 0;
   for (const atMs of new Set(changes.map((change) => change.atMs))) {
-    const [paceMs, key] = [pick(random, [5, 20, 50]), `${pick(random, folders)}k0`];
+    const paceMs = pick(random, [5, 20, 50]);
+    const key = `${pick(random, folders)}k0`;
     for (let i = 0; i < BURST; i++) {
       const thinkMs = Math.max(0, atMs - nowMs) + random.int(0, paceMs);
       nowMs += thinkMs;
       operations.push({
-        ...{ kind: "append", key: chance(random, 0.7) ? key : `${pick(random, folders)}k0` },
-        ...{ value: `${client}.${operations.length}${MARK}`, thinkMs, timeoutMs: 0, byAbort: false, pipelined: true },
+        kind: "append",
+        key: chance(random, 0.7) ? key : `${pick(random, folders)}k0`,
+        value: `${client}.${operations.length}${MARK}`,
+        thinkMs,
+        timeoutMs: 0,
+        byAbort: false,
+        pipelined: true,
       });
     }
   }

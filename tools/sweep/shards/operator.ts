@@ -53,7 +53,9 @@ export class ShardOperator {
   }
 
   async #make(change: ShardChange): Promise<void> {
-    const [store, config, name] = [this.#store, this.#config, groupName(change.group)];
+    const store = this.#store;
+    const config = this.#config;
+    const name = groupName(change.group);
     const isMember = config.groups.some((group) => group.name === name);
     if (isMember === (change.type === "join") || (change.type === "leave" && config.groups.length === 1)) return;
     store.note(`operator: ${describeShardChange(change)}`);

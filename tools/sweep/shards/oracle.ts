@@ -160,7 +160,8 @@ export class ShardOracle {
     const { copies } = this.#ledger(group);
     const name = groupName(group);
     for (const [shard, model] of this.models.entries()) {
-      const [known, slot] = [copies.get(shard), slots.get(shard)];
+      const known = copies.get(shard);
+      const slot = slots.get(shard);
       const attempt = slot?.arrival?.attempt ?? 0;
       if (known?.epoch === slot?.epoch && known?.state === slot?.state && attempt === (known?.attempt ?? 0)) continue;
       if (slot === undefined) return this.#failOwner(shard, `${name} has forgotten its epoch`);
@@ -205,7 +206,8 @@ export class ShardOracle {
   }
 
   #checkReplica(group: number, server: number, store: GroupStore, index: number, how: string): void {
-    const [own, committed] = [summarize(store), this.#ledger(group).summaries.get(index)];
+    const own = summarize(store);
+    const committed = this.#ledger(group).summaries.get(index);
     if (committed === undefined || own === committed) return;
     const who = `server ${server} of ${groupName(group)} ${how} entry ${index}`;
     this.#context.fail("shardOwner", `${who}, and holds [${own}] instead of [${committed}]`);

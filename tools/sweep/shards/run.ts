@@ -27,8 +27,11 @@ const ENOUGH_HISTORY_BYTES = 1 << 20;
 
 /** In a sharded store, the clients' checks of watches, tokens and leases report the invariants of moves. */
 const RULES: Readonly<Partial<Record<Invariant, Invariant>>> = {
-  ...{ watchWhole: "shardWatch", watchOldest: "shardWatch", lockTokens: "shardRevisions" },
-  ...{ leaseTime: "shardLease", lockHolders: "shardLease" },
+  watchWhole: "shardWatch",
+  watchOldest: "shardWatch",
+  lockTokens: "shardRevisions",
+  leaseTime: "shardLease",
+  lockHolders: "shardLease",
 };
 
 export class ShardedRun {
@@ -187,10 +190,16 @@ export class ShardedRun {
         coverage[name] = (coverage[name] ?? 0) + count;
     }
     return {
-      ...{ seed: this.#plan.seed, ok: violation === null, violation, hash: report.traceHash },
+      seed: this.#plan.seed,
+      ok: violation === null,
+      violation,
+      hash: report.traceHash,
       events: groups.reduce((sum, { sim }) => sum + sim.hub.seq, 0),
-      ...{ steps: report.events, simulatedMs: report.virtualMs, coverage },
-      ...{ operations: this.#load?.operations ?? 0, unanswered: this.#load?.unanswered ?? 0 },
+      steps: report.events,
+      simulatedMs: report.virtualMs,
+      coverage,
+      operations: this.#load?.operations ?? 0,
+      unanswered: this.#load?.unanswered ?? 0,
     };
   }
 }

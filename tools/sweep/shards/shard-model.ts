@@ -86,8 +86,10 @@ export class ShardModel implements StoreModel {
     if (real.revision < revision)
       this.#fail("shardRevisions", `${group} has it at revision ${real.revision}, after ${revision}`);
     for (const key of keys) {
-      const [item, found] = [items.get(key), real.view.items.get(key)];
-      const [own, theirs] = [describe(key, item ?? null), describe(key, found ?? null)];
+      const item = items.get(key);
+      const found = real.view.items.get(key);
+      const own = describe(key, item ?? null);
+      const theirs = describe(key, found ?? null);
       if (own === theirs) continue;
       const isOlder = found !== undefined && found.value === item?.value;
       this.#fail(

@@ -63,7 +63,10 @@ export class ShardedStore {
     );
     this.home = this.group(0).sim;
     this.oracle = new ShardOracle(plan.count, this.groups.length, {
-      ...{ values: this.values, now: () => runtime.clock.now(), mark: this.mark, note: this.note },
+      values: this.values,
+      now: () => runtime.clock.now(),
+      mark: this.mark,
+      note: this.note,
       fail: (rule, message) => void (options.oracles !== false && this.home.fail(rule, message)),
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
       onStep: (step, source, target) => this.strike(step, source, target),
@@ -167,7 +170,8 @@ export class ShardedStore {
   #makeGroup(number: number, plan: Plan, parent: SimRuntime, { observers = [], oracles = true }: StoreOptions): Group {
     const name = groupName(number);
     const engine = engineOf(plan);
-    const [coverage, clocks] = [engine.makeCoverage(plan), new FastClocks()];
+    const coverage = engine.makeCoverage(plan);
+    const clocks = new FastClocks();
     const fail = (rule: Invariant, message: string): void => sim.fail(rule, message);
     const forward: ClusterObserver = {
       violation: ({ violation }) => this.home.report(violation.rule, `${name}: ${violation.message}`),
@@ -181,7 +185,9 @@ export class ShardedStore {
       explains: (error) => this.#explains(error),
     };
     const runtime: SimRuntime = {
-      ...{ clock: parent.clock, trace: parent.trace, random: forkRandom(parent.random, name) },
+      clock: parent.clock,
+      trace: parent.trace,
+      random: forkRandom(parent.random, name),
       describeWaiting: (reporter) => parent.describeWaiting(reporter),
       note: (value) => parent.note(value),
     };

@@ -224,7 +224,13 @@ class Client {
     const token = load.history.invoke(process, f, f === "txn" ? "" : key, inputOf(operation, version));
     const atMs = load.sim.clock.now();
     const open: Open = {
-      ...{ id: ++load.operations, client: this.#number, process, token, operation, atMs, isEnded: false },
+      id: ++load.operations,
+      client: this.#number,
+      process,
+      token,
+      operation,
+      atMs,
+      isEnded: false,
     };
     load.open.set(open.id, open);
     this.#opens.push(open);

@@ -143,7 +143,8 @@ export class Worker {
         return entry === null ? first : Number(entry.value);
       };
       const counter = await read(COUNTER, 0);
-      const [from, to] = [await read(task.from, FIRST_BALANCE), await read(task.to, FIRST_BALANCE)];
+      const from = await read(task.from, FIRST_BALANCE);
+      const to = await read(task.to, FIRST_BALANCE);
       if (task.from !== task.to) {
         tx.put(task.from, String(from - 1));
         tx.put(task.to, String(to + 1));

@@ -50,7 +50,9 @@ export class Guide {
     const isThere = this.#stops.some((stop) => Math.abs(stop.ms - ms) < 1e-6);
     const step = Math.max(0, isThere ? passed - 1 : passed);
     if (step === this.#step && isThere === this.#isThere) return;
-    [this.#step, this.#isThere, this.#isAnswered] = [step, isThere, false];
+    this.#step = step;
+    this.#isThere = isThere;
+    this.#isAnswered = false;
     this.#draw();
   }
 

@@ -83,7 +83,9 @@ function rowOf(run: Run, server: ServerState, id: number, indices: readonly numb
     if (index <= server.snapshotIndex)
       return el("td", {}, el("i", { class: "entry snapshot", title: "in the snapshot" }));
     const entry = server.log[index - server.snapshotIndex - 1] as number;
-    const [term, text, isCommitted] = [run.entryTerm(entry), run.entryText(entry), index <= server.commit];
+    const term = run.entryTerm(entry);
+    const text = run.entryText(entry);
+    const isCommitted = index <= server.commit;
     const state = isCommitted ? "committed" : "not committed";
     const attributes = {
       class: `entry ${isCommitted ? "committed" : "open"}`,

@@ -210,7 +210,8 @@ export class Picture {
   }
 
   #link(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Recording, ms: number): void {
-    const [there, back] = [watch.reaches(a, b, ms), watch.reaches(b, a, ms)];
+    const there = watch.reaches(a, b, ms);
+    const back = watch.reaches(b, a, ms);
     const kind = there && back ? "" : there ? "cut back" : back ? "cut there" : "cut both";
     const words =
       there && back ? "" : there ? `, S${b} cannot reach S${a}` : back ? `, S${a} cannot reach S${b}` : ", cut";

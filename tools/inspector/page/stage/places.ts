@@ -18,10 +18,12 @@ function ringOf(count: number): Point[] {
   if (count === 1) return [{ x: 0, y: 0 }];
   const angles = Array.from({ length: count }, (_, i) => (2 * Math.PI * i) / count - Math.PI / 2);
   const stretch = (values: readonly number[]): number[] => {
-    const [min, max] = [Math.min(...values), Math.max(...values)];
+    const min = Math.min(...values);
+    const max = Math.max(...values);
     return values.map((value) => (max - min < 1e-9 ? 0 : (2 * (value - min)) / (max - min) - 1));
   };
-  const [xs, ys] = [stretch(angles.map(Math.cos)), stretch(angles.map(Math.sin))];
+  const xs = stretch(angles.map(Math.cos));
+  const ys = stretch(angles.map(Math.sin));
   return xs.map((x, i) => ({ x, y: ys[i] as number }));
 }
 
@@ -50,7 +52,8 @@ export class Places {
     if (isRow) {
       this.radius = Math.max(26, Math.min(56, Math.min(width, height) * 0.1));
       const margin = Math.max(0, (height - TALLEST_ROWS) / 2);
-      const [top, bottom] = [margin + CAPTION_HEIGHT + this.radius, height - margin - CLIENT_HEIGHT / 2 - 4];
+      const top = margin + CAPTION_HEIGHT + this.radius;
+      const bottom = height - margin - CLIENT_HEIGHT / 2 - 4;
       this.servers = Array.from({ length: servers }, (_, i) => ({ x: (width * (i + 0.5)) / servers, y: top }));
       this.clients = new Map(
         shownClients.map((client, i) => [client, { x: (width * (i + 0.5)) / clients, y: bottom }]),
@@ -59,14 +62,17 @@ export class Places {
     }
     const left = this.isNarrow || clients === 0 ? 0 : CLIENT_WIDTH + GAP;
     const below = this.isNarrow && clients > 0 ? CLIENT_HEIGHT + GAP : 0;
-    const [roomX, roomY] = [width - left, height - below];
+    const roomX = width - left;
+    const roomY = height - below;
     const smallest = Math.min(roomX, roomY);
     this.radius = Math.max(24, Math.min(64, smallest * (servers > 5 ? 0.085 : 0.1)));
     const edge = this.radius + GAP;
-    const [rx, ry] = [roomX / 2 - edge - GAP, roomY / 2 - edge - (this.isNarrow ? LABEL_HEIGHT / 2 : LABEL_HEIGHT)];
+    const rx = roomX / 2 - edge - GAP;
+    const ry = roomY / 2 - edge - (this.isNarrow ? LABEL_HEIGHT / 2 : LABEL_HEIGHT);
     const ring = ringOf(servers);
     // Wider than high, but no more than looks like a ring.
-    const [a, b] = [Math.min(rx, ry * (this.isNarrow ? 2.4 : 1.35)), Math.min(ry, rx * 1.2)];
+    const a = Math.min(rx, ry * (this.isNarrow ? 2.4 : 1.35));
+    const b = Math.min(ry, rx * 1.2);
     this.servers = ring.map(({ x, y }) => ({ x: left + roomX / 2 + a * x, y: roomY / 2 + b * y }));
     const slot = (client: number): Point =>
       this.isNarrow
@@ -82,9 +88,11 @@ export class Places {
 
   /** A point of the way from one to another: `part` 0 at the edge of the first. Those who come the other way pass beside it. */
   between(from: number, to: number, part: number): Point {
-    const [a, b] = [this.of(from), this.of(to)];
+    const a = this.of(from);
+    const b = this.of(to);
     const length = Math.hypot(b.x - a.x, b.y - a.y) || 1;
-    const [dx, dy] = [(b.x - a.x) / length, (b.y - a.y) / length];
+    const dx = (b.x - a.x) / length;
+    const dy = (b.y - a.y) / length;
     const startsAt = (from >= 0 ? this.radius : CLIENT_HEIGHT * 0.6) + 8;
     const endsAt = length - (to >= 0 ? this.radius : CLIENT_HEIGHT * 0.6) - 8;
     const at = startsAt + (endsAt - startsAt) * part;

@@ -48,7 +48,8 @@ export class PlaySession {
   /** Changes the outcome of a message that is in flight at an event. */
   async divert(event: number, sent: number, action: Action): Promise<void> {
     const seqs = this.take?.loaded.run.seq;
-    const [now, seq] = [seqs?.[event] ?? 0, seqs?.[sent] ?? 0];
+    const now = seqs?.[event] ?? 0;
+    const seq = seqs?.[sent] ?? 0;
     // That the network drops or doubles a message counts as an event: what was done since comes one later.
     const shift = action.type === "delay" ? 0 : 1;
     const before = this.interventions

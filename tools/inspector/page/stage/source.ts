@@ -86,7 +86,9 @@ function operationsOf(seed: number, client: number, forMs: number): Operation[] 
   const random = forkRandom(new SeededRandom(seed), `client ${client}`);
   const defaults = { timeoutMs: 0, byAbort: false, pipelined: false };
   return Array.from({ length: Math.ceil(forMs / PAUSE_MS[0]) }, (_, i) => {
-    const [thinkMs, key, draw] = [random.int(...PAUSE_MS), random.int(0, KEYS.length - 1), random.next()];
+    const thinkMs = random.int(...PAUSE_MS);
+    const key = random.int(0, KEYS.length - 1);
+    const draw = random.next();
     const value = String(i * CLIENTS + client + 1);
     return { kind: draw < 0.7 ? "put" : "get", key: KEYS[key] as string, value, thinkMs, ...defaults };
   });

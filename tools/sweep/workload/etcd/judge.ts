@@ -61,7 +61,8 @@ export class Judge {
 
   /** Call this before a write. It returns the check of the reply, which must be that of an equal command applied in between. */
   expectWrite(op: EtcdOp, isServed: boolean): (reply: Reply) => void {
-    const [from, shown] = [this.#applied.length, showData(op)];
+    const from = this.#applied.length;
+    const shown = showData(op);
     return (reply) => {
       const candidates = this.#applied.slice(from).filter((one) => one?.op === shown);
       const expected = candidates.map((one) => {

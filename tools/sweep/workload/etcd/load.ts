@@ -148,7 +148,8 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
   async #callClerk(random: Random): Promise<unknown> {
     const { clerk } = this.#clerk;
     const { store } = this.#all.model;
-    const [key, other] = [pick(random, TEXT_KEYS), pick(random, TEXT_KEYS)];
+    const key = pick(random, TEXT_KEYS);
+    const other = pick(random, TEXT_KEYS);
     const value = new Draw(random, store).value();
     const list = async (): Promise<void> => {
       const before = store.revision;

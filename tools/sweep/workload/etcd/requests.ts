@@ -47,9 +47,19 @@ function fieldOf(step: EtcdStep, serializable: boolean): Partial<M.RequestOp> {
       const [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision] = filters;
       return {
         requestRange: {
-          ...{ key, rangeEnd, limit, revision, sortOrder, sortTarget, serializable },
-          ...{ keysOnly: flags === RangeFlag.keysOnly, countOnly: flags === RangeFlag.countOnly },
-          ...{ minModRevision, maxModRevision, minCreateRevision, maxCreateRevision },
+          key,
+          rangeEnd,
+          limit,
+          revision,
+          sortOrder,
+          sortTarget,
+          serializable,
+          keysOnly: flags === RangeFlag.keysOnly,
+          countOnly: flags === RangeFlag.countOnly,
+          minModRevision,
+          maxModRevision,
+          minCreateRevision,
+          maxCreateRevision,
         },
       };
     }

@@ -77,7 +77,8 @@ export class EtcdWatcher {
   async #watch(front: Front): Promise<void> {
     const random = this.#random;
     const closed = new Promise<void>((resolve) => (this.#close = resolve));
-    const [close, { answered }] = [this.#close, front];
+    const close = this.#close;
+    const { answered } = front;
     let isOpen = true;
     const later = (act: () => void): void => void front.clock.setTimeout(() => isOpen && act(), random.int(1, 400));
     const out: Outbound<WatchResponse> = {
@@ -127,7 +128,8 @@ export class EtcdWatcher {
       // A response without events promises that all up to its revision have been sent.
       const last = events.at(-1)?.kv.modRevision ?? revision;
       if (last < this.#told) return fail(`of revision ${last} again`);
-      const [own, expected] = [this.#shown(events), this.#expected(last)];
+      const own = this.#shown(events);
+      const expected = this.#expected(last);
       const at = expected.findIndex((event, i) => event !== own[i]);
       if (at >= 0) return fail(`${own[at] ?? "nothing"} in place of ${expected[at]}`);
       if (own.length > expected.length) return fail(`${own[expected.length]}, which is not due`);
@@ -140,7 +142,8 @@ export class EtcdWatcher {
     return this.#all.model.store.revisions.slice(this.#told, last).flatMap(({ revision, before, after }) =>
       [...after]
         .flatMap(([name, item]) => {
-          const [key, previous] = [bytesOf(name), before.get(name)];
+          const key = bytesOf(name);
+          const previous = before.get(name);
           const isFiltered = this.#filters.includes(item === null ? FilterType.noDelete : FilterType.noPut);
           if (isFiltered || !isInRange(key, ...this.#range) || (item === null && !previous)) return [];
           return showData([
