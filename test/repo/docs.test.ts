@@ -12,9 +12,11 @@ import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
 import { anchorsOf, bare, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
-const page = readText("docs/testing.md");
+const guide = readText("docs/testing.md");
+const reference = readText("docs/reference/sweep.md");
+const page = `${guide}\n${reference}`;
 const manifest = JSON.parse(readText("package.json")) as { scripts: Record<string, string>; files: string[] };
-const firstColumn = (title: string): string[] => tableOf(page, title).map(([name]) => bare(name as string));
+const firstColumn = (title: string): string[] => tableOf(reference, title).map(([name]) => bare(name as string));
 
 /** The Record type makes the compiler report a missing hook. */
 const HOOKS: Readonly<Record<HookName, true>> = {
@@ -32,8 +34,8 @@ function optionsOf(command: string): string[] {
   return uses.flatMap((rest) => flagsIn((rest as string).replace(/^ -- /, " ")));
 }
 
-// docs/testing.md must name exactly what the code has.
-describe("docs/testing.md", () => {
+// The guide and its reference must name exactly what the code has.
+describe("docs/testing.md and docs/reference/sweep.md", () => {
   test("faults, crash points, and what becomes of servers that are not healed", () => {
     expect(firstColumn("fault").sort()).toEqual([...FAULT_KINDS].sort());
     expect(firstColumn("crash point").sort()).toEqual(Object.keys(HOOKS).sort());
@@ -41,7 +43,7 @@ describe("docs/testing.md", () => {
   });
 
   test("invariants: black-box, white-box, and those of the sweep itself", () => {
-    const [outside, inside] = page.split("From inside, after each event") as [string, string];
+    const [outside, inside] = reference.split("### Internal invariants") as [string, string];
     const tables = [tableOf(outside, "rule"), tableOf(inside, "rule"), tableOf(inside, "rule of Paxos")];
     const named = tables.flatMap((table) => table.map(([rule]) => rule as string));
     expect(named.sort()).toEqual(Object.values(INVARIANTS).sort());
