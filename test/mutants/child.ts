@@ -1,13 +1,9 @@
 import { fork } from "node:child_process";
 import { basename, join } from "node:path";
 
-import type { Job, Told } from "./job.js";
+import type { Job, Told, Verdict } from "./job.js";
 
-export interface Answer {
-  readonly caught: boolean;
-  /** The invariant that was violated. */
-  readonly by: string;
-  readonly detail: string;
+export interface Answer extends Verdict {
   /** How many runs it took, the one that caught it included. */
   readonly runs: number;
   /** Describes the last run. */
@@ -37,7 +33,7 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
     };
     process.once("exit", killAll);
     let last = { run: 0, seed: 0 };
-    let answer: { caught: boolean; by: string; detail: string } | null = null;
+    let answer: Verdict | null = null;
     let errors = "";
     const kill = (): void => {
       answer ??= {

@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 import { changedSources, transpile } from "./apply.js";
@@ -6,8 +6,7 @@ import { inChild, type Answer } from "./child.js";
 import type { Mutant } from "./mutant.js";
 import type { Job, Page } from "./job.js";
 
-export const ALL_CHECKS = ["script", "power", "sweep", "blackBox", "registers"] as const;
-export type CheckName = (typeof ALL_CHECKS)[number];
+export type CheckName = Job["kind"];
 
 const MISSING_NAME = /\b(ReferenceError|SyntaxError)\b| is not defined\b/;
 
@@ -15,6 +14,8 @@ export interface Finding extends Answer {
   readonly check: CheckName;
   /** The maximum number of runs that the check was allowed. */
   readonly budget: number;
+  /** If the check caught the mutant: the result of the same seed or test without the bug. */
+  readonly control?: Answer;
   readonly ms: number;
 }
 
@@ -34,51 +35,60 @@ export interface Tools {
   /** Overrides each mutant's seed budget for the sweep. */
   readonly seeds: number | undefined;
   readonly firstSeed: number;
-  readonly checks: readonly CheckName[];
   /** The directory for an inspector page of each mutant that the sweep catches, and the page template. */
   readonly pages?: { readonly folder: string; readonly template: string } | undefined;
 }
 
-/** Runs each check that the mutant names and that is enabled, the cheapest first. */
+/** Runs each check that the mutant names. A catch is repeated without the bug, because it proves nothing if that fails too. */
 export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
   const begun = performance.now();
   const copy = makeCopy(mutant, tools);
   const findings: Finding[] = [];
-  const look = async (check: CheckName, budget: number, job: Job): Promise<void> => {
-    if (!tools.checks.includes(check)) return;
-    const start = performance.now();
-    const answer = await inChild(copy.folder, job);
-    // Any check notices a crash on a missing name, so that proves nothing. In the shipped code it remains a failure.
-    const isCrash = mutant.edits.length > 0 && MISSING_NAME.test(answer.detail);
-    findings.push({ ...answer, caught: answer.caught && !isCrash, check, budget, ms: performance.now() - start });
-  };
-  const { engine = "raft", scripts, power, registers, scenario } = mutant;
   try {
-    if (scripts !== undefined) {
-      const changed = [...copy.changed].map(([file, text]) => [join(tools.root, file), text] as const);
-      await look("script", scripts.length, { kind: "script", root: tools.root, files: scripts, changed });
-    }
-    if (power !== undefined) {
-      await look("power", power.runs, { kind: "power", shape: "mixed", syncErrorRate: 0, ...power });
-    }
-    for (const kind of ["sweep", "blackBox"] as const) {
-      if (mutant[kind] === undefined) continue;
-      const runs = tools.seeds ?? mutant[kind];
-      const page = kind === "sweep" ? pageOf(mutant, tools) : {};
-      await look(kind, runs, {
-        ...{ kind, engine, firstSeed: tools.firstSeed, runs },
-        ...(scenario && { scenario }),
-        ...page,
-      });
-    }
-    if (registers !== undefined) {
-      const runs = tools.seeds ?? registers;
-      await look("registers", runs, { kind: "registers", firstSeed: tools.firstSeed, runs });
+    for (const job of jobsOf(mutant, copy.changed, tools)) {
+      const start = performance.now();
+      const answer = await inChild(copy.folder, job);
+      // Any check notices a crash on a missing name, so that proves nothing.
+      const caught = answer.caught && !MISSING_NAME.test(answer.detail);
+      const control = caught ? { control: await inChild(tools.compiled, controlOf(job, answer)) } : {};
+      const budget = job.kind === "script" ? job.files.length : job.runs;
+      findings.push({ ...answer, caught, ...control, check: job.kind, budget, ms: performance.now() - start });
     }
   } finally {
     rmSync(copy.folder, { recursive: true, force: true });
   }
   return { mutant, findings, ms: performance.now() - begun };
+}
+
+/** Returns a job for each check that the mutant names, the cheapest first. */
+function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Tools): Job[] {
+  const { root, firstSeed } = tools;
+  const { engine = "raft", scripts, power, registers, scenario } = mutant;
+  const jobs: Job[] = [];
+  if (scripts !== undefined) {
+    const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);
+    jobs.push({ kind: "script", root, files: withSoakParts(scripts, root), changed });
+  }
+  if (power !== undefined) jobs.push({ kind: "power", firstSeed, shape: "mixed", syncErrorRate: 0, ...power });
+  for (const kind of ["sweep", "blackBox"] as const) {
+    if (mutant[kind] === undefined) continue;
+    const runs = tools.seeds ?? mutant[kind];
+    const page = kind === "sweep" ? pageOf(mutant, tools) : {};
+    jobs.push({ kind, engine, firstSeed, runs, ...(scenario && { scenario }), ...page });
+  }
+  if (registers !== undefined) jobs.push({ kind: "registers", firstSeed, runs: tools.seeds ?? registers });
+  return jobs;
+}
+
+function withSoakParts(scripts: readonly string[], root: string): string[] {
+  const soakParts = scripts.map((file) => file.replace(/(\.quick|\.soak)?\.test\.ts$/, ".soak.test.ts"));
+  return [...new Set([...scripts, ...soakParts.filter((file) => existsSync(join(root, file)))])];
+}
+
+/** Returns a job that repeats only the test or seed that caught a mutant, on the unchanged sources. */
+function controlOf(job: Job, { test, seed }: Answer): Job {
+  if (job.kind === "script") return { ...job, changed: [], files: test ? [test.file] : job.files, only: test?.name };
+  return { ...job, firstSeed: seed, runs: 1, ...("page" in job && { page: undefined }) };
 }
 
 function pageOf({ name, bug }: Mutant, { pages }: Tools): { page?: Page } {

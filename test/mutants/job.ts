@@ -6,12 +6,14 @@ export interface ScriptJob {
   readonly kind: "script";
   readonly root: string;
   readonly files: readonly string[];
+  /** Runs only the test with this full name. */
+  readonly only?: string | undefined;
   /** Sources that the mutant changes: absolute path and text. */
   readonly changed: readonly (readonly [path: string, text: string])[];
 }
 
 /** Boots the storage repeatedly on a disk that loses power. */
-export type PowerJob = { readonly kind: "power" } & Required<Power>;
+export type PowerJob = { readonly kind: "power"; readonly firstSeed: number } & Required<Power>;
 
 /** Runs the sweep, one seed at a time. */
 export interface SweepJob {
@@ -21,7 +23,7 @@ export interface SweepJob {
   readonly firstSeed: number;
   readonly runs: number;
   /** Write the run that shows the bug, as a page of the inspector. */
-  readonly page?: Page;
+  readonly page?: Page | undefined;
 }
 
 /** Runs the sweep of Paxos registers, one seed at a time. */
@@ -41,6 +43,13 @@ export interface Page {
 export type Job = ScriptJob | PowerJob | SweepJob | RegistersJob;
 
 /** The worker's messages to the runner: the number of each run (from 1) before it starts, and finally the result. */
-export type Told =
-  | { readonly run: number; readonly seed: number }
-  | { readonly caught: boolean; readonly by: string; readonly detail: string };
+export type Told = { readonly run: number; readonly seed: number } | Verdict;
+
+export interface Verdict {
+  readonly caught: boolean;
+  /** The invariant that was violated, or the test that failed. */
+  readonly by: string;
+  readonly detail: string;
+  /** The test that failed, if the job ran test files. */
+  readonly test?: { readonly file: string; readonly name: string };
+}

@@ -1,29 +1,31 @@
+import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
-import { ALL_CHECKS, compileTree, examine, type Report, type Tools } from "./examine.js";
+import { compileTree, examine, type Report, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { headLines, isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { baselinesOf, isClean, mutants } from "./table.js";
+import { partOf, PARTS } from "./rotation.js";
+import { mutants } from "./table.js";
 import { findBroken } from "./type-check.js";
 
-const USAGE = `npm run mutants -- [NAME...] [--quick] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
+const USAGE = `npm run mutants -- [NAME...] [--rotate] [--part N] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
 
 Injects each known bug into a copy of the code, and verifies that the checks catch it.
   NAME...      run only these mutants
-  --quick      run only the mutants that are caught within seconds, and skip their test files
+  --rotate     run one part, chosen by the date of the last commit, as CI does
+  --part N     run part N (1 to ${PARTS}); each part has mutants of every module
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget
   --from SEED  first seed of the sweep (default 1)
   --pages DIR  write an inspector page for each mutant that the sweep catches (after npm run build)
   --json FILE  also write the results to FILE (default build/mutants.json)
-Exit code 1 if a mutant does not compile or survives one of its checks, or if a check fails on the unmodified code.`;
+Exit code 1 if a mutant does not compile, has no check or survives one, or if a check also fails without the bug.`;
 
-/** The baseline needs few seeds, because the sweep command tests the unmodified code. */
-const BASELINE_SEEDS = { quick: 60, whole: 300 };
+const SECONDS_A_DAY = 86_400;
 
 const { values, positionals } = readArguments();
 // Exiting explicitly runs the "exit" handlers, which kill the test processes.
@@ -33,6 +35,7 @@ if (values.help) {
   process.exit(0);
 }
 const root = findRoot();
+const part = choosePart();
 const chosen = choose();
 if (values.list) list();
 else process.exitCode = (await run()) ? 0 : 1;
@@ -49,7 +52,8 @@ function parse() {
   return parseArgs({
     allowPositionals: true,
     options: {
-      quick: { type: "boolean", default: false },
+      rotate: { type: "boolean", default: false },
+      part: { type: "string" },
       list: { type: "boolean", default: false },
       seeds: { type: "string" },
       from: { type: "string", default: "1" },
@@ -70,12 +74,20 @@ function integer(name: string, text: string): number {
   return Number.isSafeInteger(value) && value > 0 ? value : quit(`--${name} must be a positive integer, got ${text}`);
 }
 
+function choosePart(): number | undefined {
+  if (values.part !== undefined) return integer("part", values.part);
+  if (!values.rotate) return undefined;
+  // The date is the commit's, so that a commit gets the same verdict on any day.
+  const seconds = Number(execFileSync("git", ["log", "-1", "--format=%at"], { cwd: root, encoding: "utf8" }));
+  return (Math.floor(seconds / SECONDS_A_DAY) % PARTS) + 1;
+}
+
 function choose(): readonly Mutant[] {
   for (const name of positionals) {
     if (!mutants.some((mutant) => mutant.name === name)) quit(`there is no mutant "${name}"; --list shows all`);
   }
   if (positionals.length > 0) return mutants.filter(({ name }) => positionals.includes(name));
-  return values.quick ? mutants.filter(({ quick }) => quick) : mutants;
+  return part === undefined ? mutants : partOf(mutants, part);
 }
 
 /** The project root, which contains the compiled tree. */
@@ -93,7 +105,7 @@ function list(): void {
 
 async function run(): Promise<boolean> {
   const scratch = mkdtempSync(join(tmpdir(), "kvraft-mutants-"));
-  console.error(`looking for ${chosen.length} mutants, after the same search in code without a bug ...`);
+  console.error(`looking for ${chosen.length} mutants${part === undefined ? "" : ` (--part ${part})`} ...`);
   try {
     const tools: Tools = {
       root,
@@ -101,24 +113,19 @@ async function run(): Promise<boolean> {
       scratch,
       seeds: values.seeds === undefined ? undefined : integer("seeds", values.seeds),
       firstSeed: integer("from", values.from),
-      // The test files already run as part of the test suite.
-      checks: values.quick ? ["power", "sweep", "registers"] : ALL_CHECKS,
       pages: values.pages === undefined ? undefined : preparePages(values.pages),
     };
-    // The quick run is the one in CI, so it checks the whole list.
-    const broken = findBroken(values.quick ? mutants : chosen, root, scratch);
+    // CI runs only a part, and this check is cheap enough for the whole list.
+    const broken = findBroken(part === undefined ? chosen : mutants, root, scratch);
     for (const [{ name }, error] of broken) console.error(`${name} does not compile, so it plants no bug: ${error}`);
     if (broken.size > 0) return false;
     const begun = performance.now();
-    const reports = await examineAll(
-      [...baselinesOf(chosen, BASELINE_SEEDS[values.quick ? "quick" : "whole"]), ...chosen],
-      tools,
-    );
+    const reports = await examineAll(chosen, tools);
     const json = values.json ?? join(root, "build/mutants.json");
     writeFileSync(json, toJson(reports));
     const bad = reports.filter(isSurvivor);
     for (const report of bad) console.error(problemOf(report));
-    const caught = chosen.length - bad.filter(({ mutant }) => !isClean(mutant)).length;
+    const caught = chosen.length - bad.length;
     const seconds = ((performance.now() - begun) / 1000).toFixed(0);
     console.log(`${caught} of ${chosen.length} mutants caught in ${seconds} s; results in ${json}`);
     return bad.length === 0;

@@ -16,7 +16,7 @@ export interface Mutant {
   readonly engine?: EngineName;
   /** The sweep runs scenarios of this kind alone. "shards" selects the sharded sweep. */
   readonly scenario?: ScenarioName | "shards";
-  /** Test files of which at least one must fail. */
+  /** Test files of which at least one must fail. Each includes its part in the soak tier, if it has one. */
   readonly scripts?: readonly string[];
   /** The sweep, with its oracles, must catch it within this many seeds. */
   readonly sweep?: number;
@@ -28,8 +28,6 @@ export interface Mutant {
   readonly registers?: number;
   /** Explains why a check is omitted: that check cannot see the bug, or sees it too rarely. */
   readonly note?: string;
-  /** Takes a few seconds at most; a quarter of all mutants are of that kind, and run in CI. */
-  readonly quick?: true;
 }
 
 export interface Power {

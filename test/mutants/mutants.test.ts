@@ -6,7 +6,9 @@ import { describe, expect, test } from "vitest";
 
 import { changedSources, transpile } from "./apply.js";
 import type { Mutant } from "./mutant.js";
-import { mutants, noBug } from "./table.js";
+import { isSurvivor, problemOf } from "./report.js";
+import { moduleOf, partOf, PARTS } from "./rotation.js";
+import { mutants } from "./table.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const read = (file: string): string => readFileSync(join(root, file), "utf8");
@@ -31,20 +33,48 @@ describe("the list of mutants", () => {
     for (const file of mutants.flatMap(({ scripts }) => scripts ?? []))
       expect(existsSync(join(root, file)), file).toBe(true);
   });
+});
 
-  test("marks about a quarter of those that seeds catch as quick, because --quick runs only seeds", () => {
-    const found = mutants.filter(({ power, sweep, registers }) => power ?? sweep ?? registers);
-    const quick = found.filter((mutant) => mutant.quick).length / found.length;
-    expect(quick).toBeGreaterThan(0.2);
-    expect(quick).toBeLessThan(0.4);
+describe("the rotation", () => {
+  const parts = Array.from({ length: PARTS }, (_, i) => partOf(mutants, i + 1));
+
+  test("runs every mutant", () => {
+    expect(new Set(parts.flat())).toEqual(new Set(mutants));
+  });
+
+  test("has every module in every part", () => {
+    for (const part of parts) expect(new Set(part.map(moduleOf))).toEqual(new Set(mutants.map(moduleOf)));
+  });
+});
+
+describe("a mutant is not caught", () => {
+  const mutant = { name: "m", bug: "a bug", edits: [] };
+  const passed = { caught: false, by: "", detail: "", runs: 1, seed: 7 };
+  const failed = { ...passed, caught: true, by: "Log Matching", detail: "it differs" };
+  const finding = { ...failed, control: passed, check: "sweep", budget: 10, ms: 1 };
+  const reportOf = (...findings) => ({ mutant, findings, ms: 1 });
+
+  test("unless a check fails with the bug and passes without it", () => {
+    expect(isSurvivor(reportOf(finding))).toBe(false);
+  });
+
+  test.each([
+    ["no check ran", []],
+    ["passed sweep, 10 runs", [finding, { ...finding, caught: false, runs: 10 }]],
+    ["script ran nothing", [{ ...finding, check: "script", caught: false, runs: 0 }]],
+    ["sweep ran nothing on the code without the bug", [{ ...finding, control: { ...passed, runs: 0 } }]],
+    ['sweep finds "Log Matching" in the code without the bug (seed 7): it differs', [{ ...finding, control: failed }]],
+  ])("if %s", (flaw, findings) => {
+    expect(isSurvivor(reportOf(...findings))).toBe(true);
+    expect(problemOf(reportOf(...findings))).toBe(`m: a bug\n  ${flaw}`);
   });
 });
 
 describe("changing sources", () => {
   const source = "let a = 1;\nlet b = 1;\n";
   const mutant = (find: string, replace: string): Mutant => ({
-    ...noBug,
     name: "m",
+    bug: "",
     edits: [["x.ts", find, replace]],
   });
   const change = (find: string, replace: string): string | undefined =>

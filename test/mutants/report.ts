@@ -1,5 +1,4 @@
 import type { CheckName, Finding, Report } from "./examine.js";
-import { isClean } from "./table.js";
 
 const CHECKS: Readonly<Record<CheckName, string>> = {
   script: "script",
@@ -9,9 +8,25 @@ const CHECKS: Readonly<Record<CheckName, string>> = {
   registers: "registers",
 };
 
-/** Whether a check missed the mutant's bug, or raised a false alarm on the unmodified code. */
-export function isSurvivor({ mutant, findings }: Report): boolean {
-  return findings.some(({ caught }) => caught === isClean(mutant));
+/** Returns why a check does not count as a catch, or null if it does. */
+function flawOf({ check, caught, runs, seed, control }: Finding): string | null {
+  const name = CHECKS[check];
+  const unit = check === "script" ? "tests" : "runs";
+  if (!caught) return runs === 0 ? `${name} ran nothing` : `passed ${name}, ${runs} ${unit}`;
+  if (control === undefined || control.runs === 0) return `${name} ran nothing on the code without the bug`;
+  if (!control.caught) return null;
+  const place = check === "script" ? "" : ` (seed ${seed})`;
+  return `${name} finds "${control.by}" in the code without the bug${place}: ${control.detail}`;
+}
+
+function flawsOf({ findings }: Report): string[] {
+  if (findings.length === 0) return ["no check ran"];
+  return findings.flatMap((finding) => flawOf(finding) ?? []);
+}
+
+/** Whether the mutant has not been caught: no check ran, or one missed the bug, or one also fails without it. */
+export function isSurvivor(report: Report): boolean {
+  return flawsOf(report).length > 0;
 }
 
 const COLUMNS = [
@@ -33,7 +48,7 @@ export function lineOf(report: Report): string {
   const { mutant, findings, ms } = report;
   const cell = (check: CheckName): string => {
     const finding = findings.find((candidate) => candidate.check === check);
-    return finding === undefined ? "" : outcomeOf(finding, isClean(mutant));
+    return finding === undefined ? "" : outcomeOf(finding);
   };
   return rowOf([
     mutant.name,
@@ -46,28 +61,20 @@ export function lineOf(report: Report): string {
   ]);
 }
 
-function outcomeOf({ check, caught, by, runs, budget }: Finding, clean: boolean): string {
-  const isScript = check === "script";
-  if (caught) return `${clean ? "FAILED " : ""}${isScript ? by.replaceAll("|", "/") : `${runs}: ${by}`}`;
-  const unit = isScript ? "tests" : check === "power" ? "runs" : "seeds";
-  return `${clean ? "" : "SURVIVED "}${isScript ? runs : budget} ${unit}`;
+function outcomeOf(finding: Finding): string {
+  const { check, by, runs } = finding;
+  if (flawOf(finding) !== null) return "NOT CAUGHT";
+  return check === "script" ? by.replaceAll("|", "/") : `${runs}: ${by}`;
 }
 
 function rowOf(cells: readonly string[]): string {
   return `| ${cells.map((text, i) => text.padEnd(WIDTHS[i] as number)).join(" | ")} |`;
 }
 
-/** Describes a survivor or a false alarm in enough detail to investigate it. */
+/** Describes a survivor in enough detail to investigate it. */
 export function problemOf(report: Report): string {
-  const { mutant, findings } = report;
-  const lines = findings
-    .filter(({ caught }) => caught === isClean(mutant))
-    .map(({ check, by, detail, seed, budget }) =>
-      isClean(mutant)
-        ? `  ${CHECKS[check]} finds "${by}" in code without a bug (seed ${seed}): ${detail}`
-        : `  passed ${CHECKS[check]}${check === "script" ? "" : `, ${budget} runs`}`,
-    );
-  return [`${mutant.name}: ${mutant.bug}`, ...lines].join("\n");
+  const { name, bug } = report.mutant;
+  return [`${name}: ${bug}`, ...flawsOf(report).map((flaw) => `  ${flaw}`)].join("\n");
 }
 
 /** Formats the reports as JSON. */

@@ -1,8 +1,16 @@
-import { startVitest, type TestCase, type Vitest } from "vitest/node";
+import { BaseSequencer, startVitest, type TestCase, type TestSpecification, type Vitest } from "vitest/node";
 
 import type { ScriptJob, Told } from "./job.js";
 
-/** Runs test files on the sources with the mutant in them. Caught where a test fails. */
+/** The first failure ends the run, so the cheap files go first. */
+class SoakLast extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rankOf = ({ moduleId }: TestSpecification): number => (moduleId.endsWith(".soak.test.ts") ? 1 : 0);
+    return files.toSorted((a, b) => rankOf(a) - rankOf(b));
+  }
+}
+
+/** Runs test files on the sources with the mutant in them. The mutant is caught if a test fails. */
 export async function findFailingTest(job: ScriptJob, tell: (told: Told) => void): Promise<Told> {
   const changed = new Map(job.changed);
   let run = 0;
@@ -17,10 +25,16 @@ export async function findFailingTest(job: ScriptJob, tell: (told: Told) => void
       pool: "forks",
       maxWorkers: 1,
       testTimeout: 60_000,
-      // A mutant may need the full size of a soak test, or its second engine.
-      env: { FULL_SOAK: "1" },
+      sequence: { sequencer: SoakLast },
+      ...(job.only !== undefined && { testNamePattern: patternOf(job.only) }),
       bail: 1,
-      reporters: [{ onTestCaseResult: () => tell({ run: ++run, seed: 0 }) }],
+      reporters: [
+        {
+          onTestCaseResult: (test: TestCase) => {
+            if (test.result().state !== "skipped") tell({ run: ++run, seed: 0 });
+          },
+        },
+      ],
     },
     { plugins: [{ name: "mutant", enforce: "pre", transform: (_code, id) => changed.get(id) }] },
   );
@@ -35,13 +49,21 @@ function judge(vitest: Vitest): Told {
   const modules = vitest.state.getTestModules();
   const tests = modules.flatMap((module) => [...module.children.allTests()]);
   const failed = tests.find((test) => test.result().state === "failed");
-  if (failed !== undefined) return { caught: true, by: failed.fullName, detail: messageOf(failed) };
-  // No test failed, but a whole file, or something that no test waited for: that does not go unnoticed either.
+  if (failed !== undefined) {
+    const test = { file: failed.module.moduleId, name: failed.fullName };
+    return { caught: true, by: test.name, detail: messageOf(failed), test };
+  }
+  // A file that cannot be loaded, or an unhandled error, also fails a run of the test suite.
   const errors = [...modules.flatMap((module) => module.errors()), ...vitest.state.getUnhandledErrors()];
   const [error] = errors as { message?: string }[];
   if (error !== undefined) return { caught: true, by: "the test file runs", detail: String(error.message) };
-  if (tests.length === 0) return { caught: true, by: "there are tests", detail: "none was found" };
   return { caught: false, by: "", detail: "" };
+}
+
+/** Returns a pattern that matches one test. Vitest matches it against the names of the suites and the test, joined by spaces. */
+function patternOf(fullName: string): RegExp {
+  const names = fullName.split(" > ").map((name) => name.replaceAll(/[\\^$.*+?()[\]{}|]/g, String.raw`\$&`));
+  return new RegExp(`^${names.join(" (> )?")}$`);
 }
 
 const messageOf = (test: TestCase): string => test.result().errors?.[0]?.message ?? "";

@@ -1,23 +1,24 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-import { ALL_CHECKS, compileTree, examine, type Tools } from "./examine.js";
+import { compileTree, examine, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { baselineOf, mutants, noBug } from "./table.js";
+import { mutants } from "./table.js";
 import { findBroken } from "./type-check.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
+const noBug: Mutant = { name: "none", bug: "the code as it ships", edits: [] };
 
 describe("a search from end to end", () => {
   const scratch = mkdtempSync(join(tmpdir(), "kvraft-mutants-test-"));
   let tools: Tools;
   beforeAll(() => {
-    tools = { root, compiled: compileTree(root, scratch), scratch, seeds: undefined, firstSeed: 1, checks: ALL_CHECKS };
+    tools = { root, compiled: compileTree(root, scratch), scratch, seeds: undefined, firstSeed: 1 };
   }, 240_000);
   afterAll(() => rmSync(scratch, { recursive: true, force: true }));
 
@@ -69,14 +70,20 @@ describe("a search from end to end", () => {
     expect(isSurvivor(report)).toBe(true);
   }, 240_000);
 
-  test("code without a bug passes, and a false alarm there counts as a failure", async () => {
-    const baseline = baselineOf([{ ...noBug, power: { runs: 5 }, sweep: 50 }], 3);
-    expect(baseline).toMatchObject({ power: { runs: 5 }, sweep: 3 });
-    const report = await examine(baseline, tools);
-    expect(isSurvivor(report)).toBe(false);
-    const [finding] = report.findings;
-    const alarm = { ...report, findings: [{ ...finding!, caught: true, by: "Log Matching", detail: "it differs" }] };
-    expect(isSurvivor(alarm)).toBe(true);
-    expect(problemOf(alarm)).toContain("in code without a bug");
+  test("a mutant without a check, or whose test files hold no test, has survived", async () => {
+    const mutant = planting("unchecked", "return this.#length + 1;");
+    expect(problemOf(await examine(mutant, tools))).toContain("no check ran");
+    const report = await examine({ ...mutant, scripts: ["test/none.test.ts"] }, tools);
+    expect(problemOf(report)).toContain("script ran nothing");
+  }, 240_000);
+
+  test("a check that also fails without the bug has caught nothing", async () => {
+    const folder = join(scratch, "project");
+    mkdirSync(join(folder, "test"), { recursive: true });
+    const source =
+      'import { test } from "vitest";\ntest("always fails (1 > 0)", () => { throw new Error("broken"); });';
+    writeFileSync(join(folder, "test/broken.test.ts"), source);
+    const report = await examine({ ...noBug, scripts: ["test/broken.test.ts"] }, { ...tools, root: folder });
+    expect(problemOf(report)).toContain('script finds "always fails (1 > 0)" in the code without the bug: broken');
   }, 240_000);
 });

@@ -11,11 +11,12 @@ import { findFailingTest } from "./scripts.js";
 
 const tell = (told: Told): void => void process.send?.(told);
 
-async function findPowerLoss({ runs, shape, syncErrorRate }: PowerJob): Promise<Told> {
+async function findPowerLoss({ firstSeed, runs, shape, syncErrorRate }: PowerJob): Promise<Told> {
   for (let run = 1; run <= runs; run++) {
-    tell({ run, seed: run });
+    const seed = firstSeed + run - 1;
+    tell({ run, seed });
     try {
-      await runBoots(run, { shape, syncErrorRate });
+      await runBoots(seed, { shape, syncErrorRate });
     } catch (error) {
       return { caught: true, by: ruleOf(error as Error), detail: (error as Error).message };
     }

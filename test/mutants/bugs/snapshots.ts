@@ -1,17 +1,13 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const FOLLOWER = "raft/core/follower.ts";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STORE = "kvraft/store/kv-store.ts";
-const MAP = "kvraft/store/ordered-map.ts";
 const snapshots = ["test/raft/snapshot.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
 const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
 const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
-
-const storeProperties = ["test/properties/store.test.ts"];
-const AT_ONCE = "the servers of the sweep read a snapshot to its end before they apply the next entry";
 
 /** Snapshots and compaction. */
 export const snapshotMutants: readonly Mutant[] = [
@@ -28,7 +24,6 @@ export const snapshotMutants: readonly Mutant[] = [
     scripts: snapshots,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "compaction-drops-one-too-many",
@@ -37,7 +32,6 @@ export const snapshotMutants: readonly Mutant[] = [
     scripts: snapshots,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "older-snapshot-installed",
@@ -117,7 +111,6 @@ export const snapshotMutants: readonly Mutant[] = [
     scripts: [...store, ...clerks],
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "snapshot-forgets-what-was-applied",
@@ -162,27 +155,6 @@ export const snapshotMutants: readonly Mutant[] = [
     sweep: 3000,
   },
   {
-    name: "snapshot-of-a-later-moment",
-    bug: "a snapshot holds the state from when its chunks are read, not from when it was taken",
-    edits: [[STORE, "items.copy(this.#revision).scan()", "items.scan()"]],
-    scripts: storeProperties,
-    note: AT_ONCE,
-  },
-  {
-    name: "copy-shows-later-values",
-    bug: "a write changes an item that a copy-on-write view of the store still shares",
-    edits: [[MAP, "if (item.modified > this.#copiedAt) return item;", "if (item.modified > -1) return item;"]],
-    scripts: [...storeProperties, "test/properties/ordered-map.test.ts"],
-    note: AT_ONCE,
-  },
-  {
-    name: "copy-shows-later-keys",
-    bug: "a write inserts its key into a block that a copy-on-write view of the store still shares",
-    edits: [[MAP, "if (block.owner === this.#owner) return block;", "if (block.owner !== null) return block;"]],
-    scripts: ["test/properties/ordered-map.test.ts"],
-    note: AT_ONCE,
-  },
-  {
     name: "snapshot-named-one-too-low",
     bug: "a snapshot holds an entry that is applied again after a restart",
     edits: [
@@ -201,40 +173,11 @@ export const snapshotMutants: readonly Mutant[] = [
     sweep: 1000,
   },
   {
-    name: "waiters-stranded-by-a-snapshot",
-    bug: "calls whose entry is covered by an installed snapshot wait forever",
-    edits: [
-      [RSM, "    for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);\n", ""],
-    ],
-    scripts: machine,
-    note: "a Clerk tries another server after a second, so clients see only a delay",
-  },
-  {
-    name: "snapshot-rests-as-long-as-it-slept",
-    bug: "a snapshot that a paused process or a hanging disk delayed is throttled for twice that time",
-    edits: [
-      [
-        "service/snapshot-chunks.ts",
-        "Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS)",
-        "workedMs * THROTTLE_FACTOR",
-      ],
-    ],
-    scripts: ["test/service/snapshot-chunks.test.ts"],
-    quick: true,
-  },
-  {
     name: "snapshot-is-a-view",
     bug: "a snapshot is kept as a view of its caller's buffer, which is used again",
     edits: [["consensus/snapshot-input.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the sweep's services make a new buffer for each snapshot",
-  },
-  {
-    name: "snapshot-parts-are-views",
-    bug: "the chunks of a snapshot are kept as views of the service's buffer, which is reused",
-    edits: [["service/snapshot-chunks.ts", "concatBytes([chunk])", "chunk"]],
-    scripts: ["test/service/service.test.ts"],
-    note: "the sweep's services allocate a new buffer for each chunk",
   },
   {
     name: "snapshot-pieces-are-views",
@@ -249,37 +192,5 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [["storage/types.ts", "...(inner.take && { take: inner.take.bind(inner) }),", ""]],
     scripts: ["test/storage/storage.test.ts"],
     note: "a simulated machine has memory enough",
-  },
-  {
-    name: "restored-parts-are-views",
-    bug: "a service changes the stored snapshot from which it was restored",
-    edits: [
-      [
-        "service/snapshot-chunks.ts",
-        "return concatBytes(found === null ? [] : [found]);",
-        "return found ?? concatBytes([]);",
-      ],
-    ],
-    scripts: ["test/service/snapshot-chunks.test.ts"],
-    note: "the sweep's services read their snapshot, and keep nothing of it",
-  },
-  {
-    name: "answers-of-a-later-moment",
-    bug: "a query's result aliases the state, which changes before the reply is sent",
-    edits: [["service/server/queries.ts", "copyResult(result ?? null);", "result as never;"]],
-    scripts: ["test/service/service.test.ts"],
-    note: "the store builds a new result for each query",
-  },
-  {
-    name: "backlog-stays-in-the-log",
-    bug: "a server that has caught up keeps its backlog until the log grows again",
-    edits: [["service/server/rsm.ts", "        }\n        this.#snapshotIfCaughtUp();", "        }"]],
-    scripts: ["test/service/rsm-snapshots.test.ts"],
-  },
-  {
-    name: "backlog-missed-while-saving",
-    bug: "a backlog that is applied during a snapshot stays in the log",
-    edits: [["service/server/rsm.ts", "this.#saving;\n    this.#snapshotIfCaughtUp();", "this.#saving;"]],
-    scripts: ["test/service/rsm-snapshots.test.ts"],
   },
 ];

@@ -1,4 +1,4 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const PROMISES = "paxos/core/promises.ts";
 const COMMIT = "paxos/core/commit.ts";
@@ -26,7 +26,6 @@ const phase1: readonly Mutant[] = [
     edits: [[PAXOS_STATE, "return [this.term, this.votedFor, this.commitIndex];", "return null;"]],
     scripts: acceptor,
     sweep: 100,
-    quick: true,
   },
   {
     name: "paxos-promise-told-before-stored",
@@ -36,7 +35,6 @@ const phase1: readonly Mutant[] = [
     ],
     scripts: acceptor,
     sweep: 100,
-    quick: true,
   },
   {
     name: "paxos-own-promise-before-stored",
@@ -86,7 +84,6 @@ const phase1: readonly Mutant[] = [
     edits: [[LEADER, "entries.push(adopted.get(i)?.entry ?? noop);", "entries.push(noop);"]],
     scripts: proposer,
     sweep: 100,
-    quick: true,
   },
   {
     name: "paxos-hole-not-filled",
@@ -133,7 +130,6 @@ const phase2: readonly Mutant[] = [
     edits: [[PROMISES, "const isAccepted = ballot >= state.term;", "const isAccepted = true;"]],
     scripts: acceptor,
     sweep: 200,
-    quick: true,
   },
   {
     name: "paxos-vote-not-stored",
@@ -150,7 +146,6 @@ const phase2: readonly Mutant[] = [
     ],
     scripts: acceptor,
     sweep: 100,
-    quick: true,
   },
   {
     name: "paxos-own-vote-before-stored",
@@ -229,7 +224,6 @@ const learning: readonly Mutant[] = [
     edits: [[CORE, "forSnapshot(index) }, false, false);", "forSnapshot(index) }, false, true);"]],
     scripts: acceptor,
     sweep: 200,
-    quick: true,
   },
   {
     name: "paxos-foreign-snapshot-not-kept",

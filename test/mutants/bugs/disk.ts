@@ -1,4 +1,4 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const FILES = "storage/files.ts";
 const FORMAT = "storage/format.ts";
@@ -18,7 +18,6 @@ export const diskMutants: readonly Mutant[] = [
     edits: [[WAL, "await this.#file.sync();", "this.#file.sync().catch(() => {});"]],
     power: { runs: 200 },
     sweep: 200,
-    quick: true,
   },
   {
     name: "appends-overlap",
@@ -26,7 +25,6 @@ export const diskMutants: readonly Mutant[] = [
     edits: [[STORAGE, "this.#writing ??= ", "this.#writing = "]],
     power: { runs: 200 },
     sweep: 200,
-    quick: true,
   },
   {
     name: "directory-not-synced",
@@ -34,7 +32,6 @@ export const diskMutants: readonly Mutant[] = [
     edits: [[FILES, "    await this.#directory.syncNames();\n    return this.file;", "    return this.file;"]],
     power: { runs: 200 },
     sweep: 200,
-    quick: true,
   },
   {
     name: "renamed-before-synced",
@@ -48,7 +45,6 @@ export const diskMutants: readonly Mutant[] = [
     ],
     power: { runs: 600 },
     sweep: 1500,
-    quick: true,
   },
   {
     name: "removed-by-two-at-once",
@@ -74,7 +70,6 @@ export const diskMutants: readonly Mutant[] = [
       ],
     ],
     power: { runs: 3000 },
-    quick: true,
   },
   {
     name: "torn-tail-left",
@@ -87,7 +82,6 @@ export const diskMutants: readonly Mutant[] = [
     bug: "the log continues after a torn record",
     edits: [[SURVEY, "bytes: content.end,", "bytes: segments.at(-1)!.bytes.length,"]],
     power: { runs: 600 },
-    quick: true,
   },
   {
     name: "recovered-end-not-settled",
@@ -107,7 +101,6 @@ export const diskMutants: readonly Mutant[] = [
     bug: "a failed sync is repeated, and its success believed",
     edits: [[WAL, "await this.#file.sync();", "await this.#file.sync().catch(() => this.#file.sync());"]],
     power: { runs: 600, syncErrorRate: 0.05 },
-    quick: true,
     note: "needs a failed sync and then a loss of power before the next write; the storage alone gets there at once",
   },
   {
@@ -128,7 +121,6 @@ export const diskMutants: readonly Mutant[] = [
     bug: "the old log is ended though the snapshot that replaces it may never arrive",
     edits: [[STORAGE, "encodeWrites([write], Infinity, snapshot.index)", "encodeWrites([write], Infinity)"]],
     power: { runs: 600 },
-    quick: true,
     note: "needs a crash exactly between two disk operations of an installed snapshot",
   },
   {
@@ -148,7 +140,6 @@ export const diskMutants: readonly Mutant[] = [
     bug: "a record whose snapshot never arrived stays in the log, and a later snapshot activates it",
     edits: [[OPEN, "if (log.awaited !== null) await", 'if (log.awaited === "arrived") await']],
     power: { runs: 600 },
-    quick: true,
     note: "needs a crash exactly between two disk operations of an installed snapshot",
   },
   {
@@ -169,7 +160,6 @@ export const diskMutants: readonly Mutant[] = [
       ],
     ],
     scripts: ["test/storage/version-1.test.ts"],
-    quick: true,
   },
   {
     name: "failed-zeros-forgotten",

@@ -1,5 +1,5 @@
+import type { Mutant } from "../mutant.js";
 import { memberChangeMutants } from "./member-changes.js";
-import type { Mutant } from "./mutant.js";
 
 /** Within how many seeds the sweep must catch each bug. */
 const SEEDS: Readonly<Record<string, number>> = {

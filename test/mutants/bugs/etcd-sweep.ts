@@ -1,4 +1,4 @@
-import type { Edit, Mutant } from "./mutant.js";
+import type { Edit, Mutant } from "../mutant.js";
 
 const RANGES = "kvraft/store/etcd/ranges.ts";
 const READS = "kvraft/store/etcd/reads.ts";

@@ -1,5 +1,5 @@
-import type { ScenarioName } from "../../tools/sweep/index.js";
-import type { Edit, Mutant } from "./mutant.js";
+import type { ScenarioName } from "../../../tools/sweep/index.js";
+import type { Edit, Mutant } from "../mutant.js";
 
 const FANOUT = "kvraft/store/fanout.ts";
 const HISTORY = "kvraft/store/history.ts";

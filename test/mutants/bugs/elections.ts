@@ -1,4 +1,4 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const ELECTION = "raft/core/election.ts";
 const LOG = "raft/core/log.ts";
@@ -29,7 +29,6 @@ export const electionMutants: readonly Mutant[] = [
     ],
     scripts: elections,
     sweep: 200,
-    quick: true,
   },
   {
     name: "term-forgotten",
@@ -43,7 +42,6 @@ export const electionMutants: readonly Mutant[] = [
     ],
     scripts: elections,
     sweep: 200,
-    quick: true,
   },
   {
     name: "own-vote-before-stored",
@@ -106,7 +104,6 @@ export const electionMutants: readonly Mutant[] = [
     scripts: elections,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "vote-dropped-on-step-down",
@@ -140,7 +137,6 @@ export const electionMutants: readonly Mutant[] = [
     scripts: elections,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "votes-of-an-earlier-term",

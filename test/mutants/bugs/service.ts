@@ -1,4 +1,4 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const CORE = "consensus/core/server-core.ts";
 const LEADER = "raft/core/leader.ts";
@@ -7,17 +7,13 @@ const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
 const EXPIRED = "throw new SessionExpiredError();";
 const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const results = reply[2] as readonly Result[];";
-const SENT = "    for (const call of calls) call.wasSent = true;";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
-const WRITER = "kvraft/store/writer.ts";
 const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
 const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
 const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
-const limits = ["test/kvraft/limits.test.ts"];
-const NO_LIMITS = "the remaining capacity does not show in results on which all servers agree";
 
 /** Bugs in linearizable reads that bypass the log: ReadIndex and leader leases. */
 export const readMutants: readonly Mutant[] = [
@@ -141,44 +137,10 @@ const limitMutants: readonly Mutant[] = [
     ],
     sweep: 1000,
   },
-  {
-    name: "append-without-a-limit",
-    bug: "a value may grow by appends beyond every limit, until V8 cannot hold it",
-    edits: [[WRITER, "{ value: joined, bytes, lease }", "{ value, bytes: item.bytes, lease }"]],
-    scripts: limits,
-    note: NO_LIMITS,
-  },
-  {
-    name: "deleted-keys-take-room",
-    bug: "the store counts what was deleted, and is full though it is empty",
-    edits: [
-      [
-        "kvraft/store/keyspace.ts",
-        "    this.#count(item, -1);\n    this.items.delete(item);",
-        "    this.items.delete(item);",
-      ],
-    ],
-    scripts: limits,
-    note: NO_LIMITS,
-  },
-  {
-    name: "full-store-is-stuck",
-    bug: "above a limit that was lowered, no value can be made shorter",
-    edits: [["kvraft/store/refusals.ts", "growth <= 0 || ", ""]],
-    scripts: limits,
-    note: NO_LIMITS,
-  },
 ];
 
 /** The service and its clients. */
 export const serviceMutants: readonly Mutant[] = [
-  {
-    name: "patience-falls-too-low",
-    bug: "a client's attempt timeout falls below the last round trip",
-    edits: [["service/client/batcher.ts", "Math.min(2 * rttMs, maxMs), ", ""]],
-    scripts: ["test/service/route.test.ts"],
-    note: "only costs values that are sent several times",
-  },
   ...limitMutants,
   {
     name: "no-dedup",
@@ -186,7 +148,6 @@ export const serviceMutants: readonly Mutant[] = [
     edits: [[SESSIONS, "if (seq <= last) return cached", "if (seq < 0) return cached"]],
     scripts: [...store, ...clerks],
     sweep: 200,
-    quick: true,
   },
   {
     name: "retry-under-a-new-number",
@@ -194,7 +155,6 @@ export const serviceMutants: readonly Mutant[] = [
     edits: [[COMMANDS, REFUSED, `    if (reply?.[0] !== Status.ok) request.firstSeq = 0;\n${REFUSED}`]],
     scripts: clerks,
     sweep: 200,
-    quick: true,
   },
   {
     name: "doubtful-write-in-a-new-session",
@@ -204,73 +164,11 @@ export const serviceMutants: readonly Mutant[] = [
     sweep: 1500,
   },
   {
-    name: "expired-write-in-a-new-session",
-    bug: "a write whose session expired is resent in a new one if it was sent only once, although the network duplicated it",
-    edits: [
-      [COMMANDS, "const IDLE_FRACTION =", "const again = new WeakSet();\nconst IDLE_FRACTION ="],
-      [COMMANDS, SENT, `    if (calls.some((call) => call.wasSent)) again.add(request);\n${SENT}`],
-      [COMMANDS, EXPIRED, `if (again.has(request)) ${EXPIRED}\n      request.firstSeq = 0;\n      return false;`],
-    ],
-    scripts: clerks,
-    note: "needs a duplicated message, two other clients that open sessions before it arrives, and its reply to come first",
-  },
-  {
-    name: "refused-write-cannot-happen",
-    bug: "a refused write is reported as definitely not applied, although the network duplicated it",
-    edits: [[COMMANDS, REFUSED, `    for (const call of calls) call.wasSent = reply === null;\n${REFUSED}`]],
-    scripts: clerks,
-    note: "needs a caller that gives up between the refusal and a copy of the same request, which another leader gets",
-  },
-  {
-    name: "given-up-write-leaves-its-place",
-    bug: "a cancelled write is dropped, and later writes reuse its sequence number",
-    edits: [
-      [
-        COMMANDS,
-        "const { calls, firstSeq } = request;",
-        "const calls = request.calls.filter(({ isOver }) => !isOver);\n    const { firstSeq } = request;",
-      ],
-    ],
-    scripts: [...clerks, ...store],
-    note: "needs a write that is cancelled in flight, later writes in the same request, and a late duplicate of the first",
-  },
-  {
-    name: "answer-of-another-write",
-    bug: "a retried write gets the newest result of its session instead of its own",
-    edits: [[SESSIONS, "return cached[seq - 1 - last + cached.length] ?? null;", "return cached.at(-1) ?? null;"]],
-    scripts: [...store, ...clerks],
-    note: "needs a repeated request of several writes whose replies differ",
-  },
-  {
-    name: "left-session-still-counts",
-    bug: "a cancelled write takes effect after a later one, because its session was abandoned instead of ended",
-    edits: [[COMMANDS, "if (this.#session !== 0 && !this.#isAcknowledged) {", "if (this.#session < 0) {"]],
-    scripts: clerks,
-  },
-  {
-    name: "given-up-write-is-left-behind",
-    bug: "a client that cancelled a write moves to another session, and a late duplicate of that write takes effect afterwards",
-    edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt === 0", "this.#commands++ === 0"]],
-    scripts: ["test/kvraft/clerks.test.ts"],
-  },
-  {
     name: "writes-of-one-client-go-apart",
     bug: "a client that waits for a reply sends its next write in another session, which may overtake the first",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
     scripts: ["test/kvraft/clerks.test.ts"],
     sweep: 1000,
-  },
-  {
-    name: "large-request-goes-to-everybody",
-    bug: "a client sends a large value to each follower before it retries a slow leader",
-    edits: [["service/client/route.ts", "const isWorthIt = isLarge ||", "const isWorthIt = !isLarge ||"]],
-    scripts: ["test/service/route.test.ts"],
-  },
-  {
-    name: "all-told-of-room-for-one",
-    bug: "each completed command wakes all callers that wait for capacity (thundering herd)",
-    edits: [[RSM, "const isOver = this.#failure !== null || !this.log.getState().isLeader;", "const isOver = true;"]],
-    scripts: machine,
   },
   {
     name: "waiters-by-index-alone",
@@ -282,19 +180,5 @@ export const serviceMutants: readonly Mutant[] = [
     ],
     scripts: machine,
     sweep: 3000,
-  },
-  {
-    name: "waiters-by-index",
-    bug: "a call is answered whatever the term of its entry",
-    edits: [[RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""]],
-    scripts: machine,
-    note: "no effect on Raft: the term that replaces an entry has already released its caller; only a log that does not announce terms shows it",
-  },
-  {
-    name: "waiters-kept-after-step-down",
-    bug: "a call goes on waiting when a later term begins",
-    edits: [[RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"]],
-    scripts: machine,
-    note: "no wrong result, because the terms still differ; a caller waits longer, and a Clerk tries another server after a second",
   },
 ];

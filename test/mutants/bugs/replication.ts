@@ -1,4 +1,4 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const FOLLOWER = "raft/core/follower.ts";
 const LEADER = "raft/core/leader.ts";
@@ -51,7 +51,6 @@ export const logMutants: readonly Mutant[] = [
     scripts: commits,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "append-told-before-stored",
@@ -65,7 +64,6 @@ export const logMutants: readonly Mutant[] = [
     ],
     scripts: commits,
     sweep: 200,
-    quick: true,
   },
   {
     name: "duplicate-told-before-stored",
@@ -100,7 +98,6 @@ export const logMutants: readonly Mutant[] = [
     scripts: replication,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "previous-term-not-compared",
@@ -160,7 +157,6 @@ export const logMutants: readonly Mutant[] = [
     scripts: commits,
     sweep: 200,
     blackBox: 1000,
-    quick: true,
   },
   {
     name: "deposed-leader-obeyed",
@@ -185,7 +181,6 @@ export const logMutants: readonly Mutant[] = [
     scripts: commits,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "heartbeat-vouches-for-the-tail",
@@ -301,7 +296,6 @@ export const logMutants: readonly Mutant[] = [
     scripts: commits,
     sweep: 200,
     blackBox: 200,
-    quick: true,
   },
   {
     name: "unsorted-majority",
@@ -361,7 +355,6 @@ export const logMutants: readonly Mutant[] = [
     ],
     scripts: replication,
     sweep: 200,
-    quick: true,
   },
   {
     name: "dead-server-stormed",

@@ -1,4 +1,4 @@
-import type { Edit, Mutant } from "./mutant.js";
+import type { Edit, Mutant } from "../mutant.js";
 
 const CHANGES = "consensus/core/member-changes.ts";
 const HISTORY = "consensus/core/member-history.ts";

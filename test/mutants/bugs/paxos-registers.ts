@@ -1,4 +1,4 @@
-import type { Mutant } from "./mutant.js";
+import type { Mutant } from "../mutant.js";
 
 const ACCEPTOR = "paxos/registers/acceptor.ts";
 const ACCEPTORS = "paxos/registers/acceptors.ts";
@@ -20,7 +20,6 @@ export const registerMutants: readonly Mutant[] = [
     edits: [[ACCEPTOR, "if (compareBallots(ballot, lastBallot) >= 0) {", "if (ballot !== lastBallot) {"]],
     scripts: tutorial,
     registers: 200,
-    quick: true,
   },
   {
     name: "promise-not-stored",
@@ -34,7 +33,6 @@ export const registerMutants: readonly Mutant[] = [
     ],
     scripts: acceptors,
     registers: 200,
-    quick: true,
   },
   {
     name: "register-vote-not-stored",
@@ -48,7 +46,6 @@ export const registerMutants: readonly Mutant[] = [
     ],
     scripts: acceptors,
     registers: 200,
-    quick: true,
   },
   {
     name: "lower-vote-adopted",
@@ -76,7 +73,6 @@ export const registerMutants: readonly Mutant[] = [
     ],
     scripts: tutorial,
     registers: 200,
-    quick: true,
   },
   {
     name: "quorum-of-a-minority",
@@ -87,7 +83,6 @@ export const registerMutants: readonly Mutant[] = [
     ],
     scripts: tutorial,
     registers: 200,
-    quick: true,
   },
   {
     name: "answer-before-stored",
@@ -95,7 +90,6 @@ export const registerMutants: readonly Mutant[] = [
     edits: [[STORE, "    await this.#lastWrite;\n", ""]],
     scripts: acceptors,
     registers: 200,
-    quick: true,
   },
   {
     name: "ballot-promised-twice",
@@ -130,7 +124,6 @@ export const registerMutants: readonly Mutant[] = [
     edits: [[ACCEPTORS, "if (reply !== null) replies.push(reply);", "replies.push(reply as Reply);"]],
     scripts: acceptors,
     registers: 200,
-    quick: true,
   },
   {
     name: "vote-of-one-is-chosen",

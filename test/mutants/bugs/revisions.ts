@@ -1,4 +1,4 @@
-import type { Edit, Mutant } from "./mutant.js";
+import type { Edit, Mutant } from "../mutant.js";
 
 const CLERK = "kvraft/client/clerk.ts";
 const SESSIONS = "service/server/sessions.ts";
@@ -8,7 +8,6 @@ const TRANSACTION = "kvraft/client/transaction.ts";
 /** Creates a mutant that only the revisions in the clients' results reveal; no other check covers these clients. */
 const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
   ...{ name, bug, edits, sweep },
-  ...(sweep <= 40 && { quick: true }),
 });
 
 /** Bugs that make results inconsistent with the order of revisions. */

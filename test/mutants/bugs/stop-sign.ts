@@ -1,4 +1,4 @@
-import type { Edit, Mutant } from "./mutant.js";
+import type { Edit, Mutant } from "../mutant.js";
 
 const LEADER = "paxos/core/leader.ts";
 const LEARNER = "paxos/core/learner.ts";

@@ -1,0 +1,223 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs in authentication and permissions, and in what a node reveals. */
+export const accessMutants: readonly Mutant[] = [
+  {
+    name: "backup-for-every-user",
+    bug: "any user may begin a backup",
+    edits: [["server/backup/sender.ts", "await access.checkOperator(caller, WHAT);", ""]],
+    scripts: ["test/server/backup/online.test.ts"],
+  },
+  {
+    name: "backup-file-is-public",
+    bug: "other users can read the file",
+    edits: [["tools/cli/backup/files.ts", '"wx", PRIVATE_FILE', '"wx"']],
+    scripts: ["test/server/backup/commands.test.ts"],
+  },
+  {
+    name: "message-in-anothers-name",
+    bug: "a node takes a message from one member in the name of another",
+    edits: [["consensus/messenger.ts", "caller !== undefined && caller.name !== String(sender)", "false"]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "introduced-by-another",
+    bug: "a node can say that another one has lost its data",
+    edits: [["server/protocol/admin.ts", "caller !== undefined && caller.name !== String(id)", "false"]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "message-without-a-name-for-its-data",
+    bug: "a node that has introduced itself may omit its incarnation from messages",
+    edits: [["server/identity/admission.ts", "(from === known && ", "(from === null || from === known) && ("]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "any-name-for-a-node",
+    bug: "a caller with the nodes' secret can claim a node id that is not in the cluster",
+    edits: [["transport/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false", "true"]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "certificate-of-another-node",
+    bug: "a node's certificate also proves that it is another node",
+    edits: [["transport/auth-policy.ts", "certificate !== undefined && !namesNode(certificate, name)", "false"]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "called-node-proves-nothing",
+    bug: "a client does not authenticate the server",
+    edits: [
+      ["transport/dial.ts", '!credential.check("called", this.#transcript as Uint8Array, welcome.proof)', "false"],
+    ],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "prefix-anywhere-in-a-key",
+    bug: "a user who may use keys that begin with app/ may use all that contain it",
+    edits: [["server/users/access.ts", "each.startsWith(prefix)", "each.includes(prefix)"]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "removed-user-stays",
+    bug: "the connections of a removed user stay open",
+    edits: [["server/users/users.ts", "before !== undefined && !isSame", "false"]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "clients-operate",
+    bug: "a client may transfer leadership, take snapshots and change users",
+    edits: [
+      [
+        "server/users/access.ts",
+        'if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;',
+        "return;",
+      ],
+    ],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "operators-all-at-once",
+    bug: "operator commands are not rate-limited",
+    edits: [["server/users/access.ts", "if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);", ""]],
+    scripts: ["test/security/users.test.ts"],
+  },
+  {
+    name: "session-without-its-token",
+    bug: "a client can write in the session of another one, whose number it can guess",
+    edits: [
+      [
+        "service/server/sessions.ts",
+        "if (session === undefined || (token !== null && session.token !== token)) return undefined;",
+        "if (session === undefined) return undefined;",
+      ],
+    ],
+    scripts: ["test/security/sessions.test.ts"],
+  },
+  {
+    name: "token-from-the-seed",
+    bug: "one output of a client's random generator reveals its session tokens",
+    edits: [
+      [
+        "service/entries.ts",
+        "randomBytes(runtime, TOKEN_BYTES)",
+        "randomBytes({ ...runtime, randomBytes: undefined as never }, TOKEN_BYTES)",
+      ],
+    ],
+    scripts: ["test/security/sessions.test.ts"],
+  },
+  {
+    name: "secret-shown-in-an-error",
+    bug: "a secret in the wrong setting appears in an error, and thus in a log",
+    edits: [["server/config/settings.ts", "secretFile: setting(hidden(nonEmpty)", "secretFile: setting(nonEmpty"]],
+    scripts: ["test/security/secrets.test.ts"],
+  },
+  {
+    name: "secret-among-the-flags",
+    bug: "the command line takes a secret as a flag, which every user of the machine can read",
+    edits: [["tools/cli/command.ts", "for (const secret of secrets) refuseFlag(secret, texts);", ""]],
+    scripts: ["test/security/secrets.test.ts"],
+  },
+  {
+    name: "data-open-to-others",
+    bug: "every user of the machine can read the data if an earlier version created the directory",
+    edits: [["storage/node-disk.ts", "return isPrivate ? restrictToOwner(path) : undefined;", "return;"]],
+    scripts: ["test/security/files.test.ts"],
+  },
+  {
+    name: "orders-to-the-terminal",
+    bug: "a stored value can inject escape sequences into the reader's terminal",
+    edits: [["tools/cli/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
+    scripts: ["test/security/terminal.test.ts"],
+  },
+  {
+    name: "foreign-host-answered",
+    bug: "a page of another site reads a local node's status through DNS rebinding",
+    edits: [["server/monitoring/http.ts", "if (!isLocal && PROBE_PATHS.includes(path))", "if (isLocal)"]],
+    scripts: ["test/security/web-pages.test.ts"],
+  },
+  {
+    name: "native-code-loaded",
+    bug: "msgpackr's native code parses messages from unauthenticated peers",
+    edits: [["runtime/codec.ts", 'RESET_BUFFER_MODE } from "msgpackr/pack";', 'RESET_BUFFER_MODE } from "msgpackr";']],
+    scripts: ["test/security/native-code.test.ts"],
+  },
+  {
+    name: "deploy-status-exposed",
+    bug: "exposeMetrics also serves the status to other machines",
+    edits: [
+      [
+        "server/monitoring/http.ts",
+        "if (!isLocal && isStatusLocal) {",
+        "if (!isLocal && isStatusLocal && port === 0) {",
+      ],
+    ],
+    scripts: ["test/server/deployment.test.ts"],
+  },
+  {
+    name: "any-client-changes-members",
+    bug: "a client may change the members",
+    edits: [
+      [
+        "server/assembly/node-service.ts",
+        "access.operate(caller, describeRequest(args), act, { isCheap: true })",
+        "access.operate(undefined, describeRequest(args) + caller?.name, act)",
+      ],
+    ],
+    scripts: ["test/security/members.test.ts"],
+  },
+  {
+    name: "attached-to-anothers-lock",
+    bug: "a user attaches its key to the lease of a lock that it may not write",
+    edits: [["kvraft/server/lease-guard.ts", "checked.has(id) ?", "checked.size >= 0 ?"]],
+    scripts: ["test/kvraft/lease-guard.test.ts"],
+  },
+  {
+    name: "user-certificate-as-node",
+    bug: "a user's certificate passes for a node's",
+    edits: [["transport/auth-policy.ts", "anyNodeId ? NODE_ID.test(name) :", "anyNodeId ? true :"]],
+    scripts: ["test/transport/instances.test.ts"],
+  },
+  {
+    name: "foreign-key-takes-the-lease",
+    bug: "a key is attached to a lease whose owner may not write it",
+    edits: [["kvraft/server/lease-guard.ts", " ?? ofAttachment(caller, op)", ""]],
+    scripts: ["test/kvraft/lease-guard.test.ts"],
+  },
+  {
+    name: "lease-judged-before-catch-up",
+    bug: "a new leader allows everything for a lease that it has not applied",
+    edits: [["kvraft/server/lease-guard.ts", "(isCurrent() ||", "(true ||"]],
+    scripts: ["test/kvraft/lease-guard.test.ts"],
+  },
+  {
+    name: "forwarded-user-unchecked",
+    bug: "a node accepts a forwarded user whose role or secret has changed",
+    edits: [
+      [
+        "transport/auth-policy.ts",
+        'if (name === "") return { role, name };',
+        'if (name !== "-") return { role, name };',
+      ],
+    ],
+    scripts: ["test/security/forwarding.test.ts"],
+  },
+  {
+    name: "stream-ignores-permissions",
+    bug: "a stream delivers changes after the permission to read them has ended",
+    edits: [["kvraft/server/server-stream.ts", "why === null ? queued.event", "why !== undefined ? queued.event"]],
+    scripts: ["test/security/restarts.test.ts"],
+  },
+  {
+    name: "users-judged-by-old-state",
+    bug: "a node authorizes callers before it has replayed the users",
+    edits: [["server/assembly/assembly.ts", "this.groups.get(USERS_GROUP)?.service.isCurrent === true", "true"]],
+    scripts: ["test/security/restarts.test.ts"],
+  },
+  {
+    name: "watch-checked-once",
+    bug: "a waiting watch is not checked again when it is answered",
+    edits: [["service/server/queries.ts", "this.#leader.authorize([query], caller) ?? ", ""]],
+    scripts: ["test/security/restarts.test.ts"],
+  },
+];

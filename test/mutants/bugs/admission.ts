@@ -1,0 +1,115 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs in the checks that keep a node from voting with lost or foreign data. */
+export const admissionMutants: readonly Mutant[] = [
+  {
+    name: "sealed-founder-votes",
+    bug: "a founder that has missed every change begins an added group with the vote of a removed one",
+    edits: [["server/identity/admission.ts", "if (isFenced() && ", "if (!isFenced && "]],
+    scripts: ["test/server/simulated/added-groups.test.ts"],
+  },
+  {
+    name: "target-without-a-majority",
+    bug: "a change is accepted although most of its voters are dead",
+    edits: [["server/membership/member-change.ts", "2 * living > stage.length", "living > 0"]],
+    scripts: ["test/server/simulated/member-changes.test.ts"],
+  },
+  {
+    name: "instances-mix",
+    bug: "nodes from before a restore talk to the restored ones",
+    edits: [["transport/instance.ts", "called === caller ||", "called === caller || caller === null ||"]],
+    scripts: ["test/transport/instances.test.ts"],
+  },
+  {
+    name: "instance-checked-once",
+    bug: "a node that has joined keeps serving a node of another instance",
+    edits: [["transport/session.ts", "if (refusal !== null) return this.destroy(refusal);", "void refusal;"]],
+    scripts: ["test/transport/instances.test.ts"],
+  },
+  {
+    name: "message-for-another-incarnation",
+    bug: "a node answers messages that are meant for its predecessor",
+    edits: [["server/identity/admission.ts", "const isProven = to === incarnation && ", "const isProven = "]],
+    scripts: ["test/server/admission.test.ts"],
+  },
+  {
+    name: "successor-votes-in-first-list",
+    bug: "a node that was added votes for its id in the bootstrapped list",
+    edits: [["server/identity/admission.ts", "(incarnationsMatch && joinedAt === null)", "incarnationsMatch"]],
+    scripts: ["test/server/admission.test.ts"],
+  },
+  {
+    name: "gate-lets-strangers-in",
+    bug: "a node accepts Raft messages from a peer whose incarnation has changed",
+    edits: [
+      [
+        "server/identity/admission.ts",
+        "if (!isAdmitted || !(isProven || (incarnationsMatch && joinedAt === null))) {",
+        "if (!isAdmitted) {",
+      ],
+    ],
+    scripts: ["test/server/admission.test.ts"],
+  },
+  {
+    name: "absent-at-once",
+    bug: "an empty node counts a peer as absent before that peer could have connected",
+    edits: [["server/identity/admission.ts", " && clock.now() >= absentFrom) absent++;", ") absent++;"]],
+    scripts: ["test/server/admission.test.ts"],
+  },
+  {
+    name: "refusal-not-stored",
+    bug: "a node that was refused for lost data forgets that at its next start",
+    edits: [
+      [
+        "server/identity/identity.ts",
+        "return this.#change(() => this.#save({ ...this.#content, witness, outsider }));",
+        "return Promise.resolve();",
+      ],
+    ],
+    scripts: ["test/server/simulated/admission.test.ts"],
+  },
+  {
+    name: "met-before-it-is-stored",
+    bug: "a node tells a peer that it is known before that is durable",
+    edits: [
+      [
+        "server/identity/identity.ts",
+        "      await this.#save({ ...this.#content, peers:",
+        "      void this.#save({ ...this.#content, peers:",
+      ],
+    ],
+    scripts: ["test/server/admission.test.ts"],
+  },
+  {
+    name: "votes-before-its-copy",
+    bug: "a node whose log is replaced takes part as if it had forgotten nothing",
+    edits: [["server/identity/identity.ts", "incarnation, admitted: false, groups: Object", "groups: Object"]],
+    scripts: ["test/server/simulated/lost-files.test.ts", "test/server/simulated/old-copies.test.ts"],
+  },
+  {
+    name: "amnesia-taken-for-an-old-answer",
+    bug: "a leader trusts a follower's earlier acknowledgement, although the follower reports a shorter log",
+    edits: [
+      ["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", "if (seq > 0) return false;"],
+    ],
+    scripts: ["test/raft/replication.test.ts", "test/paxos/restarts.test.ts"],
+  },
+  {
+    name: "late-answer-taken-for-amnesia",
+    bug: "a leader mistakes a reordered reply for data loss on the follower",
+    edits: [["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", ""]],
+    scripts: ["test/raft/replication.test.ts", "test/paxos/restarts.test.ts"],
+  },
+  {
+    name: "lost-votes-count",
+    bug: "a Paxos leader counts votes that the acceptor has lost since",
+    edits: [
+      [
+        "paxos/core/leader.ts",
+        "if (isShort && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);",
+        "",
+      ],
+    ],
+    scripts: ["test/paxos/restarts.test.ts"],
+  },
+];

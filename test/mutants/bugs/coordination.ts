@@ -1,0 +1,197 @@
+import type { Edit, Mutant } from "../mutant.js";
+
+const HISTORY = "kvraft/store/history.ts";
+const KEEPER = "kvraft/server/lease-expiry.ts";
+const LEASE = "kvraft/client/lease.ts";
+const LEASES = "kvraft/store/leases.ts";
+const LOCK = "kvraft/client/lock.ts";
+const READS = "kvraft/store/reads.ts";
+const SERVER = "kvraft/server/server.ts";
+const HOST = "kvraft/server/store-host.ts";
+const WRITER = "kvraft/store/writer.ts";
+const STORE = "kvraft/store/kv-store.ts";
+const TRANSACTION = "kvraft/client/transaction.ts";
+const WATCHERS = "kvraft/store/watchers.ts";
+const KEYSPACE = "kvraft/store/keyspace.ts";
+const ANSWER = "return [view.revision + 1, page];";
+
+/** Creates a mutant that the sweep's coordination workloads must catch within `sweep` seeds. */
+const seen = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, sweep },
+  scenario: "coordinated",
+});
+
+const watchMutants: readonly Mutant[] = [
+  seen("watch-skips-the-last-revision", "a resumed watch misses the last of several revisions", 400, [
+    READS,
+    ANSWER,
+    "return [view.revision + 1, page.slice(0, Math.max(1, page.length - 1))];",
+  ]),
+  seen("watch-repeats-the-last-revision", "a resumed watch delivers the last revision twice", 400, [
+    READS,
+    ANSWER,
+    "return [view.revision + (page.length > 0 ? 0 : 1), page];",
+  ]),
+  seen("watch-splits-a-revision", "a watch delivers one key per revision, although several have changed", 400, [
+    WATCHERS,
+    "[changes[0] + 1, [changes]]",
+    "[changes[0] + 1, [changes.slice(0, 2) as never]]",
+  ]),
+  seen("watch-misses-the-whole-key", "a watch whose prefix is a whole key delivers nothing", 400, [
+    "kvraft/store/prefix-tree.ts",
+    "if (node.value !== undefined) visit(",
+    "if (node.value !== undefined && node.prefix !== key) visit(",
+  ]),
+  seen("progress-runs-ahead", "an idle watch reports progress up to a future revision", 400, [
+    HOST,
+    "turn(this.store.revision + 1)",
+    "turn(this.store.revision + 2)",
+  ]),
+  seen("watchers-stay", "the long polls of departed watchers are kept forever", 400, [
+    HOST,
+    "    store.watchers.onFirst = () => this.#startIdleTimer();\n",
+    "",
+  ]),
+  seen(
+    "history-not-in-the-snapshot",
+    "a server that starts from a snapshot lacks history that it claims to have",
+    400,
+    [STORE, "items.copy(this.#revision).scan(), changes)", "items.copy(this.#revision).scan(), [])"],
+  ),
+  seen(
+    "half-forgotten-revision",
+    "a store counts a revision as available although its first change is compacted",
+    1500,
+    [
+      HISTORY,
+      "this.oldest = revision + 1;\n    this.#changes.drop(",
+      "this.oldest = revision;\n    this.#changes.drop(",
+    ],
+  ),
+];
+
+const leaseMutants: readonly Mutant[] = [
+  seen("lease-ends-by-its-grant", "a lease expires one TTL after its grant, although it was renewed", 400, [
+    LEASES,
+    "    this.listener?.onKept(id, lease.ttlMs, lease);\n",
+    "",
+  ]),
+  seen("expiry-not-in-the-log", "the leader expires keys without a log entry", 40, [
+    SERVER,
+    "this.commit(op as WriteOp)",
+    "Promise.resolve(store.apply(op as WriteOp, { rules: this.versions.rules, limits: this.limits }))",
+  ]),
+  seen("lease-ends-with-its-leader", "a new leader ends all leases at once", 400, [
+    KEEPER,
+    "start.atMs + leases.remainingMs(lease, start.clockMs)",
+    "start.atMs",
+  ]),
+  seen(
+    "lease-outlives-its-key",
+    "a rewritten key is deleted when its first lease expires",
+    400,
+    [KEYSPACE, "      this.leases.detachStored(own.lease, own.key);\n", ""],
+    [WRITER, "item?.lease === lease", "item !== undefined"],
+  ),
+  seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [
+    KEYSPACE,
+    "if (own.lease !== lease) {",
+    "if (lease !== 0 && own.lease !== lease) {",
+  ]),
+];
+
+const toldMutants: readonly Mutant[] = [];
+
+const transactionMutants: readonly Mutant[] = [
+  seen("versions-come-back", "a key that was deleted begins again at version 1", 40, [
+    WRITER,
+    "const version = this.#keys.deletedVersion + 1;",
+    "const version = 1;",
+  ]),
+  seen("versions-come-back-after-a-restart", "a snapshot does not say which versions were deleted", 400, [
+    "kvraft/store/store-snapshot.ts",
+    "[FORMAT, revision, deletedVersion,",
+    "[FORMAT, revision, 0,",
+  ]),
+  seen("transaction-ignores-absent-keys", "a transaction does not check that a key is still absent", 400, [
+    TRANSACTION,
+    "this.#readSet.set(key, unchanged(key, row));",
+    "if (row !== null) this.#readSet.set(key, unchanged(key, row));",
+  ]),
+  seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
+    "kvraft/client/transactor.ts",
+    "[OpKind.transaction, conditions, ops, []]",
+    "[OpKind.transaction, [], ops, []]",
+  ]),
+  seen("lost-transaction-is-done", "a transaction reports success after a conflict", 400, [
+    TRANSACTION,
+    "if (!attempt.hasConflict && (await attempt.commit())) return result as T;",
+    "if (!attempt.hasConflict) return (await attempt.commit(), result as T);",
+  ]),
+  seen("transaction-in-several-revisions", "each write of a transaction gets its own revision", 40, [
+    WRITER,
+    "if (this.#steps.length === 0) this.#revision++;",
+    "this.#revision++;",
+  ]),
+  seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
+    "kvraft/client/ranges.ts",
+    "keysOnly, at] as const",
+    "keysOnly, this.#at === undefined ? at : 0] as const",
+  ]),
+  seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
+    READS,
+    "if (then !== null) yield then;",
+    "if (then !== null && now !== undefined) yield then;",
+  ]),
+  seen("past-of-the-last-change", "a list of an earlier revision shows what keys were before their last change", 1500, [
+    HISTORY,
+    "let at = position; at <= this.#changes.last; at++, this.steps++",
+    "let at = this.#changes.last; at >= position; at--",
+  ]),
+];
+
+const lockMutants: readonly Mutant[] = [
+  seen("token-begins-again", "the token of a lock is the version of its key", 40, [
+    LOCK,
+    "return own.created;",
+    "return own.version;",
+  ]),
+  seen("lock-to-the-newest", "a lock goes to the newest waiter", 40, [
+    LOCK,
+    "created < own.created",
+    "created > own.created",
+  ]),
+  seen("one-holder-too-many", "a lock admits one holder too many", 40, [
+    LOCK,
+    "if (before.length < this.#permits) return",
+    "if (before.length <= this.#permits) return",
+  ]),
+  seen("lock-lost-in-silence", "a partitioned holder is not notified that its lock is lost", 1500, [
+    LEASE,
+    "    this.#isConfirmed = true;\n    this.#armExpiryTimer();\n",
+    "    this.#isConfirmed = true;\n",
+  ]),
+  seen("lease-lost-in-silence", "a lease's owner is not notified that it has expired", 400, [
+    LEASE,
+    "    this.#isLost = true;\n    this.#lost.abort(this.#options.lostError());\n",
+    "    if (this.isClosed) this.#lost.abort(this.#options.lostError());\n",
+  ]),
+  seen("waiter-misses-the-release", "a lock waiter misses a release that comes right after its check", 1500, [
+    LOCK,
+    "this.#waitForDelete(watched, revision + 1, signal)",
+    "this.#waitForDelete(watched, revision + 2, signal)",
+  ]),
+];
+
+/** Costs and limits at scale, and TTLs across leaders. */
+const scaleMutants: readonly Mutant[] = [];
+
+/** Watches, leases, transactions and locks. */
+export const coordinationMutants: readonly Mutant[] = [
+  ...watchMutants,
+  ...leaseMutants,
+  ...transactionMutants,
+  ...toldMutants,
+  ...lockMutants,
+  ...scaleMutants,
+];

@@ -1,0 +1,83 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs in the logins and permissions of etcd's API. */
+export const etcdAccessMutants: readonly Mutant[] = [
+  {
+    name: "token-outlives-its-secret",
+    bug: "a token stays valid after its user has got a new secret",
+    edits: [["etcd/auth-tokens.ts", 'verifier ?? ""', 'verifier?.slice(0, 0) ?? ""']],
+    scripts: ["test/etcd/auth.test.ts"],
+  },
+  {
+    name: "client-secret-logs-in-as-root",
+    bug: "the client secret is accepted as the password of root",
+    edits: [
+      [
+        "etcd/auth.ts",
+        "passwords.isNodeSecret(password)",
+        "(passwords.isNodeSecret(password) || passwords.isClientSecret(password))",
+      ],
+    ],
+    scripts: ["test/etcd/auth.test.ts"],
+  },
+  {
+    name: "etcd-without-certificate",
+    bug: "a caller without a certificate is the default user of a cluster with TLS",
+    edits: [["etcd/auth.ts", "this.#host.hasTls && certificate === undefined", "false"]],
+    scripts: ["test/etcd/auth.test.ts"],
+  },
+  {
+    name: "etcd-trusts-stale-users",
+    bug: "the etcd port authorizes callers against an outdated list of users",
+    edits: [["etcd/rights.ts", "if (users.isCurrent())", "if (users.isCurrent() || true)"]],
+    scripts: ["test/etcd/auth.test.ts"],
+  },
+  {
+    name: "open-range-leaves-its-prefix",
+    bug: "a range to the end of the store passes for one within a prefix",
+    edits: [["etcd/rights.ts", 'rangeEnd !== "\\0" && ', ""]],
+    scripts: ["test/etcd/auth.test.ts"],
+  },
+  {
+    name: "lease-checked-on-stale-replica",
+    bug: "a replica that has not applied a lease's keys lets any user revoke it",
+    edits: [["etcd/rights.ts", "do await this.#replica.linearize();", "do await Promise.resolve();"]],
+    scripts: ["test/etcd/auth.test.ts"],
+  },
+  {
+    name: "etcd-compare-needs-no-right",
+    bug: "a user learns the value of any key through comparisons",
+    edits: [["etcd/kv.ts", 'for (const [key, rangeEnd] of txn.compares) rights.check("read", key, rangeEnd);', ""]],
+    scripts: ["test/etcd/kv.test.ts"],
+  },
+  {
+    name: "etcd-lists-foreign-leases",
+    bug: "a user learns the ids of other users' leases",
+    edits: [["etcd/leases.ts", "owner === user", "owner !== undefined"]],
+    scripts: ["test/etcd/leases.test.ts"],
+  },
+  {
+    name: "etcd-watch-outlives-right",
+    bug: "a watch keeps sending after its user has lost the right to read",
+    edits: [
+      [
+        "etcd/watch/stream.ts",
+        "if (cancelReason === undefined) return response;",
+        'if (cancelReason !== "") return response;',
+      ],
+    ],
+    scripts: ["test/etcd/watch/semantics.test.ts"],
+  },
+  {
+    name: "etcd-trusts-any-certificate",
+    bug: "a certificate of another authority identifies its holder",
+    edits: [["etcd/wire/listener.ts", "if (socket.authorized) connection.certificate", "connection.certificate"]],
+    scripts: ["test/etcd/wire/tls.test.ts"],
+  },
+  {
+    name: "etcd-serves-web-pages",
+    bug: "a web page of another site can write keys through the JSON gateway",
+    edits: [["etcd/wire/router.ts", "headers.origin !== undefined", 'headers.origin === ""']],
+    scripts: ["test/etcd/wire/gateway.test.ts"],
+  },
+];

@@ -1,0 +1,45 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs in the order of calls and lock waiters, and in rolling upgrades. */
+export const orderAndVersionMutants: readonly Mutant[] = [
+  {
+    name: "job-runs-periods-before-its-creation",
+    bug: "a job that was created by a clock that is behind catches up periods that never existed",
+    edits: [["kvraft/client/jobs/every.ts", "pendingMs < beganMs - TOLERANCE_MS", "false"]],
+    scenario: "scheduled",
+    sweep: 100,
+  },
+  {
+    name: "job-repeats-a-finished-period",
+    bug: "a job records a finished period as the next one, and runs it again",
+    edits: [["kvraft/client/jobs/every.ts", "nextMs: dueMs + periodMs }", "nextMs: dueMs }"]],
+    scenario: "scheduled",
+    sweep: 20,
+  },
+  {
+    name: "queue-in-key-order",
+    bug: "a new leader admits lock waiters in the order of their keys",
+    edits: [["kvraft/server/lock-waiters.ts", "(a, b) => a.created - b.created", "(a, b) => (a.key < b.key ? -1 : 1)"]],
+    scripts: ["test/kvraft/streams.test.ts"],
+    sweep: 300,
+  },
+  {
+    name: "version-rises-without-all",
+    bug: "the cluster version rises although a server has not answered",
+    edits: [["service/versions.ts", "others.length === asked || isNewCluster", "true"]],
+    scripts: ["test/server/simulated/upgrades.test.ts"],
+    sweep: 400,
+  },
+  {
+    name: "version-of-the-newest-server",
+    bug: "the cluster version rises as soon as one server supports it",
+    edits: [["service/versions.ts", "Math.min(...reports.map(([, max =", "Math.max(...reports.map(([, max ="]],
+    sweep: 400,
+  },
+  {
+    name: "version-not-in-the-snapshot",
+    bug: "a snapshot does not record the cluster version",
+    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...header", "...header"]],
+    sweep: 40,
+  },
+];

@@ -1,0 +1,85 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs in how the storage and the backups handle missing files, damage and a failing disk. */
+export const storageFaultMutants: readonly Mutant[] = [
+  {
+    name: "backup-parts-not-chained",
+    bug: "a part of another backup passes its checksum",
+    edits: [["server/backup/format.ts", "crc32(payload, crc)", "crc32(payload)"]],
+    scripts: ["test/server/backup/format.test.ts"],
+  },
+  {
+    name: "backup-group-missing",
+    bug: "a file that lacks a group is accepted",
+    edits: [["server/backup/format.ts", "!order.isComplete", "false"]],
+    scripts: ["test/server/backup/format.test.ts"],
+  },
+  {
+    name: "backup-past-a-hole",
+    bug: "Paxos entries behind a hole are taken",
+    edits: [["server/backup/directory.ts", "rows.slice(0, hole)", "rows.filter(Boolean)"]],
+    scripts: ["test/server/backup/commands.test.ts"],
+  },
+  {
+    name: "backup-of-a-running-node",
+    bug: "a running node's directory is read",
+    edits: [["storage/directory-lock.ts", "pid !== undefined && (await", "false && (await"]],
+    scripts: ["test/server/backup/commands.test.ts"],
+  },
+  {
+    name: "missing-log-begun-anew",
+    bug: "a server whose log or log tail is missing continues with what is left",
+    edits: [
+      [
+        "storage/open.ts",
+        "const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;",
+        "const isMissing = witness.newest < 0;",
+      ],
+    ],
+    scripts: ["test/server/simulated/lost-files.test.ts", "test/server/simulated/old-copies.test.ts"],
+  },
+  {
+    name: "noted-before-it-is-there",
+    bug: "a node records a log file before it exists, so after a power loss it reports the file as lost",
+    edits: [
+      [
+        "storage/wal.ts",
+        "    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
+        "    await this.#tools.noteSegment(sequence + 1);\n    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
+      ],
+    ],
+    scripts: ["test/server/simulated/power-loss.test.ts"],
+  },
+  {
+    name: "overtaken-snapshot-stays",
+    bug: "a local snapshot that an installed one has superseded stays on the disk",
+    edits: [["storage/snapshots.ts", "if (index <= (this.newest?.index ?? 0)) await", "if (index < 0) await"]],
+    scripts: ["test/storage/storage.test.ts"],
+  },
+  {
+    name: "too-many-files-fail-the-disk",
+    bug: "a process with too many open files takes its disk for a failed one",
+    edits: [
+      ["storage/errors.ts", '  EMFILE: "this process has too many open files; raise its limit (ulimit -n)",\n', ""],
+    ],
+    scripts: ["test/storage/shortages.test.ts"],
+  },
+  {
+    name: "no-space-to-remove-fails-the-disk",
+    bug: "a full disk that cannot even remove a name counts as a failed one",
+    edits: [
+      [
+        "storage/files.ts",
+        "await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));",
+        "await this.disk.remove(this.pathOf(name)).catch(ignoreAbsence);",
+      ],
+    ],
+    scripts: ["test/storage/shortages.test.ts"],
+  },
+  {
+    name: "storage-fails-in-silence",
+    bug: "a server without onFailure just ends when its storage fails",
+    edits: [["consensus/driver.ts", "      if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
+    scripts: ["test/consensus/driver-faults.test.ts"],
+  },
+];
