@@ -15,11 +15,12 @@ import { addressText } from "../config/address-text.js";
 import { clientFlagsOf } from "../config/client-flags.js";
 import type { ResolvedNode } from "../config/config.js";
 import { USERS_GROUP } from "../config/settings.js";
+import { stateLimitsOf } from "../config/state-limits.js";
 import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { clusterViewOf } from "../group/cluster-view.js";
-import { groupConfigOf } from "../group/config.js";
-import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import { engineOptionsOf } from "../group/config.js";
+import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
@@ -290,36 +291,50 @@ export class Assembly implements NodeParts {
   }
 
   #open(group: string, admission: AdmissionFilter): Promise<Group> {
-    const { identity, peers } = this;
+    const { config, identity, peers, runtime } = this;
+    const stateMachine = this.#stateMachines[group];
     const isListed = this.#isListed(group);
     const endOf = (member: Member): ClientEnd =>
       admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
     const isFenced = (): boolean => this.system.starts.isFenced(group);
     return Group.open({
-      ...groupConfigOf(group, this.config, this.runtime),
-      ids: identity.founders,
-      members: {
-        endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
-        incarnation: identity.memberIncarnation,
-        // A node that replaces its lost data learns only from its peers whether it will be added again.
-        isJoining: identity.isJoining || (() => identity.isJoining || isFenced()),
-      },
-      isFenced,
-      ends: peers.endsOf(group),
-      runtime: this.runtime,
-      maxRaftState: this.options.maxRaftStates?.[group] ?? this.config.maxRaftState,
-      maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
-      clusterView: this.#clusterView,
-      witness: identity.witnessOf(group),
-      disk: this.#disk,
-      stateMachine: this.#stateMachines[group],
-      guard: this.users === null ? undefined : this.access.guard,
-      settings: this.options.groupSettings?.[group],
-      observer: isListed ? this.metrics?.observerOf(group) : undefined,
-      watcher: isListed ? this.options.watch?.(group) : undefined,
-      admission,
+      name: group,
+      runtime,
       logger: this.logger,
       listener: this.#listenerOf(group),
+      observer: isListed ? this.metrics?.observerOf(group) : undefined,
+      watcher: isListed ? this.options.watch?.(group) : undefined,
+      storage: {
+        dir: config.enableDataPersistence ? groupDirectory(config.dataDir, this.id, group) : null,
+        witness: identity.witnessOf(group),
+        disk: this.#disk,
+      },
+      consensus: engineOptionsOf(config, runtime, resolveLimits(this.#limits).maxFrameBytes),
+      peers: {
+        ids: identity.founders,
+        myid: this.id,
+        ends: peers.endsOf(group),
+        members: {
+          endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
+          incarnation: identity.memberIncarnation,
+          // A node that replaces its lost data learns only from its peers whether it will be added again.
+          isJoining: identity.isJoining || (() => identity.isJoining || isFenced()),
+        },
+        admission,
+        isFenced,
+      },
+      service: {
+        maxRaftState: this.options.maxRaftStates?.[group] ?? config.maxRaftState,
+        maxPendingBytes: config.maxPendingBytes,
+        maxSessions: config.maxSessions,
+        limits: stateLimitsOf(config, runtime),
+        maxClusterVersion: config.maxClusterVersion,
+        clusterView: this.#clusterView,
+      },
+      state:
+        stateMachine === undefined
+          ? { kind: "kv", guard: this.users === null ? undefined : this.access.guard, maxWatches: config.maxWatches }
+          : { kind: "custom", stateMachine, settings: this.options.groupSettings?.[group] ?? {} },
     });
   }
 

@@ -11,6 +11,8 @@ import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
 
+type EtcdParts = Pick<NodeParts, "id" | "config" | "runtime" | "logger" | "identity" | "peers" | "group" | "clients" | "users" | "access" | "transport" | "transportOptions">;
+
 /**
  * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once the groups
  * and the listener are open, and that throws ListenError.
@@ -19,7 +21,7 @@ import type { EtcdPort, NodeParts } from "./node-parts.js";
 export async function loadEtcdPort(
   config: ResolvedNode,
   etcd: ResolvedEtcd,
-): Promise<(parts: NodeParts) => Promise<EtcdPort>> {
+): Promise<(parts: EtcdParts) => Promise<EtcdPort>> {
   const { tls, secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
   const { host, port } = etcd;
   const mayBeReachable = tls !== undefined || secret !== undefined || config.allowUnauthenticated;

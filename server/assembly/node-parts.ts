@@ -24,7 +24,7 @@ export interface EtcdPort {
   close(timeoutMs: number): Promise<void>;
 }
 
-/** The parts of a started node, for the code that works with several of them. `Assembly` owns them. */
+/** The parts of a started node, which `Assembly` owns. Other code never takes them all: it picks the ones that it uses. */
 export interface NodeParts {
   readonly id: number;
   readonly config: ResolvedNode;

@@ -9,8 +9,11 @@ import { hasItsPlace } from "../protocol/standing.js";
 import type { GroupStatus, NodeStatus } from "../protocol/status.js";
 import type { NodeParts } from "./node-parts.js";
 
+/** The parts that a node's status describes. */
+export type StatusParts = Pick<NodeParts, "id" | "config" | "runtime" | "startedAt" | "isClosing" | "isRemoved" | "identity" | "peers" | "groups" | "listed" | "system" | "transport" | "http" | "etcd">;
+
 /** An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion. */
-function isAdmitted({ id, identity, groups, system }: NodeParts): boolean {
+function isAdmitted({ id, identity, groups, system }: StatusParts): boolean {
   if (!identity.isAdmitted || identity.joinedAt === null) return identity.isAdmitted;
   // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in effect.
   const lists = Array.from(groups.values(), ({ raft }) => {
@@ -20,7 +23,7 @@ function isAdmitted({ id, identity, groups, system }: NodeParts): boolean {
   return hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
 }
 
-export function nodeStatus(parts: NodeParts): NodeStatus {
+export function nodeStatus(parts: StatusParts): NodeStatus {
   const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = parts.config;
   const transport = parts.transport;
   const peers = parts.peers.status();
@@ -60,7 +63,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
 }
 
 /** Returns the status of every node, sorted by id. The peers are queried over the existing connections. */
-export async function clusterStatus(parts: NodeParts): Promise<Sample[]> {
+export async function clusterStatus(parts: StatusParts): Promise<Sample[]> {
   const { host, port } = parts.config.address;
   const address = port === 0 ? addressText(parts.transport.address) : addressText({ host, port });
   const own: Sample = { id: parts.id, address, status: nodeStatus(parts), error: null };

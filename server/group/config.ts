@@ -1,19 +1,13 @@
 import type { Runtime } from "../../runtime/index.js";
 import type { ResolvedNode } from "../config/config.js";
-import { logLimitsOf, stateLimitsOf } from "../config/state-limits.js";
+import { logLimitsOf } from "../config/state-limits.js";
 import { engines } from "./engines.js";
-import { groupDirectory, type GroupOptions } from "./group.js";
+import type { GroupEngineOptions } from "./options.js";
 
-type Copied = "myid" | "maxPendingBytes" | "maxSessions" | "maxWatches" | "maxClusterVersion";
-type GroupConfig = Pick<GroupOptions, Copied | "name" | "engine" | "config" | "limits" | "logLimits" | "dir">;
-
-/** Returns the options of a group that follow from the node's settings. */
-export function groupConfigOf(name: string, config: ResolvedNode, runtime: Runtime): GroupConfig {
-  const { myid, maxPendingBytes, maxSessions, maxWatches, maxClusterVersion } = config;
+/** Returns the options of a group's consensus engine, which follow from the node's settings. */
+export function engineOptionsOf(config: ResolvedNode, runtime: Runtime, maxFrameBytes: number): GroupEngineOptions {
   const { electionTimeout, heartbeatInterval } = config;
   return {
-    name,
-    myid,
     engine: engines[config.engine],
     config: {
       followerBatchMs: Math.min(config.followerBatchMs, heartbeatInterval),
@@ -21,12 +15,7 @@ export function groupConfigOf(name: string, config: ResolvedNode, runtime: Runti
       electionTimeoutMinMs: electionTimeout,
       electionTimeoutMaxMs: 2 * electionTimeout,
     },
-    maxPendingBytes,
-    maxSessions,
-    maxWatches,
-    limits: stateLimitsOf(config, runtime),
     logLimits: logLimitsOf(config, runtime),
-    maxClusterVersion,
-    dir: config.enableDataPersistence ? groupDirectory(config.dataDir, myid, name) : null,
+    maxFrameBytes,
   };
 }

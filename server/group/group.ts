@@ -78,15 +78,16 @@ export class Group {
 
   /** Opens the group's storage and starts it. @throws what openStorage throws; StateMachineError */
   static async open(options: GroupOptions): Promise<Group> {
-    if (options.dir === null) return new Group(options, null);
+    const { dir, disk, witness } = options.storage;
+    if (dir === null) return new Group(options, null);
     const { runtime, observer, logger, name } = options;
     let group: Group | undefined;
     const durable = await openStorage({
-      dir: options.dir,
-      witness: options.witness,
+      dir,
+      witness,
       runtime,
-      upgrade: (old) => options.engine.upgrade(old, options.ids),
-      disk: observer === undefined ? options.disk : timedDisk(options.disk, runtime.clock, observer),
+      upgrade: (old) => options.consensus.engine.upgrade(old, options.peers.ids),
+      disk: observer === undefined ? disk : timedDisk(disk, runtime.clock, observer),
       onHealth: (health) => {
         if (health.state === "ok") logger.info({ group: name }, "the disk has space again");
         else logger.error({ group: name, err: health.error }, `the disk is ${health.state}`);
@@ -95,7 +96,7 @@ export class Group {
       },
     });
     const recovered = describeRecovery(durable.recovery);
-    if (recovered !== null) logger.warn({ group: name, dir: options.dir }, recovered);
+    if (recovered !== null) logger.warn({ group: name, dir }, recovered);
     try {
       group = new Group(options, durable);
       return group;
@@ -106,41 +107,38 @@ export class Group {
   }
 
   private constructor(options: GroupOptions, durable: DurableStorage | null) {
-    const { name, ids, ends, admission, myid, runtime, stateMachine, observer, settings = {} } = options;
+    const { name, runtime, logger, observer, state } = options;
+    const { ids, myid, ends, members, admission, isFenced } = options.peers;
+    const { engine, config, logLimits, maxFrameBytes } = options.consensus;
     this.name = name;
     this.#options = options;
     this.#durable = durable;
-    this.resignation = new Resignation(() => this.raft, options);
+    this.resignation = new Resignation(() => this.raft, { group: name, myid, clock: runtime.clock, logger, transferTimeoutMs: config.electionTimeoutMaxMs });
     this.#memory = durable === null ? new Persister() : null;
     this.localEnd = localEnd(this.servers.peer);
     const watch: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));
-    const { keptLogBytes, maxLogEntries } = options.logLimits;
-    const makeLog = options.engine.make;
+    const { keptLogBytes, maxLogEntries } = logLimits;
+    const makeLog = engine.make;
     const storage = this.#withEvents(durable ?? (this.#memory as Persister));
     const common = {
       // The log takes its endpoints from `endOf`.
       servers: ids.map(() => this.localEnd),
-      ...options.members,
+      ...members,
       me: ids.indexOf(myid),
       ids,
       persister: watch?.storage(storage, durable) ?? storage,
-      maxRaftState: options.maxRaftState,
+      ...options.service,
       growsWithState: true,
       maxLogEntries,
-      maxPendingBytes: options.maxPendingBytes,
-      maxSessions: options.maxSessions,
-      limits: options.limits,
-      maxClusterVersion: options.maxClusterVersion,
-      clusterView: options.clusterView,
       runtime,
       engine: watch?.engine?.(makeLog) ?? makeLog,
-      config: { ...NETWORK, keptLogBytes, maxEntryBytes: options.maxFrameBytes - MESSAGE_BYTES, ...options.config },
+      config: { ...NETWORK, keptLogBytes, maxEntryBytes: maxFrameBytes - MESSAGE_BYTES, ...config },
       onFailure: (error: Error) => this.#onFailure(error),
       onFollowerDataLoss: (server: number, index: number) => this.#onFollowerDataLoss(server, index),
-      ...(watch && { watch: <E, R>(state: Replicated<E, R>) => watch.state(state) }),
+      ...(watch && { watch: <E, R>(replicated: Replicated<E, R>) => watch.state(replicated) }),
     };
-    if (stateMachine === undefined) {
-      this.kv = new NodeShardServer({ ...common, guard: options.guard, maxWatches: options.maxWatches });
+    if (state.kind === "kv") {
+      this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches: state.maxWatches });
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };
@@ -148,18 +146,19 @@ export class Group {
       const service = observer === undefined ? this.kv.service : this.#timed(this.kv.service, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
     } else {
+      const { stateMachine, settings } = state;
       this.kv = null;
       this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
       const { service } = this.own;
       this.servers.peer.addService(service);
       if (settings.isOpen) this.servers.client.addService(forwarding(service, ends));
     }
-    this.stateMachine = stateMachine;
+    this.stateMachine = state.kind === "custom" ? state.stateMachine : undefined;
     // A node runs only the built-in engines, whose members can change.
     // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
     this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
-    this.servers.peer.addService(admission.service(this.raft.service, options.isFenced));
+    this.servers.peer.addService(admission.service(this.raft.service, isFenced));
     this.raft.onStateChange(() => this.#onStateChange());
     watch?.begun?.(this.kv);
     if (durable !== null) {
@@ -227,6 +226,7 @@ export class Group {
 
   status(): GroupStatus {
     const { failure, kv, service } = this;
+    const { state } = this.#options;
     const { reads, writes } = this.#answered;
     const isMeasured = kv !== null && this.#options.observer !== undefined;
     return {
@@ -234,9 +234,9 @@ export class Group {
       failure: failure?.message ?? null,
       ...replicaStatus(service),
       members: this.raft.members().committed,
-      ...(kv === null && { newestRules: this.#options.settings?.rules ?? 1 }),
+      ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
-      disk: this.#durable && diskStatus(this.#durable, this.#options.dir as string),
+      disk: this.#durable && diskStatus(this.#durable, this.#options.storage.dir as string),
       store: kv && storeStatus(kv.status()),
       ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
       answered: isMeasured ? { reads: reads.figures(), writes: writes.figures() } : null,
@@ -258,7 +258,7 @@ export class Group {
     this.#stopDiskWatch();
     this.service.kill();
     if (this.#durable === null) return;
-    const late = (): Error => new CloseTimeoutError(this.#options.dir as string, diskTimeoutMs);
+    const late = (): Error => new CloseTimeoutError(this.#options.storage.dir as string, diskTimeoutMs);
     await withDeadline(clock, "close", { timeoutMs: diskTimeoutMs }, this.#durable.close(), late);
   }
 

@@ -29,47 +29,76 @@ export interface GroupSettings extends Pick<
   readonly isOpen?: boolean;
 }
 
-export interface GroupOptions {
-  readonly name: string;
+/** Where a group keeps its log and its snapshots. */
+export interface GroupStorageOptions {
+  /** The group's directory, or null to keep everything in memory. */
+  readonly dir: string | null;
+  /** Records the newest log file outside the group's directory, so that the loss of that file is detected. */
+  readonly witness: LogWitness;
+  readonly disk: Disk;
+}
+
+/** The consensus engine of a group, and its limits. */
+export interface GroupEngineOptions {
+  readonly engine: Engine;
+  readonly config: Partial<RaftConfig> & { readonly electionTimeoutMaxMs: number };
+  readonly logLimits: LogLimits;
+  /** The maximum size of a message between nodes. */
+  readonly maxFrameBytes: number;
+}
+
+/** The members of a group, and the means to reach them. */
+export interface GroupPeerOptions {
   /** The ids of the first members, in ascending order. */
   readonly ids: readonly number[];
   readonly myid: number;
   /** The RPC endpoint of each peer, by id. */
   readonly ends: Pick<ReadonlyMap<number, ClientEnd>, "get">;
   readonly members: MemberOptions;
-  readonly runtime: Runtime;
-  readonly engine: Engine;
-  readonly config: Partial<RaftConfig> & { readonly electionTimeoutMaxMs: number };
-  readonly maxRaftState: number;
-  readonly maxPendingBytes: number;
-  /** The maximum size of a message between nodes. */
-  readonly maxFrameBytes: number;
-  readonly maxSessions: number;
-  readonly maxWatches: number | undefined;
-  readonly limits: StateLimits;
-  readonly logLimits: LogLimits;
-  readonly maxClusterVersion: number | undefined;
-  readonly clusterView: ClusterView;
-  /** The group's directory, or null to keep everything in memory. */
-  readonly dir: string | null;
-  /** Records the newest log file outside the group's directory, so that the loss of that file is detected. */
-  readonly witness: LogWitness;
-  readonly disk: Disk;
-  /** The custom state machine, or undefined for a key/value group. */
-  readonly stateMachine: AnyStateMachine | undefined;
-  /** Authorizes the requests to a key/value group. */
-  readonly guard?: Guard<WriteOp, Query> | undefined;
-  /** The group's own settings. Only a group with a custom state machine has them. */
-  readonly settings?: GroupSettings | undefined;
-  readonly observer: GroupObserver | undefined;
-  /** Hooks around the group's storage, state machine and engine. The default ones measure latencies for `observer`. */
-  readonly watcher: GroupWatcher | undefined;
   /** Filters the consensus messages between this node and its peers. */
   readonly admission: AdmissionFilter;
   /** Whether the group must not begin with `ids`; see group-starts.ts. */
-  readonly isFenced?: () => boolean;
+  readonly isFenced: () => boolean;
+}
+
+/** The options that the replicated service of every group takes, whatever its state machine. */
+export interface GroupServiceOptions {
+  readonly maxRaftState: number;
+  readonly maxPendingBytes: number;
+  readonly maxSessions: number;
+  readonly limits: StateLimits;
+  readonly maxClusterVersion: number | undefined;
+  readonly clusterView: ClusterView;
+}
+
+/** The state of a key/value group. */
+interface StoreOptions {
+  readonly kind: "kv";
+  /** Authorizes the requests. */
+  readonly guard: Guard<WriteOp, Query> | undefined;
+  readonly maxWatches: number | undefined;
+}
+
+/** The state of a group with a custom state machine. */
+interface CustomOptions {
+  readonly kind: "custom";
+  readonly stateMachine: AnyStateMachine;
+  readonly settings: GroupSettings;
+}
+
+export interface GroupOptions {
+  readonly name: string;
+  readonly runtime: Runtime;
   readonly logger: Logger;
   readonly listener: GroupListener;
+  readonly observer: GroupObserver | undefined;
+  /** Hooks around the group's storage, state machine and engine. The default ones measure latencies for `observer`. */
+  readonly watcher: GroupWatcher | undefined;
+  readonly storage: GroupStorageOptions;
+  readonly consensus: GroupEngineOptions;
+  readonly peers: GroupPeerOptions;
+  readonly service: GroupServiceOptions;
+  readonly state: StoreOptions | CustomOptions;
 }
 
 export interface GroupListener {

@@ -3,9 +3,9 @@
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { StorageWrite } from "../../raft/internal.js";
-import type { TimerHandle } from "../../runtime/index.js";
+import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { sizeOfRow } from "../../storage/index.js";
-import type { GroupOptions } from "./options.js";
+import type { Logger } from "../../transport/index.js";
 
 /** A leader gives up leadership when more bytes than this wait for its disk: twice the default limit on uncommitted bytes. */
 const MAX_UNDURABLE_BYTES = 128 << 20;
@@ -13,16 +13,25 @@ const MAX_UNDURABLE_BYTES = 128 << 20;
 /** How often a closing leader checks that some node is still left to take over. */
 const TRANSFER_POLL_MS = 20;
 
+interface ResignationOptions {
+  readonly group: string;
+  readonly myid: number;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** How long a transfer may take before the leader steps down instead. */
+  readonly transferTimeoutMs: number;
+}
+
 /** Gives up the leadership of one group when another node would lead it better. */
 export class Resignation {
   readonly #logOf: () => ReplicatedLog;
-  readonly #options: GroupOptions;
+  readonly #options: ResignationOptions;
   #isResigning = false;
   /** The bytes that were passed to the storage and are not durable yet. */
   #undurableBytes = 0;
 
   /** `logOf` is a function because the log writes to its storage while it is still being created. */
-  constructor(logOf: () => ReplicatedLog, options: GroupOptions) {
+  constructor(logOf: () => ReplicatedLog, options: ResignationOptions) {
     this.#logOf = logOf;
     this.#options = options;
   }
@@ -43,7 +52,7 @@ export class Resignation {
     if (!this.#isLeader || this.#isResigning || !this.#isReplaceable()) return;
     this.#isResigning = true;
     this.#log
-      .transferLeadership(undefined, { timeoutMs: this.#options.config.electionTimeoutMaxMs })
+      .transferLeadership(undefined, { timeoutMs: this.#options.transferTimeoutMs })
       .catch(() => {
         if (this.#isReplaceable(this.#log.status().durableIndex)) this.#log.stepDown();
       })
@@ -77,7 +86,7 @@ export class Resignation {
   /** Transfers leadership, and gives up after `timeoutMs` or as soon as `hasTransferTarget` returns false. */
   async transferWhile(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
     if (!this.#isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
-    const { clock } = this.#options.runtime;
+    const { clock } = this.#options;
     const noTarget = new AbortController();
     let timer: TimerHandle;
     const check = (): void => {
@@ -88,7 +97,7 @@ export class Resignation {
     try {
       await this.#log.transferLeadership(undefined, { timeoutMs, signal: noTarget.signal });
     } catch (error) {
-      this.#options.logger.warn({ group: this.#options.name, err: error }, "leadership transfer failed");
+      this.#options.logger.warn({ group: this.#options.group, err: error }, "leadership transfer failed");
     } finally {
       clock.clearTimeout(timer);
     }
@@ -111,7 +120,7 @@ export class Resignation {
   #onBacklog(): void {
     if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.#isLeader || this.#isResigning) return;
     this.#options.logger.error(
-      { group: this.#options.name, bytes: this.#undurableBytes },
+      { group: this.#options.group, bytes: this.#undurableBytes },
       "the disk is falling behind",
     );
     this.giveWay();
@@ -123,7 +132,7 @@ export class Resignation {
     const then = this.#isReplaceable()
       ? "transferring leadership"
       : "no other node could lead, so this node stays leader";
-    this.#options.logger.error({ group: this.#options.name, oldestWaitMs }, `the disk hangs; ${then}`);
+    this.#options.logger.error({ group: this.#options.group, oldestWaitMs }, `the disk hangs; ${then}`);
     this.giveWay();
   }
 }

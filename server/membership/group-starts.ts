@@ -8,7 +8,7 @@
 import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
 import { KvraftError, type TimerHandle } from "../../runtime/index.js";
 import type { NodeParts } from "../assembly/node-parts.js";
-import { clusterStatus } from "../assembly/node-status.js";
+import { clusterStatus, type StatusParts } from "../assembly/node-status.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
@@ -19,15 +19,17 @@ const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How often a node with a group that has not begun checks whether a majority runs that group. */
 const CHECK_MS = 500;
 
+export type StartParts = StatusParts & Pick<NodeParts, "logger" | "clients">;
+
 export class GroupStarts {
-  readonly #parts: NodeParts;
+  readonly #parts: StartParts;
   readonly #state: SystemState;
   #timer: TimerHandle | undefined;
   #isChecking = false;
   #isStopped = false;
   readonly #logged = new Set<string>();
 
-  constructor(parts: NodeParts, state: SystemState) {
+  constructor(parts: StartParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
   }

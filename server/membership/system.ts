@@ -4,7 +4,6 @@
 import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../../consensus/index.js";
 import { withDeadline } from "../../runtime/index.js";
 import { StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
-import type { NodeParts } from "../assembly/node-parts.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
@@ -14,7 +13,7 @@ import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/adm
 import { JOINING_SERVICE } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import type { MemberAccess } from "./cluster-members.js";
-import { GroupStarts } from "./group-starts.js";
+import { GroupStarts, type StartParts } from "./group-starts.js";
 import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
 import { setTarget, type SystemState, type Target } from "./system-state.js";
 
@@ -25,12 +24,12 @@ const RETRY_MS = 100;
 
 export class System {
   readonly starts: GroupStarts;
-  readonly #parts: NodeParts;
+  readonly #parts: StartParts;
   readonly #state: SystemState;
   #reconcilers: readonly Reconciler[] = [];
   #heard: DesiredMembers | null = null;
 
-  constructor(parts: NodeParts, state: SystemState) {
+  constructor(parts: StartParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
     this.starts = new GroupStarts(parts, state);

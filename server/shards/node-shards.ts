@@ -9,13 +9,15 @@ import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
 
+type LinkParts = Pick<NodeParts, "config" | "transportOptions">;
+
 /** Returns the settings with which a node calls other clusters. The node secret or a node's certificate makes it an operator there. */
-export function linkOptionsOf({ config: { clusterId, secret, tls }, transportOptions }: NodeParts): LinkOptions {
+export function linkOptionsOf({ config: { clusterId, secret, tls }, transportOptions }: LinkParts): LinkOptions {
   return { ...transportOptions, clusterId, secret, tls };
 }
 
 /** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
-export function startMovers(parts: NodeParts): void {
+export function startMovers(parts: Pick<NodeParts, "runtime" | "logger" | "shutdown" | "listed" | "clients">): void {
   const { runtime, logger, shutdown: signal } = parts;
   for (const group of parts.listed.values()) {
     if (group.kv === null) continue;
@@ -24,7 +26,7 @@ export function startMovers(parts: NodeParts): void {
 }
 
 export function admitOnNode(
-  parts: NodeParts,
+  parts: LinkParts & Pick<NodeParts, "runtime" | "shutdown" | "group" | "clients" | "users">,
   [mapGroup, group, dryRun]: AdmitRequest,
   users: () => Promise<readonly UserRecord[]>,
 ): Promise<Admission> {
