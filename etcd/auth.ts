@@ -6,7 +6,7 @@
 
 import type { X509Certificate } from "node:crypto";
 
-import type { Clock } from "../runtime/index.js";
+import { poll, type Clock } from "../runtime/index.js";
 import { clientNamesOf, DEFAULT_USER, namesAnyNode, parseUserSecret, Passwords } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, TokenKind, Tokens } from "./auth-tokens.js";
@@ -149,8 +149,9 @@ class Authenticator {
   }
 
   async #catchUp(): Promise<void> {
-    const deadlineMs = this.#clock.now() + CATCH_UP_TIMEOUT_MS;
-    while (!this.#users.isCurrent() && this.#clock.now() < deadlineMs) await this.#clock.sleep(CATCH_UP_POLL_MS);
+    await poll(this.#clock, { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS }, () =>
+      this.#users.isCurrent(),
+    );
   }
 
   /** Waits until one interval after the previous verification. @throws EtcdError if too many logins are waiting. */

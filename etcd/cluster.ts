@@ -1,7 +1,7 @@
 // etcd's Cluster and Maintenance services: the members, a node's status, alarms, defragmentation and leadership transfer.
 // Only MoveLeader needs a leader, so an operator can look at a cluster that has none.
 
-import { hashString, KvraftError, withDeadline } from "../runtime/index.js";
+import { hashString, KvraftError, poll, withDeadline } from "../runtime/index.js";
 import { QueryKind } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
@@ -93,9 +93,13 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (target.id === host.id) return;
     await server.raft.transferLeadership(target.id).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
-    for (const deadline = clock.now() + REQUEST_TIMEOUT_MS; replica.leader !== target.id; await clock.sleep(POLL_MS)) {
-      if (clock.now() >= deadline || server.raft.status().killed) throw etcdError("timeout");
-    }
+    const hasWon = (): boolean => replica.leader === target.id;
+    await poll(
+      clock,
+      { intervalMs: POLL_MS, timeoutMs: REQUEST_TIMEOUT_MS },
+      () => hasWon() || server.raft.status().killed,
+    );
+    if (!hasWon()) throw etcdError("timeout");
   };
 
   /** Asks the leader for its read index. Unlike a read, this writes nothing to an empty store. */

@@ -19,6 +19,7 @@ export { closeWithin, onAbort, refusal, withDeadline, watchDeadline, within, typ
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";
 export { RingMap } from "./ring-map.js";
+export { poll } from "./poll.js";
 export { Backoff } from "./backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";

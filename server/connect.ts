@@ -1,11 +1,12 @@
 import { Clerks, type Clerk } from "../kvraft/internal.js";
 import {
-  checkIsOptions,
-  checkSettingNames,
   CALL_OPTIONS,
+  checkIsOptions,
   checkOptions,
+  checkSettingNames,
   KvraftError,
   number,
+  poll,
   realRuntime,
   resolveSettings,
   setting,
@@ -318,18 +319,18 @@ export class KvClient implements AsyncDisposable {
   /** Polls until a node other than `not` reports that it is the leader, and returns its id. */
   async #leader(deadline: number, not: number | null): Promise<number> {
     const { clock } = this.#runtime;
-    for (;;) {
-      const left = deadline - clock.now();
-      if (left <= 0)
-        throw new UnavailableError(`no ${not === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);
-      const answers = await this.statusOfAll(Math.min(left, DEFAULT_TIMEOUT_MS / 5));
+    const leader = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, async (leftMs) => {
+      if (leftMs <= 0) return undefined;
+      const answers = await this.statusOfAll(Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5));
       for (const { id, status } of answers) {
         const group = status?.groups[this.#group];
         if (status !== null && group === undefined) this.#unknownGroup(id, status);
         if (group?.role === "leader" && id !== not) return id;
       }
-      await clock.sleep(RETRY_MS);
-    }
+      return undefined;
+    });
+    if (leader !== undefined) return leader;
+    throw new UnavailableError(`no ${not === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);
   }
 
   #unknownGroup(id: number, status: NodeStatus): never {
@@ -347,13 +348,12 @@ export class KvClient implements AsyncDisposable {
     const { clock } = this.#runtime;
     const deadline = clock.now() + timeoutMs;
     await this.ready({ timeoutMs });
-    for (;;) {
+    const reply = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, (leftMs) => {
       const ready = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
-      const left = deadline - clock.now();
-      if (left <= 0) throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
-      if (ready !== undefined) return accepted(await this.#call(ready, method, args, left));
-      await clock.sleep(RETRY_MS);
-    }
+      return ready === undefined || leftMs <= 0 ? undefined : this.#call(ready, method, args, leftMs);
+    });
+    if (reply !== undefined) return accepted(reply);
+    throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
   }
 
   /** Sends an admin RPC to node `id`, directly or through another node. */

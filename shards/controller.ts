@@ -1,4 +1,4 @@
-import { CALL_OPTIONS, checkOptions, InvalidArgumentError, integer, KvraftError } from "../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, integer, InvalidArgumentError, KvraftError, poll } from "../runtime/index.js";
 import { within, type CallOptions } from "../runtime/index.js";
 import { randomToken } from "../service/internal.js";
 import { checkConfig, checkGroup, type ShardConfig, type ShardGroup } from "./config.js";
@@ -174,11 +174,12 @@ export class ShardController {
     const lease = await map.lease({ ...options, folder: MAP_FOLDER });
     try {
       const before = await this.#within("waiting for the moves in progress", options, async (call) => {
-        while (!(await map.putIf(PAUSE_KEY, "", 0, { ...call, lease })).ok) await runtime.clock.sleep(PAUSE_POLL_MS);
-        for (; ; await runtime.clock.sleep(PAUSE_POLL_MS)) {
+        const limits = { intervalMs: PAUSE_POLL_MS };
+        await poll(runtime.clock, limits, async () => (await map.putIf(PAUSE_KEY, "", 0, { ...call, lease })).ok);
+        return poll(runtime.clock, limits, async () => {
           const state = await this.#map.read(call);
-          if (state.placements.every(({ to }) => to === null)) return state;
-        }
+          return state.placements.every(({ to }) => to === null) && state;
+        });
       });
       const result = await work(before);
       const { placements } = await this.state(options);

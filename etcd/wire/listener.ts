@@ -8,7 +8,7 @@ import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Se
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from "node:tls";
 
-import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { poll, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { ListenError, RateLimitedLogger, type Logger, type Memory, type TransportTls } from "../../transport/index.js";
 import type { Services } from "../rpc.js";
 import { Budget } from "./budget.js";
@@ -263,7 +263,8 @@ class Listener implements WireServer {
 
   /** Polls a condition for up to `timeoutMs`. It counts the polls, so that a stall of the process does not shorten the wait. */
   async #waitWhile(condition: () => boolean, timeoutMs: number): Promise<void> {
-    for (let ms = 0; ms < timeoutMs && condition(); ms += CLOSE_POLL_MS) await this.#host.clock.sleep(CLOSE_POLL_MS);
+    let pollsLeft = timeoutMs / CLOSE_POLL_MS;
+    await poll(this.#host.clock, { intervalMs: CLOSE_POLL_MS }, () => pollsLeft-- <= 0 || !condition());
   }
 }
 

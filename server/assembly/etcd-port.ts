@@ -11,7 +11,21 @@ import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
 
-type EtcdParts = Pick<NodeParts, "id" | "config" | "runtime" | "logger" | "identity" | "peers" | "group" | "clients" | "users" | "access" | "transport" | "transportOptions">;
+type EtcdParts = Pick<
+  NodeParts,
+  | "id"
+  | "config"
+  | "runtime"
+  | "logger"
+  | "identity"
+  | "peers"
+  | "group"
+  | "clients"
+  | "users"
+  | "access"
+  | "transport"
+  | "transportOptions"
+>;
 
 /**
  * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once the groups

@@ -8,7 +8,20 @@ import { makeMembersService } from "../protocol/members.js";
 import type { NodeParts } from "./node-parts.js";
 import { makeNodeService, type NodeActions } from "./node-service.js";
 
-type ListenerParts = Pick<NodeParts, "config" | "runtime" | "shutdown" | "peers" | "groups" | "listed" | "users" | "access" | "backups" | "metrics" | "transportOptions">;
+type ListenerParts = Pick<
+  NodeParts,
+  | "config"
+  | "runtime"
+  | "shutdown"
+  | "peers"
+  | "groups"
+  | "listed"
+  | "users"
+  | "access"
+  | "backups"
+  | "metrics"
+  | "transportOptions"
+>;
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {

@@ -10,7 +10,23 @@ import type { GroupStatus, NodeStatus } from "../protocol/status.js";
 import type { NodeParts } from "./node-parts.js";
 
 /** The parts that a node's status describes. */
-export type StatusParts = Pick<NodeParts, "id" | "config" | "runtime" | "startedAt" | "isClosing" | "isRemoved" | "identity" | "peers" | "groups" | "listed" | "system" | "transport" | "http" | "etcd">;
+export type StatusParts = Pick<
+  NodeParts,
+  | "id"
+  | "config"
+  | "runtime"
+  | "startedAt"
+  | "isClosing"
+  | "isRemoved"
+  | "identity"
+  | "peers"
+  | "groups"
+  | "listed"
+  | "system"
+  | "transport"
+  | "http"
+  | "etcd"
+>;
 
 /** An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion. */
 function isAdmitted({ id, identity, groups, system }: StatusParts): boolean {

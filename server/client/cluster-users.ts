@@ -1,4 +1,4 @@
-import { checkOptions, InvalidArgumentError, KvraftError, type Runtime } from "../../runtime/index.js";
+import { checkOptions, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
 import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply } from "../protocol/admin.js";
@@ -117,14 +117,15 @@ export class ClusterUsers {
     const { ask, statuses, runtime } = this.#cluster;
     const { status } = await ask("ChangeUsers", command, timeoutMs);
     let all: readonly NodeStatus[] = [];
-    const { clock } = runtime;
-    const until = clock.now() + Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS);
-    for (let index = 0; clock.now() < until; await clock.sleep(POLL_INTERVAL_MS)) {
+    let index = 0;
+    const limits = { intervalMs: POLL_INTERVAL_MS, timeoutMs: Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS) };
+    await poll(runtime.clock, limits, async (leftMs) => {
+      if (leftMs <= 0) return false;
       all = await statuses();
       const groups = all.flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
       index ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
-      if (groups.every(({ appliedIndex }) => appliedIndex >= index)) break;
-    }
+      return groups.every(({ appliedIndex }) => appliedIndex >= index);
+    });
     return [status, ...all];
   }
 }

@@ -113,7 +113,13 @@ export class Group {
     this.name = name;
     this.#options = options;
     this.#durable = durable;
-    this.resignation = new Resignation(() => this.raft, { group: name, myid, clock: runtime.clock, logger, transferTimeoutMs: config.electionTimeoutMaxMs });
+    this.resignation = new Resignation(() => this.raft, {
+      group: name,
+      myid,
+      clock: runtime.clock,
+      logger,
+      transferTimeoutMs: config.electionTimeoutMaxMs,
+    });
     this.#memory = durable === null ? new Persister() : null;
     this.localEnd = localEnd(this.servers.peer);
     const watch: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));

@@ -4,6 +4,7 @@ import {
   checkOptions,
   KvraftError,
   mustBe,
+  poll,
   withDeadline,
   type CallOptions,
   type Clock,
@@ -147,9 +148,14 @@ export class ClusterMembers {
   /** Sends a request to the leader of the system group, until one accepts or refuses it. */
   async #submit(request: MemberRequest, call: Call, giveUpAt: number): Promise<MemberReply> {
     const { clock, statuses } = this.#cluster;
-    for (;;) {
+    let isTooOld = false;
+    const giveUp = (): never => {
+      const error = isTooOld ? new VersionError(TOO_OLD) : new UnavailableError(call.state);
+      throw Object.assign(error, { maybeApplied: call.maybeApplied });
+    };
+    const reply = await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: giveUpAt - clock.now() }, async () => {
       const samples = await statuses(STATUS_TIMEOUT_MS);
-      const isTooOld = checkVersion(samples);
+      isTooOld = checkVersion(samples);
       const termOf = ({ status }: Sample): number => allGroups(status)[USERS_GROUP]?.term ?? 0;
       const [leader] = samples
         .filter(({ status }) => allGroups(status)[USERS_GROUP]?.role === "leader")
@@ -159,12 +165,9 @@ export class ClusterMembers {
         const accepted = await this.#ask(leader.id, request, call);
         if (accepted !== null) return accepted;
       }
-      if (call.isOver || clock.now() >= giveUpAt) {
-        const error = isTooOld ? new VersionError(TOO_OLD) : new UnavailableError(call.state);
-        throw Object.assign(error, { maybeApplied: call.maybeApplied });
-      }
-      await clock.sleep(POLL_INTERVAL_MS);
-    }
+      return call.isOver ? giveUp() : undefined;
+    });
+    return reply ?? giveUp();
   }
 
   /** Resolves to null if the request should be repeated. */
@@ -187,22 +190,26 @@ export class ClusterMembers {
   async #follow(change: MemberChange, call: Call, onProgress: MemberChangeOptions["onProgress"]): Promise<void> {
     const { target, ids } = this.#accepted.get(change) as Goal;
     const { clock, isRemoved, statuses } = this.#cluster;
-    while (!call.isOver) {
-      if (ids.some((id) => isRemoved?.(id))) return onProgress?.({ fraction: 1, message: "done" });
+    await poll(clock, { intervalMs: POLL_INTERVAL_MS }, async () => {
+      if (call.isOver) return true;
+      if (ids.some((id) => isRemoved?.(id))) {
+        onProgress?.({ fraction: 1, message: "done" });
+        return true;
+      }
       const samples = await statuses(STATUS_TIMEOUT_MS);
-      if (call.isOver) return;
+      if (call.isOver) return true;
       const progress = progressOf(samples, target, ids);
       call.state = `the change was accepted and goes on; ${progress.message}`;
       onProgress?.(progress);
-      if (progress.fraction === 1) return;
+      if (progress.fraction === 1) return true;
       const newest = desiredOf(samples) ?? target;
       const undone = ids.find((id) => changeOf(memberOf(target, id), memberOf(newest, id)) !== null);
       if (newest.generation > target.generation && undone !== undefined) {
         const what = `a later change of node ${undone} has replaced this one before it finished`;
         throw new MemberChangeError("SUPERSEDED", `${what}; "kvraft member list" shows the members`);
       }
-      await clock.sleep(POLL_INTERVAL_MS);
-    }
+      return false;
+    });
   }
 }
 

@@ -2,7 +2,7 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../../consensus/index.js";
-import { withDeadline } from "../../runtime/index.js";
+import { poll, withDeadline } from "../../runtime/index.js";
 import { StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText } from "../config/address-text.js";
@@ -144,10 +144,12 @@ export class System {
 
   async #probeNew(node: NodeAddress, target: Target): Promise<Probe | string> {
     const { clock } = this.#parts.runtime;
-    for (const deadline = clock.now() + STARTUP_MS; ; await clock.sleep(RETRY_MS)) {
-      const probe = await this.#probe(node, target);
-      if (typeof probe !== "string" || clock.now() >= deadline || this.#parts.isClosing) return probe;
-    }
+    let probe: Probe | string = "it does not answer";
+    await poll(clock, { intervalMs: RETRY_MS, timeoutMs: STARTUP_MS }, async () => {
+      probe = await this.#probe(node, target);
+      return typeof probe !== "string" || this.#parts.isClosing;
+    });
+    return probe;
   }
 
   async #probe(node: NodeAddress, target: Target): Promise<Probe | string> {

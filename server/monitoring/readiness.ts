@@ -1,7 +1,7 @@
 // Assesses a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports,
 // because it matters most in the middle of an upgrade.
 
-import type { Clock } from "../../runtime/index.js";
+import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
 import { groupViews } from "../membership/member-overview.js";
 import { notReady, type GroupStatus } from "../protocol/status.js";
@@ -26,16 +26,19 @@ export interface StopVerdict {
 }
 
 /** Notes each leader's commit index, and polls until all nodes have applied it or the time is up. */
-export async function checkReadiness(poll: () => Promise<Sample[]>, clock: Clock): Promise<Readiness> {
-  let samples = await poll();
+export async function checkReadiness(sample: () => Promise<Sample[]>, clock: Clock): Promise<Readiness> {
+  let samples = await sample();
   const targets = commitIndexes(samples);
   const isBehind = ([name, group]: [string, GroupStatus]): boolean => group.appliedIndex < (targets.get(name) ?? 0);
   const isCaughtUp = (entry: [string, GroupStatus]): boolean => entry[1].isCaughtUp !== false && !isBehind(entry);
   const lags = ({ status }: Sample): boolean =>
     Object.entries(status?.groups ?? {}).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
-  for (const deadline = clock.now() + CATCH_UP_TIMEOUT_MS; samples.some(lags) && clock.now() < deadline;) {
+  if (samples.some(lags)) {
     await clock.sleep(POLL_INTERVAL_MS);
-    samples = await poll();
+    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS - POLL_INTERVAL_MS }, async () => {
+      samples = await sample();
+      return !samples.some(lags);
+    });
   }
   const problemsOf = ({ status, error }: Sample, only?: string): string[] => {
     if (status === null) return [error];

@@ -2,7 +2,7 @@
 // node's credentials: so they prove that the mover can work with the group, and an operator needs no account at the new cluster yet.
 // Each step can be repeated, and a refused group is left unchanged.
 
-import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { VersionError } from "../../service/internal.js";
 import { GroupInUseError, type GroupReport, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_USER, RefusedError } from "../../transport/index.js";
@@ -72,7 +72,10 @@ const nameOf = ({ name, servers }: ShardGroup): string => `group ${name} at ${se
 async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Promise<void> {
   const { group: name = DEFAULT_GROUP } = given;
   await client.ready({ timeoutMs: STEP_MS });
-  for (const deadline = clock.now() + STEP_MS; ; await clock.sleep(POLL_MS)) {
+  const tooOld = (advice: string): Error =>
+    new VersionError(`${nameOf(given)} has cluster version 1, and shards need ${SHARDS_VERSION}; ${advice}`);
+  let hasLeader = false;
+  const isReady = await poll(clock, { intervalMs: POLL_MS, timeoutMs: STEP_MS }, async () => {
     const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
     const groups = statuses.flatMap((status) =>
       Object.hasOwn(status.groups, name) ? (status.groups[name] ?? []) : [],
@@ -84,17 +87,15 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
       const what = `the cluster at ${given.servers.join(",")} has no key/value group ${JSON.stringify(name)}`;
       throw new InvalidArgumentError(`${what}; it has ${known.join(", ") || "none"}`);
     }
-    if (groups.some(({ clusterVersion = 1 }) => clusterVersion >= SHARDS_VERSION)) return;
+    if (groups.some(({ clusterVersion = 1 }) => clusterVersion >= SHARDS_VERSION)) return true;
     const old = statuses.find(({ maxClusterVersion = 1 }) => maxClusterVersion < SHARDS_VERSION);
-    if (old === undefined && clock.now() < deadline) continue;
-    if (old === undefined && !groups.some(({ role }) => role === "leader"))
-      throw new UnavailableError("it has no leader");
-    const advice =
-      old === undefined
-        ? "start all its nodes, so that it can raise its version"
-        : `upgrade node ${old.id} and all others, and remove their maxClusterVersion`;
-    throw new VersionError(`${nameOf(given)} has cluster version 1, and shards need ${SHARDS_VERSION}; ${advice}`);
-  }
+    if (old !== undefined) throw tooOld(`upgrade node ${old.id} and all others, and remove their maxClusterVersion`);
+    hasLeader = groups.some(({ role }) => role === "leader");
+    return false;
+  });
+  if (isReady) return;
+  if (!hasLeader) throw new UnavailableError("it has no leader");
+  throw tooOld("start all its nodes, so that it can raise its version");
 }
 
 /** Refuses new addresses for a name unless they lead to the group that has that name's shards. */

@@ -1,6 +1,6 @@
 import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { errorOf, KvraftError, type Clock } from "../../runtime/index.js";
+import { errorOf, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
 import { RateLimitedLogger, type Logger } from "../../transport/index.js";
 import type { UserStore } from "./users.js";
@@ -92,11 +92,9 @@ export class Access {
    */
   async checkOperator(caller: Caller | undefined, what: string): Promise<void> {
     if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;
-    for (const deadline = this.#clock.now() + CATCH_UP_TIMEOUT_MS; !this.#users.isCurrent();) {
-      if (this.#clock.now() >= deadline)
-        throw new BusyError("this node has not caught up with the cluster's users; try again");
-      await this.#clock.sleep(CATCH_UP_POLL_MS);
-    }
+    const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS };
+    const isCurrent = await poll(this.#clock, limits, () => this.#users.isCurrent());
+    if (!isCurrent) throw new BusyError("this node has not caught up with the cluster's users; try again");
     if (this.#isOperator(caller)) return;
     this.logDenial(caller, what);
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);

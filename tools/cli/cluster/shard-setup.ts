@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 
+import { poll, realRuntime } from "../../../runtime/index.js";
 import { addressText } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
 import { connect, type KvClient } from "../../../server/connect.js";
@@ -39,12 +39,12 @@ async function setUp(
   // All groups join in one configuration, so that each shard is created in its final place.
   if (config.number === 0) await controller.propose(joinGroups(config, groups), limits);
   const reported = new Set<string | null>([null]);
-  for (; ; await sleep(POLL_MS, undefined, { signal })) {
+  await poll(realRuntime().clock, { intervalMs: POLL_MS, signal }, async () => {
     const missing = (await controller.state(limits)).placements.filter(({ owner }) => owner === null);
-    if (missing.length === 0) return;
     for (const { problem } of missing) {
       if (!reported.has(problem)) onProblem(problem as string);
       reported.add(problem);
     }
-  }
+    return missing.length === 0;
+  });
 }
