@@ -3,7 +3,7 @@
 
 import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { CLUSTER_VERSION, NO_LIMITS, randomToken, type Denial } from "../../service/internal.js";
+import { NO_LIMITS, randomToken, type Denial } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, OpKind, QueryKind } from "../../kvraft/internal.js";
 import { savedHistoryOf, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus, KvStore, Query, QueryResult } from "../../kvraft/internal.js";
@@ -15,7 +15,7 @@ import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery, ShardRe
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
 import type { Slot } from "./slot.js";
-import { Export } from "./transfer.js";
+import { Export, SHARDS_VERSION } from "./transfer.js";
 
 /** The options of `startShardServer`. */
 export type ShardServerOptions = KVServerOptions & {
@@ -293,7 +293,8 @@ function keyOf(query: Query | StreamQuery): string | undefined {
  */
 export function startShardServer(options: ShardServerOptions): ShardServer {
   checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
-  // No earlier release has this function, so the group need not wait until all its servers have confirmed the cluster version.
-  const reached = Math.min(options.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
+  // Every release with this function supports shards, so the group need not wait until all its servers have confirmed that
+  // version. A later version needs their confirmation, because one of them may run an older release.
+  const reached = Math.min(options.maxClusterVersion ?? SHARDS_VERSION, SHARDS_VERSION);
   return new ShardServer({ clusterView: { isNew: () => true, reachedVersion: () => reached }, ...options });
 }

@@ -4,17 +4,18 @@ import type { Clerk } from "../../../kvraft/index.js";
 import { writeRestoredIdentity } from "../../../server/identity/identity.js";
 import type { KvClient, KvNode, Logger } from "../../../server/index.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 type Story = (cluster: NodeCluster, members: KvClient["members"], clerk: Clerk) => Promise<void>;
 
-/** A story about a cluster at version 2 that has taken a write, and has two spare machines. */
+/** A story about a cluster at the newest version that has taken a write, and has two spare machines. */
 function story(tell: Story, options: NodeClusterOptions = {}): () => Promise<void> {
   const run = async (cluster: NodeCluster): Promise<void> => {
     await cluster.startAll();
     const { clerk, members } = cluster.connect();
     await clerk.put("k", "a");
-    await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === 2));
+    await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
     await tell(cluster, members, clerk);
   };
   return () => withNodes(run, { spares: 2, ...options });
@@ -253,7 +254,7 @@ test("a founder that first starts after the members have changed takes its place
       await Promise.all([cluster.start(1), cluster.start(2), cluster.join(4)]);
       const { clerk, members } = cluster.connect();
       await clerk.put("k", "a");
-      await cluster.until(() => cluster.node(1).status().clusterVersion === 2);
+      await cluster.until(() => cluster.node(1).status().clusterVersion === CLUSTER_VERSION);
       await members.add(cluster.addressOf(4));
       await (await cluster.leader()).transferLeadership("kv", 4);
       await cluster.start(3);

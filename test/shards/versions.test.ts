@@ -1,0 +1,23 @@
+import { expect, test } from "vitest";
+
+import { CLUSTER_VERSION } from "../../service/internal.js";
+import { SHARDS_VERSION } from "../../shards/server/transfer.js";
+import { shardStory } from "../harness/sim/shard-story.js";
+
+test(
+  "one older server holds its group's cluster version, and shards move to and from that group",
+  shardStory(
+    async (scene) => {
+      const clerk = scene.clerk();
+      for (const name of ["b", "a", "b"]) {
+        await clerk.append("key", name);
+        await scene.move("key", name);
+      }
+      expect(await clerk.get("key")).toBe("bab");
+      await scene.runtime.clock.sleep(2000);
+      expect((await scene.leaderOf("a")).versions.cluster).toBe(CLUSTER_VERSION);
+      expect((await scene.leaderOf("b")).versions.cluster).toBe(SHARDS_VERSION);
+    },
+    (group, me) => (group === "b" && me === 2 ? { maxClusterVersion: SHARDS_VERSION } : {}),
+  ),
+);
