@@ -4,12 +4,12 @@ import { isKeyAction, STEP_MS, type KeyControls } from "./key-controls.js";
 import type { DemoOptions } from "./options.js";
 import { plainLine, renderFrame, statusLine, type Frame } from "./view.js";
 
-/** Where the demo prints. */
+/** The terminal or stream to which the demo prints. */
 export interface Output {
   readonly isTTY: boolean;
   readonly columns: number;
   readonly rows: number;
-  /** Whether colours are wanted, which takes a terminal, too. */
+  /** Whether to use colours. It is never true without a terminal. */
   readonly color: boolean;
   write(text: string): void;
 }
@@ -17,28 +17,28 @@ export interface Output {
 /** The real environment (terminal and clock), as far as the demo needs it. */
 export interface Outside {
   readonly output: Output;
-  /** Has `onKey` called for each key that a person presses, until the function that this returns is called. Null: nobody can. */
+  /** Calls `onKey` for each key press, and returns a function that stops listening. It is null if there is no keyboard. */
   readonly listen: ((onKey: (key: string) => void) => () => void) | null;
-  /** Gives the terminal back to the shell; resolves when the shell lets the demo go on. */
+  /** Suspends the process, as Ctrl-Z does. Resolves when the shell resumes it. */
   suspend(): Promise<void>;
-  /** Aborted when a person wants the run to end. */
+  /** Aborted when the user asks to end the run. */
   readonly stop: AbortSignal;
-  /** Milliseconds of the wall clock since any fixed moment. */
+  /** Returns the real time in milliseconds, on a monotonic clock. */
   now(): number;
   sleep(ms: number): Promise<void>;
-  /** Has `restore` called when the process ends, however it does. */
+  /** Registers `restore` to be called when the process exits, for whatever reason. */
   onExit(restore: () => void): void;
   writeFile(path: string, text: string): void;
-  /** A page for the browser that shows a run. */
+  /** Returns an HTML page with the timeline view of a run. */
   inspectorHtml(record: RunRecord): string;
 }
 
-/** Time on the wall clock between two frames, and simulated time between two lines where there is no live view. */
+/** The real time between two frames of the live view. */
 const FRAME_MS = 100;
 const STATUS_EVERY_MS = 5000;
 /** The interval at which a paused simulation polls the keyboard. */
 const KEY_MS = 30;
-/** A process that is further behind the wall clock than this (it was stopped for a while) does not rush to catch up. */
+/** If the simulation falls further behind real time than this, as after a suspend, it does not try to catch up. */
 const MAX_LAG_MS = 500;
 const SLOWEST = 1 / 16;
 const FASTEST = 8;
@@ -51,8 +51,8 @@ const CLEAR_TO_END_OF_LINE = "\x1b[K";
 const CLEAR_BELOW = "\x1b[J";
 
 /**
- * Shows a run as fast as a person can follow: on the terminal's second screen, drawn over itself in place and gone
- * without a trace when it is closed; or as lines, where there is no terminal or nobody wants to wait.
+ * Shows a run at a speed that the user can follow. The live view redraws itself on the terminal's alternate screen, so it
+ * leaves no trace when it closes. Without a terminal, or with `--fast`, events are printed as lines instead.
  */
 export class Display implements Pace {
   readonly everyMs = STEP_MS;
@@ -61,15 +61,15 @@ export class Display implements Pace {
   readonly #eventLog: EventLog;
   readonly #controls: KeyControls;
   readonly #isLive: boolean;
-  /** Given while the second screen is open: stops reading keys. */
+  /** Stops reading keys. It is set only while the alternate screen is open. */
   #close: (() => void) | undefined;
-  /** Pressed, and not dealt with yet. */
+  /** The keys that were pressed and are not yet handled. */
   #keys: string[] = [];
   #isPaused = false;
   #speed = 1;
   #printed = 0;
   #drawnAt = -Infinity;
-  /** The wall clock and the simulated time that go together, once the run has begun. */
+  /** A real time and the simulated time that corresponds to it. Pacing is measured from this pair. */
   #anchor: { readonly wallMs: number; readonly nowMs: number } | undefined;
 
   constructor(options: DemoOptions, outside: Outside, eventLog: EventLog, controls: KeyControls) {
@@ -93,7 +93,7 @@ export class Display implements Pace {
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
-  /** What no line was printed for; beside a live view there are no such lines. */
+  /** Prints the events that have not been printed yet. Does nothing in the live view, which draws them itself. */
   printEvents(): void {
     if (this.#isLive) return;
     const { events } = this.#eventLog;
@@ -105,7 +105,7 @@ export class Display implements Pace {
     if (lines.length > 0) this.#outside.output.write(lines.map((line) => `${line}\n`).join(""));
   }
 
-  /** Gives the terminal back as it was. */
+  /** Leaves the alternate screen and restores the terminal. */
   close(): void {
     if (this.#close === undefined) return;
     this.#close();
@@ -125,7 +125,7 @@ export class Display implements Pace {
     } while (this.#isPaused && !outside.stop.aborted);
   }
 
-  /** Does what the keys say that were pressed since the last time. */
+  /** Handles the keys that were pressed since the last call. Returns whether there were any. */
   async #obey(nowMs: number): Promise<boolean> {
     const keys = this.#keys;
     this.#keys = [];

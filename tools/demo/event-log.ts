@@ -8,7 +8,7 @@ import {
   type ClusterState,
 } from "../sweep/index.js";
 
-/** Something that a person who watches wants to read. */
+/** An event that the demo shows to the user. */
 export interface DemoEvent {
   readonly atMs: number;
   readonly kind: "fault" | "healed" | "election" | "note";
@@ -21,51 +21,54 @@ export interface Election {
   readonly term: number;
 }
 
-/** One fault that struck. */
+/** A fault that was injected, with the time that the cluster took to recover from it. */
 export interface ActiveFault {
   readonly kind: FaultKind;
-  /** In words: "partition S0 S3 | S1 S2 S4". */
+  /** The fault's description, such as "partition S0 S3 | S1 S2 S4". */
   readonly text: string;
   readonly fromMs: number;
-  /** Null while it is on. */
+  /** The time at which the fault ended, or null while it lasts. */
   untilMs: number | null;
-  /** Recovery counts from here: the beginning, or the moment there was a majority again. Infinity until then. */
+  /**
+   * The time from which recovery is measured: the start of the fault or, if it cost the majority, the majority's return. It is
+   * Infinity while there is no majority.
+   */
   recoverableMs: number;
-  /** From then to the answer to the first operation that began later. Null as long as there is none. */
+  /** The time from `recoverableMs` until an operation that began after it succeeded, or null if none has yet. */
   recoveryMs: number | null;
 }
 
-/** What a person writes goes to this key. */
+/** The key that the user's own writes go to. */
 export const MANUAL_FAULT_KEY = "you";
 
-/** Width of the columns of the graph of operations. */
+/** The time that one column of the throughput graph covers. */
 export const BUCKET_MS = 500;
 
-/** Writes down what happens in a run, as it happens. */
+/** Collects the events and statistics of a run while it executes. */
 export class EventLog implements ClusterObserver {
   readonly events: DemoEvent[] = [];
   readonly elections: Election[] = [];
   readonly activeFaults: ActiveFault[] = [];
-  /** Answered operations, by name. */
+  /** The number of successful operations of each kind. */
   readonly done = new Map<string, number>();
-  /** Answered operations, by BUCKET_MS of the time of the answer. */
+  /** The number of operations that succeeded in each interval of `BUCKET_MS`. */
   readonly buckets: number[] = [];
-  /** Operations that were given up: nobody knows whether they happened, or they certainly did not. */
+  /** The numbers of failed operations: `unknown` ones may have taken effect, and `undone` ones certainly did not. */
   unknown = 0;
   undone = 0;
   #cluster: ClusterState = { look: () => [] };
-  /** By the number of the operation: when it began. */
+  /** The start time of each operation in flight, by its id. */
   readonly #begun = new Map<number, number>();
-  /** Operations that a person has asked for. */
+  /** The ids of the user's own operations that are in flight. */
   readonly #byHand = new Set<number>();
-  /** A person has changed who reaches whom, or is about to. */
+  /** Whether the user has intervened since the last check for a majority. */
   #isTouched = false;
-  /** By its number in the plan. */
+  /** The faults that have not ended, by their number in the plan. */
   readonly #open = new Map<number, ActiveFault>();
   readonly #awake = new Set<number>();
   readonly #leads = new Map<number, number>();
 
-  /** Operations without an answer so far. */
+  /** The number of operations in flight. */
   get waiting(): number {
     return this.#begun.size;
   }
@@ -129,7 +132,7 @@ export class EventLog implements ClusterObserver {
     const activeFault = this.#open.get(number) as ActiveFault;
     this.#open.delete(number);
     activeFault.untilMs = atMs;
-    // Servers that start again say so themselves; an operator's command is over at once.
+    // A restart has its own event, and an operator's command takes no time, so neither needs an event for its end.
     if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs)
       this.#add(atMs, "healed", `over: ${activeFault.text}`);
     this.#checkMajority(atMs);
@@ -163,7 +166,7 @@ export class EventLog implements ClusterObserver {
     return this.activeFaults.filter(({ recoveryMs }) => recoveryMs === null);
   }
 
-  /** Whether some server could lead: it is awake, and a majority hears it and is heard by it. */
+  /** Whether some server could lead: it is running, and has links in both directions to a running majority. */
   #hasMajority(): boolean {
     const { servers } = this;
     const awake = [...this.#awake];
@@ -204,13 +207,13 @@ export class EventLog implements ClusterObserver {
   }
 }
 
-/** The one of the latest term, where several believe that they lead. */
+/** Returns the log of the leader, or null if there is none. If several servers claim to lead, the highest term wins. */
 export function leaderOf(servers: readonly ServerView[]): ServerView["log"] {
   const leaders = servers.flatMap(({ log }) => (log?.role === "leader" ? [log] : []));
   return leaders.toSorted((a, b) => b.term - a.term)[0] ?? null;
 }
 
-/** Answered operations, all together. */
+/** Returns the total number of successful operations. */
 export function countDone({ done }: EventLog): number {
   return [...done.values()].reduce((sum, n) => sum + n, 0);
 }

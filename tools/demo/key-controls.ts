@@ -1,7 +1,7 @@
 import type { ServerView, ClusterAction } from "../sweep/index.js";
 import { MANUAL_FAULT_KEY, leaderOf } from "./event-log.js";
 
-/** What a person can do to the cluster, by key. */
+/** The actions that the user can take on the cluster, by key. */
 export const KEY_ACTIONS = {
   c: "crash the leader",
   x: "cut off the leader",
@@ -10,7 +10,7 @@ export const KEY_ACTIONS = {
 } as const;
 export type KeyAction = keyof typeof KEY_ACTIONS;
 
-/** Keys take effect at simulated moments that lie so far apart. */
+/** Key presses take effect at multiples of this simulated time. */
 export const STEP_MS = 20;
 
 /** A key and the simulated moment at which it was pressed. */
@@ -26,7 +26,7 @@ export const isKeyAction = (key: string): key is KeyAction => Object.hasOwn(KEY_
  * simulated moments make the same run.
  */
 export class KeyControls {
-  /** All that had an effect, in order. */
+  /** The key presses that had an effect, in order. */
   readonly pressed: KeyPress[] = [];
   act: (action: ClusterAction) => void = () => {};
   #writes = 0;
@@ -57,13 +57,13 @@ export class KeyControls {
     if (leader === undefined) return [];
     if (key === "c") return [{ type: "crash", server: leader, power: true }];
     const others = all.filter((server) => server !== leader);
-    // One server alone has no links.
+    // A cluster of one server has no links to cut.
     if (others.length === 0) return [];
     return [{ type: "cut", links: others.flatMap((other) => [[leader, other] as const, [other, leader] as const]) }];
   }
 }
 
-/** "c12.34,h14.00": what `--keys` takes. */
+/** Formats key presses as the argument of `--keys`, such as "c12.34,h14.00". */
 export function formatKeys(pressed: readonly KeyPress[]): string {
   return pressed.map(({ key, atMs }) => `${key}${(atMs / 1000).toFixed(2)}`).join();
 }

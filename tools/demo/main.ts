@@ -6,10 +6,10 @@ import type { Outside } from "./display.js";
 import { parseOptions, UsageExit, type DemoOptions } from "./options.js";
 import { runDemo } from "./run.js";
 
-/** Node leaves isTTY undefined where the output is a file or a pipe. */
+/** Node leaves `isTTY` undefined if the output is a file or a pipe. */
 const isTerminal: boolean = process.stdout.isTTY ?? false;
 
-/** Within this time after the first interruption another is its echo: npm passes on to us what the terminal sent to both. */
+/** A second signal within this time is a duplicate: the terminal signals both npm and the demo, and npm forwards its copy. */
 const ECHO_MS = 500;
 
 const CTRL_C = "\x03";
@@ -17,18 +17,18 @@ const CTRL_C = "\x03";
 const stop = new AbortController();
 let interruptedAt: number | undefined;
 
-/** The first one asks for the summary; a person who insists wants out at once. */
+/** The first interrupt ends the run and prints the summary. A later one exits immediately. */
 function interrupt(): void {
   interruptedAt ??= performance.now();
   stop.abort();
   if (performance.now() - interruptedAt > ECHO_MS) process.exit(130);
 }
 
-/** A terminal in raw mode hands over each key at once, and leaves it to us to act on Ctrl-C. */
+/** Reads keys in raw mode, which delivers each at once. The terminal then sends no SIGINT, so Ctrl-C is handled here. */
 function listen(onKey: (key: string) => void): () => void {
   const { stdin } = process;
   const onData = (text: string): void => {
-    // Arrows and other keys that send several characters mean nothing here.
+    // Ignore escape sequences, such as those of the arrow keys.
     if (text.startsWith("\x1b")) return;
     for (const key of text.toLowerCase()) {
       if (key === CTRL_C || key === "q") interrupt();
@@ -39,7 +39,7 @@ function listen(onKey: (key: string) => void): () => void {
   return () => void stdin.off("data", onData).setRawMode(false).pause();
 }
 
-/** As Ctrl-Z does where keys are not ours: it stops npm, too, and all else that the shell has started with us. */
+/** Does what Ctrl-Z does outside raw mode: it stops the whole process group, including npm. */
 function suspend(): Promise<void> {
   return new Promise((resolve) => {
     process.once("SIGCONT", () => resolve());
@@ -69,7 +69,7 @@ const outside: Outside = {
   inspectorHtml: (record) => inspectorHtml(record),
 };
 
-/** Finds out before the run, not after it, that a file cannot be written. */
+/** Parses the options, and checks that the output files are writable so that a bad path fails before the run. */
 function parseCommandLine(): DemoOptions {
   const options = parseOptions(process.argv.slice(2), Math.random);
   for (const name of ["history", "inspect"] as const) {

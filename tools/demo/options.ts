@@ -10,16 +10,16 @@ export interface DemoOptions {
   readonly seed: number;
   readonly servers: number;
   readonly clients: number;
-  /** Simulated seconds during which faults strike; a short time to recover follows. */
+  /** The simulated seconds during which faults are injected. A short recovery phase follows. */
   readonly seconds: number;
   readonly faults: readonly FaultKind[];
-  /** Run as fast as the machine can, without the live view. */
+  /** Whether to run at full speed, without the live view. */
   readonly fast: boolean;
-  /** What was done by hand in the run that this one repeats. */
+  /** The key presses to replay from an earlier run. */
   readonly keys: readonly KeyPress[];
-  /** Where to write the history of all operations. */
+  /** The file for the history of all operations. */
   readonly history?: string;
-  /** Where to write the page that shows the run. */
+  /** The file for the run's timeline page. */
   readonly inspect?: string;
 }
 
@@ -37,15 +37,15 @@ export const DEFAULTS = { servers: 5, clients: 5, seconds: 30 } as const;
 
 const LARGEST_RANDOM_SEED = 9999;
 
-/** Other names of faults. */
+/** Alternative names that `--faults` accepts. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
   ["oneway", "cut"],
   ["reorder", "delay"],
 ]);
 
 /**
- * `random` gives the seed where none is named.
- * @throws UsageExit where the options cannot be used; its text names the option and says what is expected.
+ * Parses the command line. `random` chooses the seed if none is given.
+ * @throws UsageExit if an option is invalid. Its text names the option and says what is expected.
  */
 export function parseOptions(args: readonly string[], random: () => number): DemoOptions {
   let printed = "";

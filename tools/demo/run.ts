@@ -7,7 +7,7 @@ import { formatKeys, KeyControls, type KeyPress } from "./key-controls.js";
 import { DEFAULTS, type DemoOptions } from "./options.js";
 import { summarize } from "./summary.js";
 
-/** Plays a plan and prints its summary. Resolves to the exit code: 0, or 1 where a rule was broken. */
+/** Runs the demo and prints its summary. Resolves to the exit code: 0, or 1 if an invariant was violated. */
 export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
   const { seed, servers, clients, seconds, faults, history: historyFile, inspect } = options;
   const plan = generateShow({ seed, servers, clients, chaosMs: seconds * 1000, faults });
@@ -64,7 +64,7 @@ const NEXT = [
   "  npx kvraft cluster           a real cluster of three processes",
 ];
 
-/** Names what is not as it would be anyway. */
+/** Returns the command that repeats this run. It omits options that have their default value. */
 function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): string {
   const { faults } = options;
   const numbers = (["servers", "clients", "seconds"] as const).filter((name) => options[name] !== DEFAULTS[name]);

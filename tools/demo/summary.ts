@@ -5,15 +5,15 @@ import { count, seconds } from "./text.js";
 
 export interface Summary {
   readonly lines: readonly string[];
-  /** 0, or 1 where a rule was broken. */
+  /** 0, or 1 if an invariant was violated. */
   readonly exitCode: 0 | 1;
 }
 
 const TITLE_WIDTH = 18;
-/** Lists go on in the next line where a terminal of 80 columns ends. */
+/** Matches the comma at which a list must wrap to fit a terminal of 80 columns. */
 const LONG_LINE = /(?=.{62})(.{1,60},) /g;
 
-/** Checks the whole history and puts everything into words. */
+/** Checks the history for linearizability, and formats the summary of a run. */
 export function summarize(outcome: Outcome, eventLog: EventLog, history: readonly HistoryEvent[]): Summary {
   const { seed, simulatedMs, violation, isStopped = false } = outcome;
   const result = checkLinearizable(history);
@@ -25,7 +25,7 @@ export function summarize(outcome: Outcome, eventLog: EventLog, history: readonl
     row("faults", describeFaults(eventLog.activeFaults)),
     row("slowest recovery", describeRecovery(eventLog.activeFaults)),
     ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(eventLog))] : []),
-    // The checker itself says below what is wrong with a history.
+    // A linearizability violation needs no row, because the checker's verdict below explains it.
     ...(violation === null || violation.rule === INVARIANTS.linearizable
       ? []
       : [row("PROBLEM", describeViolation(violation))]),
@@ -60,7 +60,7 @@ function describeFaults(faults: readonly ActiveFault[]): string {
   return faults.length === 0 ? "none" : `${faults.length}: ${words.join(", ")}`;
 }
 
-/** The run has checked that the others hold the same. */
+/** Describes the final store. One server is enough, because the run has checked that all agree. */
 function describeAgreement({ servers }: EventLog): string {
   const store = servers[0]?.store;
   return `${count(servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
@@ -81,7 +81,7 @@ function describeRecovery(faults: readonly ActiveFault[]): string {
 
 const ANSWERS = { linearizable: "yes", "not-linearizable": "NO", unknown: "NOT DECIDED" } as const;
 
-/** The verdict in a line; where it is not a yes, what the checker says about it follows. */
+/** Formats the checker's verdict as one line, followed by its explanation unless the history is linearizable. */
 function describeVerdict(result: CheckResult): string[] {
   const what = `${count(result.operations, "operation")} on ${count(result.keys, "key")}`;
   const line = row("linearizable", `${ANSWERS[result.verdict]}: ${what}`);

@@ -1,4 +1,4 @@
-/** A style of the terminal, by its SGR code. */
+/** The terminal's text styles, with their SGR codes. */
 export const STYLES = { bold: 1, dim: 2, red: 31, green: 32, yellow: 33, cyan: 36 } as const;
 
 export type Style = keyof typeof STYLES;
@@ -6,7 +6,7 @@ export type Style = keyof typeof STYLES;
 /** A piece of a line, with or without a style. Every character takes one column. */
 export type Piece = string | readonly [text: string, style: Style];
 
-/** One line of at most `width` columns; what is beyond is cut off. */
+/** Joins the pieces into one line, truncated to `width` columns. */
 export function layOut(pieces: readonly Piece[], width: number, color: boolean): string {
   let left = width;
   let line = "";
@@ -23,7 +23,7 @@ export function seconds(ms: number, digits = 1): string {
   return `${(ms / 1000).toFixed(digits)} s`;
 }
 
-/** "1 election", "3 elections". */
+/** Formats a count with its noun, such as "1 election" or "3 elections". */
 export function count(n: number, noun: string): string {
   return `${n} ${noun}${n === 1 ? "" : "s"}`;
 }

@@ -10,7 +10,7 @@ export interface Canvas {
   readonly color: boolean;
 }
 
-/** All there is to see at one moment. */
+/** The state that one frame of the live view shows. */
 export interface Frame {
   readonly seed: number;
   readonly clients: number;
@@ -19,15 +19,15 @@ export interface Frame {
   readonly nowMs: number;
   readonly servers: readonly ServerView[];
   readonly eventLog: EventLog;
-  /** Simulated time by that of the wall clock; 0 while the simulation stands still. */
+  /** The ratio of simulated time to real time. It is 0 while the simulation is paused. */
   readonly speed?: number;
-  /** What a person did while the simulation stands still: it happens when time goes on. */
+  /** The number of actions that the user took during the pause. They take effect when the simulation resumes. */
   readonly waiting?: number;
-  /** Keys are read. */
+  /** Whether the demo reads the keyboard. */
   readonly hasKeys?: boolean;
 }
 
-/** The live view: at most `height` lines of at most `width` columns, whatever the frame holds. */
+/** Renders the live view as at most `height` lines of at most `width` columns. */
 export function renderFrame(frame: Frame, canvas: Canvas): string[] {
   const width = Math.min(canvas.width, MAX_WIDTH);
   const top: Piece[][] = [
@@ -57,7 +57,7 @@ function headline(frame: Frame): Piece[] {
   return [["kvraft", "bold"], `  ${load}, seed ${frame.seed}`, speed === 1 ? "" : [pace, "yellow"]];
 }
 
-/** Each key with what it does, and that again for a narrow terminal. */
+/** Each key with its label, and a shorter label for narrow terminals. */
 const KEYS = [
   ["space", "pause", "pause"],
   ["+ -", "speed", "speed"],
@@ -129,19 +129,19 @@ function link(isOpen: boolean, isSelf: boolean, isUp: boolean): Piece {
   return isOpen ? ["●", "green"] : ["✗", "red"];
 }
 
-/** Entries that one column of the bar stands for. */
+/** The number of log entries per column of the bar. */
 const BAR_STEP = 4;
 
 /**
- * The end of the log, against the longest log of all: what is committed, what is not yet, and what is missing. Columns
- * stand for BAR_STEP entries at fixed places, so that the bar scrolls rather than flickers.
+ * Draws the end of a server's log as a bar of committed, uncommitted and missing entries. `last` is the end of the longest
+ * log. Each column covers a fixed range of indexes, so that the bar scrolls instead of flickering.
  */
 function logBar(log: NonNullable<ServerView["log"]>, last: number, width: number): Piece[] {
   const firstColumn = Math.max(0, Math.ceil(last / BAR_STEP) - width);
   const column = (index: number): number => Math.min(width, Math.max(0, Math.ceil(index / BAR_STEP) - firstColumn));
   const trimmed = Math.min(width, Math.max(0, Math.floor(log.lastIncludedIndex / BAR_STEP) - firstColumn));
   const stored = Math.max(trimmed, column(log.lastIndex));
-  // Even a single entry that is not committed shows.
+  // Reserve a column for uncommitted entries, so that even a single one is visible.
   const open = log.lastIndex > log.commitIndex ? 1 : 0;
   const committed = Math.max(trimmed, Math.min(column(log.commitIndex), stored - open));
   return [
@@ -188,7 +188,7 @@ function elections(frame: Frame): Piece[] {
   return [`elected `, [words.join(", ") || "nobody yet", "yellow"]];
 }
 
-/** Over the last two whole columns of the graph. */
+/** Returns the throughput over the last two complete columns of the graph. */
 function operationsPerSecond({ eventLog: { buckets }, nowMs }: Frame): number {
   const current = Math.floor(nowMs / BUCKET_MS);
   return ((buckets[current - 1] ?? 0) + (buckets[current - 2] ?? 0)) * (1000 / (2 * BUCKET_MS));
@@ -213,7 +213,7 @@ export function plainLine(event: DemoEvent): string {
   return layOut(describe(event), Infinity, false);
 }
 
-/** How things stand, in one line. */
+/** Formats the cluster's current state as one line. */
 export function statusLine(frame: Frame): string {
   const leader = leaderOf(frame.servers);
   const led = leader ? `S${leader.id} leads term ${leader.term}, commit ${leader.commitIndex}` : "no leader";

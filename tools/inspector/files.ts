@@ -3,8 +3,8 @@ import { accessSync, closeSync, constants, existsSync, openSync, statSync, unlin
 import { InvalidArgumentError } from "../../runtime/index.js";
 
 /**
- * Finds out before the runs, not after them, that a file cannot be written. What is there stays as it is. `name`: what
- * the caller knows the file by, for instance an option.
+ * Checks that a file is writable without changing it, so that a bad path fails before a long run. `name` labels the file in
+ * the error, and is usually the option that named it.
  * @throws InvalidArgumentError with the reason
  */
 export function checkWritable(name: string, file: string): void {

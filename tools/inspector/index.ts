@@ -9,26 +9,23 @@ export { lessonNames, readLesson, rehearse, reportLesson, type LessonReport, typ
 export { recordLines } from "./lines.js";
 export { recordPlan, runStagePlan, type RecordedRun, type RecordPlanOptions } from "./recording.js";
 
-/** What the live picture is made with. */
+/** The data that the visualizer's page embeds. */
 export interface StageContent {
-  /** By name, in the order in which the page lists them. */
+  /** The lessons by name, in the order in which the page lists them. */
   readonly lessons: Readonly<Record<string, Lesson>>;
-  /** The lesson that is open at first. Default: a cluster that goes on for as long as somebody watches. */
+  /** The lesson that the page opens with. Default: none, and the page shows an endless simulation. */
   readonly first?: string;
 }
 
 /**
- * The page with the live picture in front: a simulated cluster that people watch and change.
- * @throws InspectorMissingError where the page was not built
+ * Returns the page of the visualizer, in which the user watches and changes a simulated cluster.
+ * @throws InspectorMissingError if the page was not built
  */
 export function stageHtml(content: StageContent, template?: string): string {
   return pageWith(content, template);
 }
 
-/**
- * Writes the page of a run to a file.
- * @throws InvalidArgumentError where that cannot be written.
- */
+/** Writes the timeline page of a run to a file. @throws InvalidArgumentError if the file cannot be written */
 export function writeInspector(file: string, record: RunRecord): void {
   writeText(file, inspectorHtml(record));
 }

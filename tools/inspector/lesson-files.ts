@@ -12,7 +12,7 @@ import { recordPlan } from "./recording.js";
 
 const ENDING = ".json";
 
-/** The lessons that come with the package lie at its top, beside the sources or above the built files. */
+/** Returns the directory of the built-in lessons. Its relative path differs between the sources and the build. */
 function shippedLessons(): string {
   const places = ["../../examples/lessons/", "../../../examples/lessons/"].map((path) =>
     fileURLToPath(new URL(path, import.meta.url)),
@@ -20,15 +20,15 @@ function shippedLessons(): string {
   return places.find((path) => existsSync(path)) ?? (places[0] as string);
 }
 
-/** The names of the lessons that come with the package. */
+/** Returns the names of the built-in lessons. */
 export function lessonNames(): string[] {
   const files = readdirSync(shippedLessons()).filter((file) => file.endsWith(ENDING));
   return files.map((file) => file.slice(0, -ENDING.length)).sort();
 }
 
 /**
- * Reads a lesson that comes with the package, by its name, or any other by its file.
- * @throws InvalidArgumentError where there is none, or with what is wrong in it
+ * Reads a built-in lesson by its name, or any other lesson by its path.
+ * @throws InvalidArgumentError if the lesson does not exist or is invalid
  */
 export function readLesson(nameOrFile: string): Lesson {
   const names = lessonNames();
@@ -63,17 +63,17 @@ function parseLesson(bytes: Uint8Array): unknown {
   );
 }
 
-/** A lesson that was run. */
+/** The result of running a lesson. */
 export interface Rehearsal {
   readonly record: RunRecord;
   readonly run: Run;
-  /** The event of each of its steps. */
+  /** The event at which each step stops. */
   readonly moments: readonly number[];
 }
 
 /**
- * Runs a lesson and finds its moments.
- * @throws InvalidArgumentError where a moment never comes, or the run broke a rule
+ * Runs a lesson and finds the event at which each step stops.
+ * @throws InvalidArgumentError if a step's condition never holds, or the run violates an invariant
  */
 export async function rehearse(lesson: Lesson): Promise<Rehearsal> {
   const { record, run, moments } = await runLesson(lesson);
@@ -92,14 +92,14 @@ function brokenRule(text: string): Error {
   return new InvalidArgumentError(`the run of this lesson fails: ${text}`);
 }
 
-/** What happened in a run of a lesson, for the person who writes it. */
+/** A description of a lesson's run, for the lesson's author. */
 export interface LessonReport {
   readonly text: string;
-  /** Null where every step is reached. */
+  /** The reason why the lesson does not work, or null if the run passes and reaches every step. */
   readonly problem: Error | null;
 }
 
-/** What one needs to see to choose times and moments. Messages would be too many. */
+/** The kinds of event that an author needs to choose times and stops. Messages are left out, because there are too many. */
 const TOLD: ReadonlySet<number> = new Set([
   EventKind.start,
   EventKind.crash,
@@ -111,7 +111,7 @@ const TOLD: ReadonlySet<number> = new Set([
   EventKind.faultEnd,
 ]);
 
-/** Runs a lesson and lists, in order of time, what happens and where the picture stops. */
+/** Runs a lesson, and lists its events and stops in order of time. */
 export async function reportLesson(lesson: Lesson): Promise<LessonReport> {
   const { record, run, moments } = await runLesson(lesson);
   const { events, problem } = moments;
@@ -120,7 +120,7 @@ export async function reportLesson(lesson: Lesson): Promise<LessonReport> {
   const lines = [lesson.title];
   for (let event = 0; event < run.length; event++) {
     const kind = run.kind[event] as number;
-    // From then on the servers only come to rest.
+    // The rest of the run only lets the servers converge.
     if (kind === EventKind.phase && eventText(run, event).includes("liveness")) break;
     const at = `${String(Math.round(run.timeAt(event))).padStart(6)} ms  `;
     const isOfShard = kind === EventKind.step && run.step(event).h !== undefined;

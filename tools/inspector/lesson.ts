@@ -21,13 +21,13 @@ import { checkStagePlan, type StagePlan } from "./sharded-plan.js";
 /** One stop of a lesson. */
 export interface Step {
   /**
-   * The moment at which the picture stops: a sentence of `MOMENTS`, or of what happens in this lesson, or several of them
-   * joined by " and ".
+   * The condition at which the visualizer stops: a sentence of `MOMENTS` or of this lesson's `happens`, or several such
+   * sentences joined by " and ".
    */
   readonly when: string;
-  /** What the picture shows now. */
+  /** The text that describes the picture at this stop. */
   readonly caption: string;
-  /** Asked before the picture moves on, which then shows the answer. */
+  /** A question for the reader. The lesson reveals `answer` before it continues. */
   readonly question?: string;
   readonly answer?: string;
 }
@@ -35,7 +35,9 @@ export interface Step {
 /** A time in ms, and a sentence that matches one of `SCRIPT_EVENTS`. */
 export type ScriptEvent = readonly [atMs: number, what: string];
 
-/** A small cluster, what happens to it, and where to stop and ask. Written by hand, as JSON; see docs/lessons.md. */
+/**
+ * A small cluster, a script of events, and the stops at which to explain them. Authors write it as JSON; see docs/lessons.md.
+ */
 export interface Lesson {
   readonly title: string;
   /** One sentence for the list of lessons. */
@@ -43,26 +45,26 @@ export interface Lesson {
   /** Default "raft". */
   readonly engine?: "raft" | "paxos";
   readonly servers: number;
-  /** This many servers, from S0 on, begin the cluster. The others wait to be added. Default: all. */
+  /** This many servers, from S0 on, found the cluster. The others wait to be added. Default: all. */
   readonly members?: number;
-  /** If true, S0 holds the shard map, and every other server is a group of its own. The one shard begins on S1. */
+  /** If true, S0 holds the shard map, and every other server is a shard group. The only shard begins on S1. */
   readonly sharded?: boolean;
   /** Extra latency in ms for every message to or from a server, by server name. */
   readonly far?: Readonly<Record<string, number>>;
-  /** Settings of the engine, beside those of `QUIET`. */
+  /** Engine settings that override those of `QUIET`. */
   readonly settings?: Plan["raft"];
   readonly happens: readonly ScriptEvent[];
   readonly steps: readonly Step[];
 }
 
-/** All messages take this long. */
+/** The latency of every message. */
 const DELAY_MS = 40;
 /** How long the run continues after the last scripted event. */
 const CALM_MS = 3000;
-/** No lesson takes longer. */
+/** The latest time at which a scripted event may happen. */
 const MOST_MS = 50_000;
 const MOST_SERVERS = 7;
-/** The groups of a sharded lesson stand in one row, which must fit a phone. */
+/** The shard groups of a lesson are drawn in one row, which must fit on a phone. */
 const MOST_SHARDED_SERVERS = 4;
 
 /**
@@ -126,7 +128,7 @@ export function checkLesson(value: unknown): Lesson {
   return lesson;
 }
 
-/** The plan that shows the lesson. @throws InvalidArgumentError */
+/** Returns the plan that simulates a lesson. @throws InvalidArgumentError if the script is invalid */
 export function planOfLesson(lesson: Lesson): StagePlan {
   const { engine = "raft", far = {}, happens, servers, members = servers, sharded = false } = lesson;
   integer(1, servers)(members, "members");
@@ -186,7 +188,7 @@ function checkSharding({ engine, members, servers, sharded }: Lesson, { changes,
   }
 }
 
-/** Clients are those that something is said of. */
+/** Counts a lesson's servers and clients. The highest client number in the script gives the number of clients. */
 function castOf({ happens, servers }: Lesson): Cast {
   const named = happens.flatMap(([, what]) => [...what.matchAll(/\bc(\d+)\b/g)].map(([, number]) => Number(number)));
   return { servers, clients: Math.max(-1, ...named) + 1 };
@@ -197,7 +199,7 @@ interface Part {
   readonly isNow: Moment;
 }
 
-/** The moment of each step, as the parts that must all hold. */
+/** Parses each step's condition into parts, all of which must hold. */
 function momentsIn(lesson: Lesson): Part[][] {
   const cast = castOf(lesson);
   return lesson.steps.map(({ when }, i) => {
@@ -210,15 +212,15 @@ function momentsIn(lesson: Lesson): Part[][] {
   });
 }
 
-/** How far a run of a lesson comes. */
+/** The stops that a run of a lesson reaches. */
 export interface Moments {
-  /** The event of each step, up to the first whose moment never comes. */
+  /** The event at which each step stops. The list ends before the first step whose condition never holds. */
   readonly events: readonly number[];
-  /** Null where all have come. */
+  /** The error for the step that was not reached, or null if all were. */
   readonly problem: Error | null;
 }
 
-/** Finds the event of each step in a run: its moment is the first one after that of the step before. */
+/** Finds the event at which each step stops: the first one after the previous stop at which the step's condition holds. */
 export function findMoments(lesson: Lesson, run: Run): Moments {
   const states = new States(run);
   const events: number[] = [];
@@ -236,14 +238,14 @@ export function findMoments(lesson: Lesson, run: Run): Moments {
     while (event < run.length && !isMoment(event));
     if (event >= run.length)
       return { events, problem: neverComes(i, parts, held, before < 0 ? 0 : run.timeAt(before)) };
-    // With all that follows at once: the messages that a new candidate sends, for instance.
+    // Include the events that follow at the same instant, such as the messages that a new candidate sends.
     while (event + 1 < run.length && run.timeAt(event + 1) === run.timeAt(event) && isMoment(event + 1)) event++;
     events.push(event);
   }
   return { events, problem: null };
 }
 
-/** The event of each step in a run of the lesson. @throws InvalidArgumentError where a moment never comes */
+/** Returns the event at which each step stops. @throws InvalidArgumentError if a step's condition never holds */
 export function momentsOf(lesson: Lesson, run: Run): readonly number[] {
   const { events, problem } = findMoments(lesson, run);
   if (problem !== null) throw problem;

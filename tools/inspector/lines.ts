@@ -2,7 +2,7 @@ import type { RunRecord } from "../../sim/internal.js";
 import { Run } from "./page/run.js";
 import { eventText, seconds } from "./page/format.js";
 
-/** The story of a run: a line for each event with its number and its time in seconds, as the page lists them. */
+/** Yields one line per event of a run, with its time in seconds and its number, as in the page's event list. */
 export function* recordLines(record: RunRecord): Generator<string> {
   const run = new Run(record);
   const width = String(run.seq[run.length - 1] ?? 0).length;

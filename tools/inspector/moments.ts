@@ -4,17 +4,17 @@ import type { ServerState } from "./page/state.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
 import { MAP_SERVER } from "./sharded-plan.js";
 
-/** The servers right after an event of a run. */
+/** The state of the servers right after an event of a run. */
 export interface Scene {
   readonly run: Run;
   readonly event: number;
   readonly servers: readonly ServerState[];
 }
 
-/** Whether something is so, or happens, in a scene. */
+/** A condition on a scene. */
 export type Moment = (scene: Scene) => boolean;
 
-/** Holds for each of the named servers. */
+/** Returns a condition that holds if `isSo` holds for each of the named servers. */
 const each =
   (names: string, isSo: (server: ServerState, number: number, scene: Scene) => boolean): Moment =>
   (scene) =>
@@ -24,10 +24,10 @@ const roleOf = (server: ServerState): string => ROLES[server.role] as string;
 const leads = (server: ServerState, term: string | undefined): boolean =>
   server.isUp && roleOf(server) === "leader" && (term === undefined || server.term === Number(term));
 
-/** An entry of the log: what a client wrote, or its index, perhaps with its term. */
+/** The pattern that names a log entry: by a client's write, or by its index and optionally its term. */
 const ENTRY = `((?:put|append) ${WORD.replace("(", "(?:")} ${WORD.replace("(", "(?:")}|entry \\d+(?: of term \\d+)?)`;
 
-/** Where a server has the entry in its log. What is in a snapshot is no entry any more. */
+/** Returns the indexes at which a server's log has the entry. Entries that were compacted into a snapshot do not count. */
 function placesOf(entry: string, server: ServerState, run: Run): number[] {
   const [, at, term] = /^entry (\d+)(?: of term (\d+))?$/.exec(entry) ?? [];
   return server.log.flatMap((number, i) => {
@@ -38,7 +38,7 @@ function placesOf(entry: string, server: ServerState, run: Run): number[] {
   });
 }
 
-/** "put x 1" as the record has it: put x "1" */
+/** Converts a write from a lesson's form, `put x 1`, to the record's, `put x "1"`. */
 function writtenAs(operation: string): string {
   const [kind, key, value] = operation.split(" ");
   return `${kind} ${key} "${value}"`;
@@ -53,7 +53,7 @@ function valueOf(key: string, server: ServerState, run: Run): string | undefined
   return undefined;
 }
 
-/** "S0" or "c0" as a record numbers it. */
+/** Converts a name such as "S0" or "c0" to the record's actor number, which is negative for clients. */
 const actorOf = (name: string): number => (name.startsWith("S") ? Number(name.slice(1)) : -1 - Number(name.slice(1)));
 
 const MESSAGE = `((?:${MESSAGE_KINDS.filter((name) => name !== "other" && !name.endsWith(" reply")).join("|")})(?: reply)?)`;
@@ -72,7 +72,7 @@ const onServer =
   ({ run, event }) =>
     run.kind[event] === kind && run.a[event] === Number(server.slice(1));
 
-/** All moments at which a lesson can stop. */
+/** The conditions at which a lesson can stop. */
 export const MOMENTS: readonly Sentence<Moment>[] = [
   sentence("S0 S1 are up", `${SERVERS} (?:is|are) up`, (names) => each(names, (server) => server.isUp)),
   sentence("S0 is down", `${SERVERS} (?:is|are) down`, (names) => each(names, (server) => !server.isUp)),

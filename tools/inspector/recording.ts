@@ -45,7 +45,7 @@ export function runStagePlan(plan: StagePlan, options: RunOptions = {}): Promise
   return plan.sharding === undefined ? runPlan(plan, options) : runShardedPlan(plan, plan.sharding, options);
 }
 
-/** Runs a plan and writes down all of it. The run is the same as without. */
+/** Runs a plan and records all its events. Recording does not change the run. */
 export async function recordPlan(plan: StagePlan, options: RecordPlanOptions = {}): Promise<RecordedRun> {
   const recorder = new PlanRecorder(plan, options);
   let history: readonly HistoryEvent[] = [];
@@ -64,11 +64,11 @@ export async function recordPlan(plan: StagePlan, options: RecordPlanOptions = {
 class PlanRecorder {
   readonly observers: readonly ClusterObserver[];
   readonly #recorder: RunRecorder;
-  /** The record's numbers of operations, by the simulation's. */
+  /** Maps the simulation's operation ids to the record's operation numbers. */
   readonly #operations = new Map<number, number>();
   readonly #title: string;
   readonly #plan: StagePlan;
-  /** What people have done while the run went on. */
+  /** The interventions that the user added while the run executed. */
   readonly #added: Intervention[] = [];
 
   constructor(plan: StagePlan, options: RecordPlanOptions) {
@@ -78,7 +78,7 @@ class PlanRecorder {
       title: this.#title,
       seed: plan.seed,
       servers: plan.servers,
-      // One more reads every key in the end.
+      // An extra client reads every key at the end of the run.
       clients:
         plan.clients.length +
         1 +
@@ -88,7 +88,7 @@ class PlanRecorder {
         shardClientCount(plan),
       ...(options.replay !== undefined && { replay: options.replay }),
     });
-    // Called first: what the others write down happens at the time of the event, under its number.
+    // This observer runs first, so that the others record under the current event's time and sequence number.
     const clock: ClusterObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
     this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#clusterEvents()];
     if (plan.sharding === undefined) return;

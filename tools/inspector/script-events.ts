@@ -2,17 +2,17 @@ import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
 import { MAP_SERVER } from "./sharded-plan.js";
 
-/** Adds something to the plan of a lesson, at a time. Returns the reason, in words, where that makes no sense. */
+/** Adds a scripted event to a lesson's plan. Returns the reason if the event is not possible at that time. */
 type ScriptEvent = (script: Script, atMs: number) => string | undefined | void;
 
 /** A fault that lasts until the lesson ends it. */
 interface Open {
   readonly fault: Fault;
-  /** What ends it: a server's name, or "links". */
+  /** The key by which a later event ends the fault: a server's name, or "links". */
   readonly by: string;
 }
 
-/** Gathers what happens in a lesson, as the parts of a plan. */
+/** Collects a lesson's events as the parts of a plan. */
 export class Script {
   readonly faults: Fault[] = [];
   readonly changes: MemberChange[] = [];
@@ -21,12 +21,12 @@ export class Script {
   readonly #operations: { client: number; atMs: number; operation: Operation }[] = [];
   #open: Open[] = [];
 
-  /** Begins a fault that `by` will end. */
+  /** Begins a fault that lasts until `end` is called with the same `by`. */
   begin(by: string, fault: Fault): void {
     this.#open.push({ by, fault });
   }
 
-  /** False where nothing was there to end. */
+  /** Ends the open faults that have this key. Returns false if there are none. */
   end(by: string, atMs: number): boolean {
     const ended = this.#open.filter((open) => open.by === by);
     for (const { fault } of ended) this.faults.push({ ...fault, forMs: atMs - fault.atMs });
@@ -39,13 +39,16 @@ export class Script {
     atMs: number,
     given: Pick<Operation, "kind" | "key" | "value" | "timeoutMs">,
   ): string | undefined {
-    // Pipelined: it begins at its time, whatever became of the one before.
+    // The operation is pipelined, so it starts at its scripted time even if the previous one has not returned.
     const operation = { thinkMs: 0, byAbort: false, pipelined: true, ...given };
     this.#operations.push({ client, atMs, operation });
     return this.#repetitionIn(given.key);
   }
 
-  /** In a value that grows, a letter that is there twice means to the judges of a run that an append was applied twice. */
+  /**
+   * Returns an error text if a letter is written twice to a key with appends. The invariants would take that for an append
+   * that was applied twice.
+   */
   #repetitionIn(key: string): string | undefined {
     const own = this.#operations.map(({ operation }) => operation).filter((operation) => operation.key === key);
     if (!own.some(({ kind }) => kind === "append")) return undefined;
@@ -54,7 +57,7 @@ export class Script {
     return repeated && `"${repeated}" was written to ${key} before; use each letter once where you append`;
   }
 
-  /** Ends what is still open when the lesson ends. */
+  /** Ends the faults that are still open when the lesson ends. */
   finish(endMs: number): void {
     for (const by of new Set(this.#open.map((open) => open.by))) this.end(by, endMs);
     this.faults.sort((a, b) => a.atMs - b.atMs);
@@ -77,7 +80,7 @@ export class Script {
 const ACTORS = "([Sc]\\d+(?: [Sc]\\d+)*)";
 const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", deletes: "delete" } as const;
 
-/** All that can happen in a lesson. */
+/** The events that a lesson can script. */
 export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   sentence("S0 times out", `${SERVER} times out`, (server) => (script, atMs) => {
     script.electionTimeouts.push({ server: numberOf(server), atMs });
@@ -136,7 +139,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
       ["c0 deletes x", "deletes", "()"],
     ] as const
   ).map(([form, verb, value]) =>
-    // Then it gives up. By default it waits forever.
+    // The optional suffix sets a timeout. Without it, the client waits forever.
     sentence(form, `${CLIENT} ${verb} ${WORD}${value}(?:, waiting (\\d+) ms)?`, (client, key, text, timeout) => {
       const operation = { kind: OPERATION_KINDS[verb], key, value: text, timeoutMs: Number(timeout ?? 0) };
       return (script: Script, atMs: number) => script.operate(numberOf(client), atMs, operation);

@@ -1,11 +1,11 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 
-/** A sentence that a lesson may contain. Each `S0`, `c0`, number or word of the form stands for any other. */
+/** A kind of sentence that a lesson may contain. The servers, clients, numbers and words in its `form` are placeholders. */
 export interface Sentence<T> {
   /** An example, for errors and the documentation. */
   readonly form: string;
   readonly pattern: RegExp;
-  /** `parts`: the groups of the pattern. */
+  /** Builds the sentence's meaning from the capture groups of its pattern. */
   readonly read: (...parts: string[]) => T;
 }
 
@@ -15,24 +15,24 @@ export interface Cast {
   readonly clients: number;
 }
 
-/** One or more servers, as a part of a pattern. */
+/** The pattern for one or more servers. */
 export const SERVERS = "(S\\d+(?: S\\d+)*)";
 export const SERVER = "(S\\d+)";
 export const CLIENT = "(c\\d+)";
-/** A key or a value. */
+/** The pattern for a key or a value. */
 export const WORD = "([A-Za-z0-9]+)";
 
 export function sentence<T>(form: string, pattern: string, read: Sentence<T>["read"]): Sentence<T> {
   return { form, pattern: new RegExp(`^${pattern}$`), read };
 }
 
-/** "S0 S2" as numbers; clients as well. */
+/** Converts the names of servers or clients, such as "S0 S2", to their numbers. */
 export function numbersOf(names: string): number[] {
   return names.split(" ").map((name) => Number(name.slice(1)));
 }
 
 /**
- * Reads a sentence by the first form that it has.
+ * Parses a sentence with the first form that matches it.
  * @throws InvalidArgumentError that names the field, and the form that was probably meant
  */
 export function readSentence<T>(forms: readonly Sentence<T>[], text: string, field: string, cast: Cast): T {
@@ -50,7 +50,7 @@ export function readSentence<T>(forms: readonly Sentence<T>[], text: string, fie
   throw new InvalidArgumentError(`${field}: "${text}" is not understood; ${hint}`, field);
 }
 
-/** @throws InvalidArgumentError where the text names a server or client that does not exist */
+/** @throws InvalidArgumentError if the text names a server or client that does not exist */
 export function checkNames(text: string, field: string, { clients, servers }: Cast): void {
   for (const [name, kind, number] of text.matchAll(/\b([Sc])(\d+)\b/g)) {
     const count = kind === "S" ? servers : clients;

@@ -4,14 +4,14 @@ import { checkPlan, type Plan } from "../sweep/index.js";
 export const MAP_SERVER = 0;
 /** The number of the only shard. */
 export const SHARD = 0;
-/** The group that owns the shard when a run begins. */
+/** The shard group that owns the shard when a run begins. */
 export const FIRST_OWNER = 1;
 
-/** Makes the servers of a plan a sharded store with one shard. Each server is a whole group, so that the picture stays small. */
+/** Makes the servers of a plan a sharded store with one shard. Each server is a whole shard group, to keep the picture small. */
 export interface Sharding {
   /** The number of the client that runs the mover. */
   readonly mover: number;
-  /** At each of these times, an operator assigns the shard to this server's group. */
+  /** At each of these times, an operator assigns the shard to this server's shard group. */
   readonly moves: readonly { readonly atMs: number; readonly server: number }[];
 }
 

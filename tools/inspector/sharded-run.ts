@@ -99,7 +99,7 @@ function optionsOn(host: Host, runtime: Runtime): ShardOptions {
   return { map: makeClerk(endsOf(groupOf(MAP_SERVER)), { runtime }), endsOf, runtime };
 }
 
-/** Runs a group of one server on each machine, and gives clients the clerk of a sharded store. */
+/** Runs a shard group of one server on each machine, and gives clients the clerk of a sharded store. */
 function shardedProgram({ kv: { maxRaftState, sessionIdleMs }, storage: settings }: Plan): Program {
   const clientHosts = new Set<Host>();
   return {

@@ -23,7 +23,7 @@ export function load(record: unknown): Loaded {
   return { run, states: new States(run), visible: new Visible(run) };
 }
 
-/** The page: one run on the screen at a time, a cursor in it, and what a person has picked. */
+/** The state of the timeline view: the run on the screen, the cursor in it, and the user's selection. */
 export class App {
   readonly viewport = new Viewport();
   readonly timeline = new Surface(byId("timeline"));
@@ -34,9 +34,9 @@ export class App {
   selection: Selection | null = null;
   hits: readonly number[] = [];
   divergence: number | null = null;
-  /** Shown below the timeline of this run, at the same time. */
+  /** A second run, which is drawn below this one on the same time axis. */
   other: Loaded | null = null;
-  /** What to call this run and the other. */
+  /** The captions of this run and of `other`. */
   captions: readonly [own: string, other: string] = ["", ""];
   /** How many columns the matrix is scrolled back from the end of the logs. */
   matrixBack = 0;
@@ -71,7 +71,7 @@ export class App {
     return { loaded, viewport, lanes, cursor, selection, hits, divergence, caption, theme: this.#theme };
   }
 
-  /** Shows another run at the same moment. */
+  /** Switches to another run, and keeps the cursor's time and the visible range. */
   show(loaded: Loaded, divergence: number | null): void {
     const ms = this.run.length === 0 ? 0 : this.run.timeAt(this.cursor);
     const { fromMs, toMs } = this.viewport;
@@ -93,7 +93,7 @@ export class App {
     this.redraw();
   }
 
-  /** To the next or the previous event of a kind; stays where there is none. */
+  /** Moves the cursor to the next or previous event of a kind. If there is none, the cursor stays. */
   jump(kind: MarkKind, direction: 1 | -1): void {
     this.goAmong(this.run.marks[kind], direction, `no ${direction > 0 ? "later" : "earlier"} ${kind}`);
   }
@@ -117,7 +117,7 @@ export class App {
     this.redraw();
   }
 
-  /** The message or operation of the event at the cursor. */
+  /** Selects the message or operation of the event at the cursor. */
   pickAtCursor(): void {
     const message = this.run.messageOf(this.cursor);
     const operation = this.run.operationOf(this.cursor);
@@ -146,7 +146,7 @@ export class App {
     return y > scene.lanes.height ? null : hitTest(x, y, scene);
   }
 
-  /** Draws all at the next frame, once however often it is asked. */
+  /** Schedules a redraw for the next animation frame. Repeated calls cause only one. */
   redraw(): void {
     if (this.#isDue) return;
     this.#isDue = true;
@@ -160,7 +160,7 @@ export class App {
     const { timeline, overview, matrix, run } = this;
     const states = run.length === 0 ? [new ServerState()] : this.loaded.states.at(this.cursor);
     matrix.canvas.style.height = `${HEAD_HEIGHT + states.length * ROW_HEIGHT}px`;
-    // All that asks for sizes comes first: once the page has changed, each question lays it out anew.
+    // Read all sizes before changing the DOM, because each read after a change forces a new layout.
     for (const surface of [timeline, overview, matrix]) surface.prepare();
     const scene = this.scene();
     this.#drawPanel();
@@ -206,7 +206,7 @@ export class App {
     this.redraw();
   }
 
-  /** What to say about a point of the matrix. */
+  /** Returns the tooltip for a point of the log matrix. */
   entryAt(x: number, y: number): string | null {
     const { server, index } = cellAt(x, y, this.#firstColumn());
     const state = this.loaded.states.at(this.cursor)[server];
@@ -220,7 +220,7 @@ export class App {
     return `S${server} entry ${index}, term ${run.entryTerm(entry)}: ${run.entryText(entry)}\n${words.join(", ")}`;
   }
 
-  /** What to say about a point of the timeline. */
+  /** Returns the tooltip for a point of the timeline. */
   wordsAt(x: number, y: number): string | null {
     const hit = this.hitAt(x, y);
     if (hit?.type === "operation") return `client ${-1 - hit.operation.client}: ${operationGist(hit.operation)}`;
@@ -242,7 +242,7 @@ export class App {
   }
 }
 
-/** Title and verdict at the top of the page. */
+/** Shows the run's title and verdict at the top of the page. */
 export function showHeader(loaded: Loaded): void {
   const { record } = loaded.run;
   document.title = `${record.title} · kvraft run inspector`;

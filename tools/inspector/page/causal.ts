@@ -8,7 +8,7 @@ export interface ChainLink {
   readonly text: string;
 }
 
-/** What one operation set off, from its call to its answer. */
+/** The events and messages that one operation caused, from its call to its reply. */
 export interface Chain {
   readonly links: readonly ChainLink[];
   readonly messages: ReadonlySet<Message>;
@@ -17,7 +17,10 @@ export interface Chain {
 /** Maximum number of events for which an operation without a reply is traced. */
 const MOST_EVENTS = 20_000;
 
-/** call, append, replicate, commit, apply, reply: found by the words of the request, which its log entry shares. */
+/**
+ * Traces an operation through call, append, replication, commit, apply and reply. It finds the operation's log entry by its
+ * text, which is the same as the request's.
+ */
 export function chainOf(run: Run, operation: Operation): Chain {
   return new Tracer(run, operation).trace();
 }
@@ -27,7 +30,7 @@ class Tracer {
   readonly #operation: Operation;
   readonly #links: ChainLink[] = [];
   readonly #messages = new Set<Message>();
-  /** Texts of the requests that carry the operation. */
+  /** The texts of the requests that carry the operation. */
   readonly #texts = new Set<string>();
   readonly #entries = new Set<number>();
   #index = 0;
@@ -91,7 +94,7 @@ class Tracer {
     }
   }
 
-  /** A read without an entry: the leader that has it makes sure of its place by a round of messages. */
+  /** Whether the message belongs to the heartbeat round with which a leader confirms this read (ReadIndex). */
   #isConfirmation(message: Message): boolean {
     if (this.#entries.size > 0 || message.from < 0) return false;
     if (!isRound(message) || !this.#isRead()) return false;
@@ -146,7 +149,7 @@ class Tracer {
     }
   }
 
-  /** Whether a request's words hold this operation: requests carry several. */
+  /** Whether a request's text includes this operation. One request can carry a batch of them. */
   #carries(text: string): boolean {
     const { f, key, argument } = this.#operation;
     const verb = { get: "read", read: "read", cas: "put", putif: "put" }[f] ?? f;

@@ -6,7 +6,7 @@ import type { Loaded } from "./scene.js";
 import { seconds } from "./format.js";
 import { say } from "./toast.js";
 
-/** The original and, once there is one, its fork: which of them is shown, and what tells them apart. */
+/** Compares the original run with its fork, once there is one. It tracks which is shown, and lists their differences. */
 export class Comparison {
   readonly #app: App;
   #original: Loaded;
@@ -18,7 +18,7 @@ export class Comparison {
     this.#original = app.loaded;
   }
 
-  /** Another run is on the page: there is nothing to compare it with yet. */
+  /** Starts over with the run that is now on the page, and discards the fork. */
   begin(): void {
     this.#original = this.#app.loaded;
     this.#app.other = null;
@@ -30,13 +30,13 @@ export class Comparison {
     if (!this.#isRunning) openForkDialog(this.#app, (change) => void this.#run(change));
   }
 
-  /** Shows the other one of the two. */
+  /** Switches between the original and the fork. */
   toggle(): void {
     if (this.#fork === null) say("there is no fork yet: press k");
     else this.#show(this.#isForkShown ? this.#original : this.#fork.loaded);
   }
 
-  /** Both timelines at once, or one. */
+  /** Switches between showing one timeline and showing both. */
   toggleBoth(): void {
     const fork = this.#fork;
     if (fork === null) return;
@@ -55,7 +55,7 @@ export class Comparison {
     panel.hidden = false;
     fill(panel, paragraph("hint", change === null ? "running it again …" : `running: ${change.text} …`));
     try {
-      // A change to the fork comes on top of those it has.
+      // If the fork is shown, the new change is added to its earlier ones.
       const base = this.#isForkShown ? this.#fork : null;
       const fork = await runFork(this.#original, base, change);
       this.#fork = fork;

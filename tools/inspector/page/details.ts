@@ -9,7 +9,7 @@ interface Actions {
   readonly pick: (hit: Hit | null) => void;
 }
 
-/** What is known of the thing that was picked; of the event at the cursor where nothing is. */
+/** Shows the details of the selection, or of the event at the cursor if nothing is selected. */
 export function showDetails(
   box: HTMLElement,
   run: Run,
@@ -33,7 +33,7 @@ function showEvent(box: HTMLElement, run: Run, cursor: number): void {
   );
 }
 
-/** The checker's, where this is the illegal operation. */
+/** Returns the checker's explanation if this is the operation that violates linearizability. */
 function explanationOf({ record: { illegal } }: Run, operation: Operation | null): HTMLElement | null {
   if (illegal === null || illegal.operation !== operation?.invoked) return null;
   return el("pre", { class: "explanation" }, illegal.text);

@@ -1,6 +1,6 @@
 type Child = Node | string | null;
 
-/** A new element. Texts become text, never markup: what is in a record cannot do anything in the page. */
+/** Creates an element. String children become text nodes, never markup, so a record cannot inject HTML or scripts. */
 export function el(
   tag: string,
   attributes: Readonly<Record<string, string | (() => void)>> = {},
@@ -23,20 +23,20 @@ export function paragraph(kind: string, ...children: readonly Child[]): HTMLElem
   return el("p", { class: kind }, ...children);
 }
 
-/** A heading with a button that closes what is below it. */
+/** Creates a heading with a button that closes its panel. */
 export function heading(text: string, closeText: string, close: () => void): HTMLElement {
   const label = { title: closeText, "aria-label": closeText };
   return el("h3", {}, text, el("button", { class: "close", ...label, click: close }, "×"));
 }
 
-/** An element of the page by its id. */
+/** Returns the element with this id, and throws if the page has none. */
 export function byId(id: string): HTMLElement {
   const element = document.getElementById(id);
   if (element === null) throw new Error(`the page has no element "${id}"`);
   return element;
 }
 
-/** Puts `children` in place of all that is in `parent`. */
+/** Replaces the children of `parent`, skipping nulls. */
 export function fill(parent: HTMLElement, ...children: readonly Child[]): void {
   parent.replaceChildren(...children.filter((child) => child !== null));
 }

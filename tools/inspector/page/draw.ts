@@ -1,8 +1,8 @@
 import { FONT } from "./theme.js";
 
 /**
- * A canvas that is as large as its place on the page, at the resolution of the screen, and what is drawn on it. Every
- * call names its colours and fonts: nothing carries over from one to the next.
+ * A canvas that matches its size on the page and the screen's resolution, with drawing helpers. Each helper sets its own
+ * colour and font, so no state carries over between calls.
  */
 export class Surface {
   readonly canvas: HTMLCanvasElement;
@@ -15,7 +15,7 @@ export class Surface {
     this.context = this.canvas.getContext("2d", { alpha: false }) as CanvasRenderingContext2D;
   }
 
-  /** Fits the canvas to its place; call it before drawing. */
+  /** Resizes the canvas to its size on the page. Call it before drawing. */
   prepare(): void {
     const { clientWidth, clientHeight } = this.canvas;
     const ratio = window.devicePixelRatio || 1;
@@ -34,7 +34,7 @@ export class Surface {
     this.context.fillRect(x, y, width, height);
   }
 
-  /** A line through points, given as x, y, x, y, and so on. `dash`: the lengths of its pieces and gaps. */
+  /** Draws a polyline. `points` alternates x and y, and `dash` has the lengths of the dashes and gaps. */
   line(color: string, thickness: number, points: readonly number[], alpha = 1, dash: readonly number[] = []): void {
     const { context } = this;
     context.globalAlpha = alpha;
@@ -51,7 +51,7 @@ export class Surface {
     this.line(color, thickness, [x - size, y + size, x + size, y - size], alpha);
   }
 
-  /** `font`: weight and size. `y` is the middle of the text. */
+  /** Draws text that is vertically centred on `y`. `font` is a CSS weight and size. */
   text(color: string, font: string, text: string, x: number, y: number, align: CanvasTextAlign = "left"): void {
     const { context } = this;
     context.globalAlpha = 1;
@@ -62,7 +62,7 @@ export class Surface {
     context.fillText(text, x, y);
   }
 
-  /** `text`, or as much of it as fits into `width`; nothing where that would say nothing. */
+  /** Truncates `text` to fit `width`. Returns "" if too little of it would remain to be useful. */
   fit(font: string, text: string, width: number): string {
     if (width < 14) return "";
     const full = this.#widthOf(font, text);
@@ -71,7 +71,7 @@ export class Surface {
     return count < 3 ? "" : `${text.slice(0, count)}…`;
   }
 
-  /** Words on a box, centred on `x` as far as the surface right of `left` allows. */
+  /** Draws a label on a box. It is centred on `x`, but stays between `left` and the right edge. */
   tag(color: string, ink: string, text: string, x: number, y: number, left: number): void {
     const width = this.#widthOf("600 11px", text) + 12;
     const start = Math.max(left, Math.min(x - width / 2, this.width - width - 2));

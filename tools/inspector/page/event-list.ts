@@ -5,7 +5,7 @@ import { eventText, seconds } from "./format.js";
 
 const ROW = 20;
 
-/** All events as lines; only those that can be seen are in the page. */
+/** The list of all events. It is virtualized: only the visible rows are in the DOM. */
 export class EventList {
   readonly #box: HTMLElement;
   readonly #rows: HTMLElement;
@@ -26,7 +26,7 @@ export class EventList {
     });
   }
 
-  /** `marked`: events that belong to what is picked. */
+  /** Shows a run and scrolls to the cursor. `marked` has the events that belong to the selection. */
   show(run: Run, cursor: number, marked: ReadonlySet<number>): void {
     const isNew = this.#run !== run || this.#cursor !== cursor;
     this.#run = run;
@@ -67,7 +67,7 @@ export class EventList {
   }
 }
 
-/** What an event is about, for its colour. */
+/** Returns the CSS class that colours an event's row. */
 function toneOf(run: Run, event: number): string {
   switch (run.kind[event]) {
     case EventKind.violation:

@@ -8,7 +8,7 @@ const NO_PLAN =
   "This run cannot be forked: its record holds no plan to run again. Runs of `kvraft sweep` do; the demo, live " +
   "clusters and tests of your own code are only written down.";
 
-/** Asks what to change. `run` gets the change, null for none. */
+/** Opens the dialog that asks how to fork the run. It calls `run` with the change, or with null for an unchanged rerun. */
 export function openForkDialog(app: App, run: (change: Change | null) => void): void {
   const dialog = byId("fork") as HTMLDialogElement;
   const start = (change: Change | null): void => {
@@ -38,7 +38,7 @@ function choicesOf(app: App, start: (change: Change | null) => void): HTMLElemen
   ];
 }
 
-/** For the message that was picked, or that the event at the cursor is about. */
+/** Returns the dialog's controls for the selected message, or else for the message of the event at the cursor. */
 function messagePart({ run, cursor, selection }: App, start: (change: Change) => void): HTMLElement[] {
   const message = selection?.type === "message" ? selection.message : run.messageOf(cursor);
   if (message === null) {

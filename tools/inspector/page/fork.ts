@@ -7,30 +7,30 @@ import type { Message, Run } from "./run.js";
 import type { Loaded } from "./scene.js";
 import { actorName, messageName, seconds } from "./format.js";
 
-/** One change to a run, and what to call it. */
+/** One change to a run, with its description. */
 export interface Change {
   readonly intervention: Intervention;
   readonly text: string;
 }
 
-/** A run that was run again in the page, with changes or without. */
+/** A run that the page has simulated again, with or without changes. */
 export interface Fork {
   readonly loaded: Loaded;
   readonly plan: StagePlan;
   readonly outcome: Outcome;
   readonly changes: readonly string[];
-  /** First event that differs from the original's; null where none does. */
+  /** The first event that differs from the original run, or null if none does. */
   readonly divergence: number | null;
 }
 
-/** The record's plan; null where it has none, so that nothing can be run again. */
+/** Returns the record's plan, or null if it has none and so cannot be simulated again. */
 export function planOf(record: RunRecord): StagePlan | null {
   return record.plan as StagePlan | null;
 }
 
 /**
- * Runs the plan again from its beginning, with more changes. All code is in the page: the run is the one that Node would
- * have made.
+ * Simulates the plan again from its start, with one more change. The page bundles the whole simulator, so the result is the
+ * same as under Node.
  */
 export async function runFork(original: Loaded, base: Fork | null, change: Change | null): Promise<Fork> {
   const before = base?.plan ?? planOf(original.run.record);
@@ -43,7 +43,7 @@ export async function runFork(original: Loaded, base: Fork | null, change: Chang
   return { loaded, plan, outcome, changes, divergence: divergenceOf(original.run, loaded.run) };
 }
 
-/** The first event in which two runs differ. */
+/** Returns the first event in which two runs differ, or null if they are equal. */
 function divergenceOf(a: Run, b: Run): number | null {
   const length = Math.min(a.length, b.length);
   for (let i = 0; i < length; i++) {
@@ -93,7 +93,7 @@ export function partition(run: Run, cursor: number, side: readonly number[], for
   return { intervention: after(run, cursor, { type: "cut", links, forMs }), text };
 }
 
-/** Right after the event at the cursor, and all that comes in the same moment because of it. */
+/** Schedules an action after the event at the cursor, and after its immediate consequences. */
 function after(run: Run, cursor: number, action: Action): Intervention {
   return { seq: run.seq[cursor] ?? 0, action };
 }
@@ -102,7 +102,7 @@ function at(run: Run, cursor: number): string {
   return `${seconds(run.timeAt(cursor))} s`;
 }
 
-/** The fork as a test for the repository, in the form of `kvraft sweep --shrink`. */
+/** Returns the source of a test that replays the fork, in the form that `kvraft sweep --shrink` writes. */
 export function testText({ plan, changes, loaded, outcome }: Fork): string {
   return testOfPlan(plan, `${loaded.run.record.title}: ${changes.join("; ") || "unchanged"}`, outcome);
 }

@@ -5,7 +5,7 @@ export function actorName(actor: number): string {
   return actor >= 0 ? `S${actor}` : `c${-1 - actor}`;
 }
 
-/** "12.345" seconds. */
+/** Formats milliseconds as seconds, such as "12.345". */
 export function seconds(ms: number, digits = 3): string {
   return (ms / 1000).toFixed(digits);
 }
@@ -15,7 +15,7 @@ export function roleName(role: number): string {
   return name === "precandidate" ? "pre-candidate" : name;
 }
 
-/** How messages are told apart by colour. */
+/** The classes of message, each of which has its own colour. */
 export type MessageClass = "vote" | "append" | "heartbeat" | "snapshot" | "client";
 export const MESSAGE_CLASSES: readonly MessageClass[] = ["vote", "append", "heartbeat", "snapshot", "client"];
 
@@ -24,7 +24,7 @@ export function classOf(run: Run, message: Message): MessageClass {
   if (name.startsWith("other")) return classOfOther(run, message);
   if (/^(RequestVote|TimeoutNow|Prepare|TakeOver)/.test(name)) return "vote";
   if (name.startsWith("InstallSnapshot")) return "snapshot";
-  // What was chosen travels by itself, or as a part of a snapshot.
+  // A Learn message carries either chosen values or a chunk of a snapshot.
   if (name.startsWith("Learn")) return fieldOf(message, "bytes") === undefined ? "append" : "snapshot";
   if (!isReplication(name)) return "client";
   const request = message.request === null ? message : (run.messages[message.request] as Message);
@@ -49,12 +49,12 @@ function isReplication(name: string): boolean {
   return name.startsWith("AppendEntries") || name.startsWith("Accept");
 }
 
-/** Whether it is a leader's message to one of the others, whose answers show that they still follow it. */
+/** Whether this is an append or heartbeat from a leader. Replies to those confirm that it still leads. */
 export function isRound(message: Message): boolean {
   return message.request === null && isReplication(MESSAGE_KINDS[message.kind] ?? "other");
 }
 
-/** Numbers of the entries that an AppendEntries or an Accept carries. */
+/** Returns the record's numbers of the entries that an AppendEntries or Accept carries. */
 export function entriesOf(message: Message): readonly number[] {
   return (fieldOf(message, "entries") as readonly number[] | undefined) ?? [];
 }
@@ -70,7 +70,7 @@ function fieldsOf(message: Message): readonly string[] {
 
 export function messageName(run: Run, message: Message): string {
   const name = MESSAGE_KINDS[message.kind] ?? "message";
-  // "Raft.RequestVote" without the service.
+  // Drop the service from a method name such as "Raft.RequestVote".
   if (name.startsWith("other"))
     return name.replace("other", run.text(fieldOf(message, "method") as number).replace(/^.*\./, ""));
   if (classOf(run, message) === "heartbeat") return name.replace(/AppendEntries|Accept/, "heartbeat");
@@ -86,12 +86,12 @@ export function messageName(run: Run, message: Message): string {
  */
 const ROUND = 100_000;
 
-/** "3", or "3.1" for the third round of S1. */
+/** Formats a term as "3", or a Paxos ballot as "3.1", which is round 3 of S1. */
 export function termNumber(term: number): string {
   return term < ROUND ? String(term) : `${Math.floor(term / ROUND)}.${term % ROUND}`;
 }
 
-/** A message in a few words, for lists and tooltips. */
+/** Returns a short description of a message, for lists and tooltips. */
 export function messageGist(run: Run, message: Message): string {
   const name = messageName(run, message);
   const field = (key: string): string => String(fieldOf(message, key));
@@ -155,13 +155,13 @@ export function messageGist(run: Run, message: Message): string {
   }
 }
 
-/** The index of the first entry that a message carries or answers for. */
+/** Returns the index of the first entry that a message carries or acknowledges. */
 function firstOf(message: Message): number {
   const first = fieldOf(message, "first");
   return first === undefined ? Number(fieldOf(message, "prevLogIndex")) + 1 : Number(first);
 }
 
-/** " 7–9", with its space; empty where there are none. */
+/** Formats a range of indexes with a leading space, such as " 7–9". Returns "" for an empty range. */
 function rangeText(first: number, count: number): string {
   if (count === 0) return "";
   return count === 1 ? ` ${first}` : ` ${first}–${first + count - 1}`;
@@ -169,13 +169,13 @@ function rangeText(first: number, count: number): string {
 
 interface Carried {
   readonly index: number;
-  /** Its number. */
+  /** The entry's number in the record. */
   readonly entry: number;
-  /** Words for the ballot of a vote; empty for an entry. */
+  /** The text that names a vote's ballot. It is empty for a plain entry. */
   readonly ballot: string;
 }
 
-/** The entries, or votes for entries, that a message carries. */
+/** Returns the entries, or the votes for entries, that a message carries. */
 function carriedBy(message: Message): readonly Carried[] {
   const votes = fieldOf(message, "votes") as readonly number[] | undefined;
   if (votes === undefined) {
@@ -194,7 +194,7 @@ function replyGist(name: string, status: number, results: string): string {
   return `${name}: ${words}${results === "" ? "" : `, ${results}`}`;
 }
 
-/** Name and value of each part of a message. */
+/** Returns the name and formatted value of each field of a message. */
 export function messageParts(run: Run, message: Message): readonly (readonly [name: string, value: string])[] {
   return fieldsOf(message).flatMap((name, i) => {
     const value = message.content[i];
@@ -228,7 +228,7 @@ export function operationGist(operation: Operation): string {
   return `${call} → ${outcome === "open" ? "no answer" : outcome === "fail" ? "did not happen" : "unknown"}`;
 }
 
-/** An event in one line. */
+/** Describes an event in one line. */
 export function eventText(run: Run, event: number): string {
   const who = actorName(run.a[event] as number);
   const data = run.data[event];

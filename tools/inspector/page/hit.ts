@@ -3,14 +3,14 @@ import type { Message, Operation } from "./run.js";
 import type { Scene } from "./scene.js";
 import { arrowsOf } from "./timeline-messages.js";
 
-/** So near to the line of a message counts as on it, in pixels. */
+/** A point within this many pixels of a message's line hits the message. */
 const NEAR_PX = 5;
 
 export type Hit =
   | { readonly type: "message"; readonly message: Message }
   | { readonly type: "operation"; readonly operation: Operation };
 
-/** What lies under a point of the timeline. */
+/** Returns the operation or message at a point of the timeline, or null if there is none. */
 export function hitTest(x: number, y: number, scene: Scene): Hit | null {
   if (x < GUTTER) return null;
   const operation = operationAt(x, y, scene);
@@ -44,7 +44,7 @@ function messageAt(x: number, y: number, scene: Scene): Message | null {
   return best;
 }
 
-/** From a point to the stretch between two others. */
+/** Returns the distance from the point (x, y) to the line segment from (x1, y1) to (x2, y2). */
 function distanceTo(x: number, y: number, x1: number, y1: number, x2: number, y2: number): number {
   const dx = x2 - x1;
   const dy = y2 - y1;

@@ -6,19 +6,19 @@ import { listenToMatrix, listenToOverview, listenToTimeline } from "./pointer.js
 import type { Loaded } from "./scene.js";
 import { Search } from "./search.js";
 
-/** Time without a move after which the address says where the cursor is: browsers limit how often it may change. */
+/** The URL is updated once the cursor has rested this long, because browsers limit how often it may change. */
 const ADDRESS_MS = 250;
 
-/** The time shown before and after the current moment when the user switches from the live view. */
+/** The time shown before and after the current moment when the user switches from the visualizer. */
 const AROUND_MS = 1000;
 
-/** The view with the timeline: one run, which can be forked. */
+/** The timeline view. It shows one run, which the user can fork. */
 export class Inspector {
   readonly #root = byId("inspector");
   readonly #app: App;
   readonly #comparison: Comparison;
 
-  /** `toStage` shows the same moment as a moving picture. */
+  /** `toStage` is called to show the same moment in the visualizer. */
   constructor(loaded: Loaded, toStage: (loaded: Loaded, event: number) => void) {
     const app = new App(loaded);
     this.#app = app;
@@ -77,7 +77,7 @@ export class Inspector {
     };
     window.addEventListener("hashchange", read);
     if (location.hash === "") {
-      // A failed run opens where it failed, another where there is first something to see.
+      // A failed run opens at its violation, and any other at its first commit.
       app.go(app.run.marks.violation[0] ?? app.run.marks.commit[0] ?? 0);
     } else {
       read();

@@ -1,22 +1,22 @@
 import type { App } from "./app.js";
 import { el, fill } from "./dom.js";
 
-/** What a key does. Some have a button as well. */
+/** A keyboard shortcut, which may also have a button. */
 export interface Action {
-  /** The first one is shown; the others do the same. */
+  /** The keys that trigger the action. The help shows only the first. */
   readonly keys: readonly string[];
   readonly text: string;
   readonly run: () => void;
-  /** The words on its button below the timeline. */
+  /** The label of the action's button below the timeline, or null if it has none. */
   readonly button: string | null;
 }
 
-/** `keys`: names as in KeyboardEvent, with spaces between them; "Space" is the space bar. */
+/** Creates an action. `keys` has `KeyboardEvent.key` names separated by spaces, with "Space" for the space bar. */
 export function action(keys: string, text: string, run: () => void, button: string | null = null): Action {
   return { keys: keys.split(" "), text, run, button };
 }
 
-/** The ways through a run, in the groups in which their buttons stand. */
+/** Returns the actions that navigate a run, grouped as their buttons are. */
 export function movesOf(app: App): Action[][] {
   const step = (by: number) => (): void => app.go(app.cursor + by);
   const jumps = (["election", "commit", "fault", "violation"] as const).map((kind) => [
@@ -45,7 +45,7 @@ export function movesOf(app: App): Action[][] {
 
 const nameOf = ({ keys }: Action): string => (keys[0] ?? "").replace("ArrowLeft", "←").replace("ArrowRight", "→");
 
-/** A button for each action that has one, by group. */
+/** Renders the buttons of the actions that have one, group by group. */
 export function showButtons(box: HTMLElement, groups: readonly (readonly Action[])[]): void {
   const buttons = groups.map((group) => {
     const own = group.filter((each) => each.button !== null);
@@ -58,8 +58,8 @@ export function showButtons(box: HTMLElement, groups: readonly (readonly Action[
 }
 
 /**
- * Fills the list of keys, and listens while `view` is in front. Keys work wherever the focus is, except where a person
- * writes or in an open dialog. A button in the view with data-key does what that key does.
+ * Fills the help's list of keys, and handles those keys while `view` is visible. They work whatever has the focus, except in a
+ * form field or an open dialog. A click on a button with `data-key` acts like that key.
  */
 export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: readonly (readonly Action[])[]): void {
   const help = groups.flat().flatMap((each) => [el("dt", {}, el("kbd", {}, nameOf(each))), el("dd", {}, each.text)]);
@@ -68,7 +68,7 @@ export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: reado
   const actions = new Map(groups.flat().flatMap((each) => each.keys.map((key) => [key, each.run])));
   document.addEventListener("keydown", (event) => {
     if (view.hidden || event.ctrlKey || event.metaKey || event.altKey) return;
-    // Escape closes what lies above the page, and all other keys are meant for that.
+    // An open dialog or popover gets all keys. The browser closes it on Escape.
     const above = document.querySelector<HTMLDialogElement>("dialog[open], :popover-open");
     if (above !== null) {
       if (event.key === "?" && above.contains(list)) above.close();
@@ -76,7 +76,7 @@ export function listenToKeys(view: HTMLElement, list: HTMLElement, groups: reado
     }
     const { tagName } = event.target as HTMLElement;
     if (/^(INPUT|TEXTAREA|SELECT)$/.test(tagName) && event.key !== "Escape") return;
-    // A focused button is pressed by Enter and the space bar.
+    // Leave Enter and the space bar to a focused button, which they press.
     if (tagName === "BUTTON" && (event.key === "Enter" || event.key === " ")) return;
     const key = event.key === " " ? "Space" : event.key;
     const run = actions.get(event.shiftKey && key.startsWith("Arrow") ? `Shift+${key}` : key);

@@ -6,7 +6,7 @@ export const GUTTER = 64;
 export const AXIS_HEIGHT = 22;
 export const FAULT_ROW = 15;
 
-/** Where each lane lies on the timeline. */
+/** The vertical layout of the timeline, with one lane for each client and server. */
 export class SwimLanes {
   readonly top: number;
   readonly height: number;
@@ -26,19 +26,19 @@ export class SwimLanes {
     this.serverHeight = Math.max(8, (height - 4 - this.#serverTop) / Math.max(1, servers));
   }
 
-  /** The middle of the lane of a server or client. */
+  /** Returns the vertical centre of a server's or client's lane. */
   y(actor: number): number {
     if (actor >= 0) return this.#serverTop + (actor + 0.5) * this.serverHeight;
     return this.top + (-1 - actor + 0.5) * this.clientHeight;
   }
 
-  /** The server whose lane holds `y`. */
+  /** Returns the server whose lane contains `y`, or null. */
   serverAt(y: number): number | null {
     const server = Math.floor((y - this.#serverTop) / this.serverHeight);
     return server >= 0 && server < this.#run.record.servers ? server : null;
   }
 
-  /** The actor of the client whose lane holds `y`. */
+  /** Returns the actor number of the client whose lane contains `y`, or null. */
   clientAt(y: number): number | null {
     if (y < this.top || y >= this.top + this.clientHeight * this.#run.record.clients) return null;
     return clientActor(Math.floor((y - this.top) / this.clientHeight));

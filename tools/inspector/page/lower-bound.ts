@@ -1,4 +1,7 @@
-/** The first of the places below `count` where `isThere` holds, for what holds from some place on; `count`: nowhere. */
+/**
+ * Binary search: returns the first index below `count` at which `isThere` holds, or `count` if there is none. Once `isThere`
+ * holds, it must hold for all later indexes.
+ */
 export function firstPlace(count: number, isThere: (place: number) => boolean): number {
   let low = 0;
   let high = count;
@@ -10,7 +13,7 @@ export function firstPlace(count: number, isThere: (place: number) => boolean): 
   return low;
 }
 
-/** The first place in ascending numbers whose number is not below `least`; their count where all are. */
+/** Returns the first index of a sorted array whose value is at least `least`, or the array's length if there is none. */
 export function lowerBound(ascending: ArrayLike<number>, least: number): number {
   return firstPlace(ascending.length, (place) => (ascending[place] as number) >= least);
 }

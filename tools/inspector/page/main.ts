@@ -10,7 +10,7 @@ import { Stage } from "./stage/stage.js";
 import { defineColors } from "./theme.js";
 import { say } from "./toast.js";
 
-/** The two views of the page. One is in front, and the other shows the same moment when it is its turn. */
+/** The page's two views, the visualizer and the timeline. One is visible at a time, and switching keeps the moment. */
 class Page {
   readonly #stage: Stage;
   #inspector: Inspector | null = null;

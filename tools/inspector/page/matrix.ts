@@ -8,24 +8,25 @@ import { termNumber } from "./format.js";
 export const ROW_HEIGHT = 24;
 export const HEAD_HEIGHT = 24;
 const CELL = 20;
-/** Width and height of what is drawn in a cell. */
+/** The width and height of the square that is drawn in a cell. */
 const SIDE = 18;
 
-/** Which columns of the matrix are shown: the last ones that any server holds, unless a person has scrolled. */
+/** Returns the log index of the first visible column. The matrix shows the end of the longest log, less `back` columns. */
 export function firstColumn(states: readonly ServerState[], width: number, back: number): number {
   const last = Math.max(1, ...states.map((state) => state.lastIndex));
   const columns = Math.max(1, Math.floor(width / CELL));
   return Math.max(1, last - columns + 2 - back);
 }
 
-/** The entry under a point of the matrix. */
+/** Returns the server and log index at a point of the matrix. */
 export function cellAt(x: number, y: number, first: number): { server: number; index: number } {
   return { server: Math.floor((y - HEAD_HEIGHT) / ROW_HEIGHT), index: first + Math.floor(x / CELL) };
 }
 
 /**
- * The logs of all servers: rows are servers, columns indices. Term by colour; committed solid, uncommitted hatched,
- * snapshotted grey; an underline where the entry is not durable yet, a dot where it is applied.
+ * Draws the logs of all servers, with a row per server and a column per index. The colour shows an entry's term. Committed
+ * entries are solid, uncommitted ones hatched, and compacted ones grey. An underline marks an entry that is not yet durable,
+ * and a dot one that is applied.
  */
 export function drawMatrix(surface: Surface, { theme, loaded, cursor }: Scene, first: number): void {
   surface.box(theme.background, 0, 0, surface.width, surface.height);
@@ -65,7 +66,7 @@ function drawCell(
   if (index > state.durable) surface.box(theme.fault, x, y + SIDE - 2, SIDE, 2, alpha);
 }
 
-/** Slanted lines from edge to edge. */
+/** Hatches a cell with diagonal lines. */
 function hatch(surface: Surface, color: string, x: number, y: number, alpha: number): void {
   for (let sum = 4; sum < SIDE * 2; sum += 5) {
     const near = Math.max(0, sum - SIDE);

@@ -4,7 +4,7 @@ import { lowerBound } from "./lower-bound.js";
 import type { Scene } from "./scene.js";
 import { termColor } from "./theme.js";
 
-/** The whole run on a strip: activity, terms, faults, elections and violations, and the part that is shown. */
+/** Draws the whole run as a strip: its activity, leaders, faults and violations, with a frame around the visible range. */
 export function drawOverview(surface: Surface, scene: Scene): void {
   const { theme, loaded, viewport, cursor } = scene;
   const { run, states } = loaded;
@@ -28,7 +28,7 @@ export function drawOverview(surface: Surface, scene: Scene): void {
   if (run.length > 0) surface.box(theme.cursor, x(run.timeAt(cursor)) - 0.75, 1, 1.5, height - 2);
 }
 
-/** Events in columns of two pixels. */
+/** Draws a histogram of the events, in columns that are two pixels wide. */
 function drawActivity(surface: Surface, { theme, loaded }: Scene, width: number): void {
   const { run } = loaded;
   const columns = Math.max(1, Math.floor(width / 2));

@@ -2,7 +2,7 @@ import type { App } from "./app.js";
 import { byId } from "./dom.js";
 import { AXIS_HEIGHT, GUTTER } from "./lanes.js";
 
-/** So far a press may move and still be a click, in pixels. */
+/** A press that moves at most this many pixels counts as a click, not a drag. */
 const CLICK_PX = 4;
 
 interface Press {
@@ -12,7 +12,10 @@ interface Press {
   moved: boolean;
 }
 
-/** Drag on the axis scrubs, drag elsewhere pans, a click picks or moves the cursor, the wheel zooms. */
+/**
+ * Handles the pointer on the timeline. Dragging on the axis moves the cursor, and dragging elsewhere pans. A click selects an
+ * item or moves the cursor, and the wheel zooms.
+ */
 export function listenToTimeline(app: App): void {
   const { viewport } = app;
   const { canvas } = app.timeline;
@@ -59,7 +62,7 @@ export function listenToTimeline(app: App): void {
   });
 }
 
-/** Words beside the pointer; null: none. */
+/** Shows a tooltip beside the pointer, or hides it if `words` is null. */
 function showTip(words: string | null, event: MouseEvent): void {
   const tip = byId("tip");
   tip.textContent = words;
@@ -77,7 +80,7 @@ function onWheel(canvas: HTMLCanvasElement, act: (event: WheelEvent) => void): v
   canvas.addEventListener("wheel", listener, { passive: false });
 }
 
-/** A press on the strip centres the view there. */
+/** Centres the timeline on the point of the overview strip that the user presses. */
 export function listenToOverview(app: App): void {
   const { canvas } = app.overview;
   const move = (event: PointerEvent): void => {

@@ -1,18 +1,18 @@
 import { checkRecord, EventKind, type RunRecord, type StepData } from "../../../sim/internal.js";
 import { firstPlace, lowerBound } from "./lower-bound.js";
 
-/** A message with what became of it. */
+/** A message and its outcome. */
 export interface Message {
-  /** Its place among the messages. */
+  /** The message's index in `Run.messages`. */
   readonly number: number;
   readonly sent: number;
   readonly from: number;
   readonly to: number;
   readonly kind: number;
-  /** The request that it answers, by its place among the messages. */
+  /** For a reply, the index of its request in `Run.messages`. It is null for a request. */
   readonly request: number | null;
   readonly content: readonly unknown[];
-  /** Events of its deliveries and losses; none where it was in flight when the run ended. */
+  /** The events that delivered or dropped the message. It is empty if the message was still in flight when the run ended. */
   readonly ends: number[];
   reply: number | null;
   copies: number;
@@ -28,7 +28,7 @@ export interface Operation {
   readonly key: string;
   readonly argument: string;
   returned: number | null;
-  /** "unknown": nobody knows whether it happened. */
+  /** "unknown" means that the operation may or may not have taken effect, and "open" that it never returned. */
   outcome: "ok" | "fail" | "unknown" | "open";
   answer: string;
 }
@@ -44,12 +44,15 @@ export interface FaultSpan {
 
 export type MarkKind = "election" | "commit" | "fault" | "violation";
 
-/** Columns of a record as typed arrays, and what belongs together tied together. Events go by their place. */
+/**
+ * A record that is decoded for fast access. Its columns are typed arrays, and related events are linked into messages,
+ * operations and faults. An event is identified by its index in the columns.
+ */
 export class Run {
   readonly record: RunRecord;
   readonly length: number;
   readonly kind: Uint8Array;
-  /** Milliseconds. */
+  /** The time of each event, in milliseconds. */
   readonly time: Float64Array;
   readonly seq: Float64Array;
   readonly a: Int32Array;
@@ -59,7 +62,7 @@ export class Run {
   readonly operations: Operation[] = [];
   readonly faults: FaultSpan[] = [];
   readonly marks: Readonly<Record<MarkKind, number[]>> = { election: [], commit: [], fault: [], violation: [] };
-  /** By event: the message or operation that it belongs to, or -1. */
+  /** For each event, the index of the message or operation that it belongs to, or -1. */
   readonly #messageOf: Int32Array;
   readonly #operationOf: Int32Array;
 
@@ -118,22 +121,22 @@ export class Run {
     return this.data[event] as StepData;
   }
 
-  /** The last event not after `ms`; the first one where all are later. */
+  /** Returns the last event at or before `ms`, or the first event if all are later. */
   eventAt(ms: number): number {
     return Math.max(0, firstPlace(this.length, (event) => this.timeAt(event) > ms) - 1);
   }
 
-  /** The first event whose number in its simulation is at least `seq`. */
+  /** Returns the first event whose sequence number in the simulation is at least `seq`. */
   eventOfSeq(seq: number): number {
     return Math.max(0, Math.min(lowerBound(this.seq, seq), this.length - 1));
   }
 
-  /** The time of the event that ends something; the end of the run where nothing did. */
+  /** Returns the time of an ending event, or the end of the run if there is no such event. */
   endAt(event: number | null | undefined): number {
     return event === null || event === undefined ? this.endMs : this.timeAt(event);
   }
 
-  /** The events that belong together, once, in order. */
+  /** Links related events into messages, operations, faults and marks, in one pass. */
   #tie(): void {
     const openFaults = new Map<number, FaultSpan>();
     let committed = 0;

@@ -6,32 +6,32 @@ import type { Theme } from "./theme.js";
 import type { Viewport } from "./viewport.js";
 import type { Visible } from "./visible.js";
 
-/** A run with all that was worked out from it. */
+/** A run with the indexes that are derived from it. */
 export interface Loaded {
   readonly run: Run;
   readonly states: States;
   readonly visible: Visible;
 }
 
-/** What a person has picked, and the events that belong to it. */
+/** The message or operation that the user has selected, and its events. */
 export type Selection = { readonly events: readonly number[] } & (
   | { readonly type: "message"; readonly message: Message }
   | { readonly type: "operation"; readonly operation: Operation; readonly chain: Chain }
 );
 
-/** All that a drawing of the timeline depends on. */
+/** The inputs for drawing the timeline. */
 export interface Scene {
   readonly loaded: Loaded;
   readonly theme: Theme;
   readonly viewport: Viewport;
   readonly lanes: SwimLanes;
-  /** The event under the cursor; it has happened. */
+  /** The event at the cursor. The view shows the state after it. */
   readonly cursor: number;
   readonly selection: Selection | null;
-  /** Events found by the search. */
+  /** The events that match the search. */
   readonly hits: readonly number[];
-  /** What to call this run beside another; empty where it stands alone. */
+  /** The run's caption when it is shown beside another run. Otherwise it is empty. */
   readonly caption: string;
-  /** Where the fork leaves the original. */
+  /** The first event in which the fork differs from the original. */
   readonly divergence: number | null;
 }

@@ -7,7 +7,7 @@ import { eventText } from "./format.js";
 export class Search {
   readonly #app: App;
   readonly #input = byId("query") as HTMLInputElement;
-  /** The texts of the events of a run, in small letters; made at the first search. */
+  /** The lowercase text of each event of a run. It is built at the first search. */
   #texts: { readonly run: Run; readonly lines: readonly string[] } | null = null;
   #timer = 0;
 

@@ -6,7 +6,7 @@ import { roleName, termNumber } from "./format.js";
 
 type Column = readonly [name: string, title: string, text: (state: ServerState) => string];
 
-/** What the table beside the matrix of logs says of each server. */
+/** The columns of the server table beside the log matrix. */
 const COLUMNS: readonly Column[] = [
   ["role", "Role in its term", ({ isUp, isPaused, role }) => (isUp ? (isPaused ? "paused" : roleName(role)) : "down")],
   ["term", "Current term", ({ term }) => termNumber(term)],
@@ -35,10 +35,10 @@ function rowOf(server: number, { isUp }: ServerState, cells: readonly HTMLElemen
   return el("tr", isUp ? {} : { class: "is-down" }, el("th", {}, `S${server}`), ...cells);
 }
 
-/** Values longer than this show their end, where appends are. */
+/** Longer values are cut at the front, so that the latest appends stay visible. */
 const MOST_CHARACTERS = 26;
 
-/** The store of each server: rows are servers, columns keys. What lags behind the newest version stands out. */
+/** Shows the stores, with a row per server and a column per key. Values older than the newest version are highlighted. */
 export function showStores(table: HTMLElement, run: Run, states: readonly ServerState[]): void {
   const keys = new Map<number, number>();
   for (const state of states) {

@@ -6,11 +6,11 @@ export interface Stored {
   readonly version: number;
 }
 
-/** One server after an event. */
+/** The state of one server after an event. */
 export class ServerState {
   isUp = false;
   isPaused = false;
-  /** Number in ROLES. */
+  /** An index into `ROLES`. */
   role = 0;
   term = 0;
   votedFor = -1;
@@ -26,9 +26,9 @@ export class ServerState {
   shard: ShardFigures | null = null;
   snapshotIndex = 0;
   snapshotTerm = 0;
-  /** Numbers of entries, from snapshotIndex + 1 on. */
+  /** The record's numbers of the log entries, from `snapshotIndex + 1` on. */
   log: number[] = [];
-  /** By the number of the key's text. */
+  /** The store's values, by the record's text id of their key. */
   store = new Map<number, Stored>();
 
   copy(): ServerState {
@@ -42,7 +42,7 @@ export class ServerState {
     return this.snapshotIndex + this.log.length;
   }
 
-  /** What crashed keeps only what is on its disk: its term, vote and log. */
+  /** Marks the server as down. Its term, vote and log remain, because they are on disk. */
   stop(): void {
     this.isUp = false;
     this.isPaused = false;
@@ -78,7 +78,7 @@ export class ServerState {
   }
 }
 
-/** A server's place in the cluster. */
+/** A server's membership in the cluster. */
 export type Standing = "voter" | "learner" | "outside";
 
 /** Returns a server's standing by the member list of the newest leader, or without one, by that of the longest log. */
@@ -91,7 +91,7 @@ export function standingOf(servers: readonly ServerState[], server: number): Sta
   return learners.includes(server) ? "learner" : "outside";
 }
 
-/** A stretch of one server's life in which role, term and health are the same. */
+/** An interval in which a server's role, term and health do not change. */
 export interface Span {
   readonly fromMs: number;
   toMs: number;
@@ -101,14 +101,14 @@ export interface Span {
   readonly term: number;
 }
 
-/** Events between two kept states: what a jump replays at most. */
+/** The number of events between two checkpoints, and so the most that a jump has to replay. */
 const STRIDE = 1000;
 
-/** The state of all servers after any event: from the kept state before it, and the events since. */
+/** Computes the state of all servers after any event, by replaying the events since the previous checkpoint. */
 export class States {
-  /** By server, in order of time. */
+  /** The spans of each server, in order of time. */
   readonly spans: readonly Span[][];
-  /** Highest index that any server has held. */
+  /** The highest log index that any server has held. */
   readonly lastIndex: number;
   readonly #run: Run;
   readonly #kept: (readonly ServerState[])[] = [];
@@ -138,7 +138,7 @@ export class States {
     this.#at = run.length - 1;
   }
 
-  /** Valid until the next call. */
+  /** Returns the servers' state after an event. The result is valid only until the next call. */
   at(event: number): readonly ServerState[] {
     if (event < this.#at || event - this.#at > STRIDE) {
       const block = Math.max(0, Math.floor(event / STRIDE));
@@ -149,7 +149,7 @@ export class States {
     return this.#current;
   }
 
-  /** Returns the server whose lane may look different now. */
+  /** Applies an event to `servers`. Returns the server whose lane may have changed, or null. */
   #play(servers: readonly ServerState[], event: number): number | null {
     const run = this.#run;
     const kind = run.kind[event] as number;

@@ -1,4 +1,4 @@
-/** The colours of the page and its canvases, in the dark and in the light. In page.css they are variables. */
+/** The page's colours, each for the dark and the light theme. page.css gets them as variables. */
 const COLORS = {
   background: ["#10151c", "#ffffff"],
   panel: ["#151c25", "#f5f7fa"],
@@ -15,7 +15,7 @@ const COLORS = {
   compacted: ["#465364", "#b9c4d0"],
   term: ["#6cc28b", "#2f8f56"],
   "on-term": ["#0b0f14", "#ffffff"],
-  // Messages, by class.
+  // The colours of the message classes.
   vote: ["#f2c14e", "#b98500"],
   append: ["#62aef0", "#1f78d1"],
   heartbeat: ["#56677b", "#a9b6c4"],
@@ -35,7 +35,7 @@ export function themeOf(isDark: boolean): Theme {
   return { ...(Object.fromEntries(colors) as Record<keyof typeof COLORS, string>), terms: TERMS[column] };
 }
 
-/** Gives the colours to page.css: `--text` and so on. */
+/** Defines the colours as CSS variables, such as `--text`. */
 export function defineColors({ style }: HTMLElement): void {
   for (const [name, [dark, light]] of Object.entries(COLORS))
     style.setProperty(`--${name}`, `light-dark(${light}, ${dark})`);
@@ -45,7 +45,7 @@ export function termColor(theme: Theme, term: number): string {
   return term <= 0 ? theme.dim : (theme.terms[term % theme.terms.length] as string);
 }
 
-/** The same for styles, whichever of the two holds. */
+/** Returns a term's colour as a CSS value that follows the current theme. */
 export function termPaint(term: number): string {
   if (term <= 0) return "var(--dim)";
   const [dark, light] = TERMS.map((colors) => colors[term % colors.length]);

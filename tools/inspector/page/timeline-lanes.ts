@@ -7,10 +7,13 @@ import type { Span } from "./state.js";
 import { termColor } from "./theme.js";
 import { termNumber } from "./format.js";
 
-/** Thickness of a server's line by role: follower, pre-candidate, candidate, leader. */
+/** The thickness of a server's line by role: follower, pre-candidate, candidate, leader. */
 const THICKNESS = [2, 5, 5, 10] as const;
 
-/** Role by thickness, term by colour; nothing where the server is down, dashes where it sleeps. */
+/**
+ * Draws each server's line. Its thickness shows the role, and its colour the term. It is dashed while the server is paused,
+ * and absent while it is down.
+ */
 export function drawServers(surface: Surface, scene: Scene): void {
   const { viewport, loaded, theme, lanes } = scene;
   for (const [server, spans] of loaded.states.spans.entries()) {
@@ -21,7 +24,7 @@ export function drawServers(surface: Surface, scene: Scene): void {
     for (const span of spans.slice(first)) {
       if (span.fromMs > viewport.toMs) break;
       const [x, right] = viewport.clip(span.fromMs, span.toMs);
-      // Flickering within a pixel cannot be seen.
+      // Skip spans that are too narrow to see, except a leader's.
       if (right - lastRight < 0.4 && span.role !== 3) continue;
       if (span.isUp) drawSpan(surface, span, x, Math.max(right - x, 0.8), y, scene);
       lastRight = right;
@@ -45,7 +48,7 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
     surface.line(color, thickness, [x, y, right, y], 1, [3, 4]);
     if (width > 48) surface.text(theme.dim, "11px", "paused", x + 5, y - 10);
   } else if (role === 1 || role === 2) {
-    // Candidates have an open bar.
+    // A candidate's bar is hollow.
     surface.line(color, 1.2, [x, top, right, top, right, bottom, x, bottom, x, top], 1, role === 1 ? [2, 2] : []);
   } else {
     surface.box(color, x, top, width, thickness, role === 0 ? 0.75 : 1);
@@ -54,7 +57,7 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
   }
 }
 
-/** Operations of clients; the first illegal one, and those that contradict it, stand out. */
+/** Draws the clients' operations. It highlights the first one that violates linearizability, and those that contradict it. */
 export function drawClients(surface: Surface, scene: Scene): void {
   const { viewport, loaded, lanes } = scene;
   const height = Math.max(2, Math.min(13, lanes.clientHeight - 3));
@@ -72,7 +75,7 @@ export function drawClients(surface: Surface, scene: Scene): void {
   }
 }
 
-/** The colour of the frame around an operation that stands out. */
+/** Returns the colour of a highlighted operation's frame, or null if the operation is not highlighted. */
 function frameOf(operation: Operation, { loaded, selection, theme }: Scene): string | null {
   if (selection?.type === "operation" && selection.operation === operation) return theme.cursor;
   const { illegal } = loaded.run.record;

@@ -3,11 +3,11 @@ import type { Message } from "./run.js";
 import type { Scene } from "./scene.js";
 import { classOf, MESSAGE_CLASSES } from "./format.js";
 
-/** More arrows than this are a grey mass; then columns say how many messages were sent. */
+/** More arrows than this are unreadable, so the timeline draws a histogram of the messages instead. */
 const MOST_ARROWS = 1000;
 const COLUMN_PX = 3;
 
-/** Messages that are drawn one by one, or null where there are too many. */
+/** Returns the messages to draw as arrows, or null if too many are in view. */
 export function arrowsOf({ loaded, viewport }: Scene): Message[] | null {
   return loaded.visible.messages.within(viewport.fromMs, viewport.toMs, MOST_ARROWS);
 }
@@ -48,7 +48,7 @@ function drawArrow(surface: Surface, scene: Scene, message: Message, thickness: 
   else if (ends.length > 0) drawHead(surface.context, x2, y2, Math.atan2(dy, dx), 4 + thickness * 1.3);
 }
 
-/** In the colour of the line before it. */
+/** Draws an arrowhead in the colour of the last line that was drawn. */
 function drawHead(context: CanvasRenderingContext2D, x: number, y: number, angle: number, size: number): void {
   context.fillStyle = context.strokeStyle;
   context.beginPath();
@@ -57,11 +57,14 @@ function drawHead(context: CanvasRenderingContext2D, x: number, y: number, angle
   context.fill();
 }
 
-/** Above each server's line: how many messages it sent, by class; the height grows with the root of the count. */
+/**
+ * Draws a histogram of sent messages above each server's line, stacked by class. Heights grow with the square root of the
+ * count.
+ */
 function drawColumns(surface: Surface, { loaded, viewport, theme, lanes }: Scene): void {
   const columns = Math.ceil(viewport.width / COLUMN_PX);
   const columnMs = viewport.spanMs / columns;
-  // Columns stand at fixed times, so that they do not flicker while the view moves.
+  // Columns are aligned to fixed times, so that they do not flicker while the view pans.
   const first = Math.floor(viewport.fromMs / columnMs);
   const stacks = Array.from({ length: loaded.run.record.servers * (columns + 1) }, (_, i) => {
     const server = Math.floor(i / (columns + 1));

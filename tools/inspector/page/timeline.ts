@@ -46,7 +46,7 @@ function drawFaultBands(surface: Surface, { theme, viewport, loaded, lanes }: Sc
   for (const { fault, fromMs, toMs } of loaded.visible.faultsWithin(viewport)) {
     const [x, right] = viewport.clip(fromMs, toMs);
     const width = Math.max(2, right - x);
-    // Where it is known whom a fault strikes, their lanes show it; other faults lie on all.
+    // A fault that names its servers shades their lanes. Any other fault shades all lanes, more faintly.
     const isAimed = fault.servers.length > 0;
     for (const server of isAimed ? fault.servers : loaded.states.spans.keys()) {
       const y = lanes.y(server) - lanes.serverHeight / 2;

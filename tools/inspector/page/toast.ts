@@ -1,11 +1,11 @@
 import { byId } from "./dom.js";
 
-/** A few words that go away by themselves. */
+/** Shows a short message that disappears automatically. */
 export function say(text: string): void {
   const toast = byId("toast");
   toast.textContent = text;
   toast.classList.remove("shown");
-  // Read, so that the animation begins anew.
+  // Reading the width forces a layout, which restarts the animation.
   void toast.offsetWidth;
   toast.classList.add("shown");
 }

@@ -1,7 +1,7 @@
-/** Nobody needs to see less than this much time across the page. */
+/** The shortest time range to which the user can zoom in. */
 const LEAST_MS = 0.2;
 
-/** The stretch of time that is shown, and where it lies on the canvas. */
+/** The visible time range, and its mapping to the canvas's x coordinates. */
 export class Viewport {
   fromMs = 0;
   toMs = 1;
@@ -13,7 +13,7 @@ export class Viewport {
     return this.toMs - this.fromMs;
   }
 
-  /** The run is this long; all of it is shown. */
+  /** Sets the length of the run, and shows all of it. */
   fit(endMs: number): void {
     this.#endMs = Math.max(endMs, LEAST_MS);
     this.fromMs = -0.01 * this.#endMs;
@@ -28,12 +28,12 @@ export class Viewport {
     return this.fromMs + ((x - this.left) / this.width) * this.spanMs;
   }
 
-  /** Where the part of a stretch of time lies that can be seen. */
+  /** Returns the x coordinates of the visible part of a time range. */
   clip(fromMs: number, toMs: number): [left: number, right: number] {
     return [Math.max(this.left, this.x(fromMs)), Math.min(this.left + this.width, this.x(toMs))];
   }
 
-  /** What lies at `aroundMs` stays where it is. */
+  /** Scales the visible range by `factor`, and keeps `aroundMs` at the same position. */
   zoom(factor: number, aroundMs: number): void {
     const span = Math.min(Math.max(this.spanMs * factor, LEAST_MS), this.#endMs * 1.02);
     const part = (aroundMs - this.fromMs) / this.spanMs;
@@ -49,7 +49,7 @@ export class Viewport {
     this.#set((fromMs + toMs - span) / 2, span);
   }
 
-  /** Moves so that `ms` can be seen, with some room around it. */
+  /** Pans if necessary, so that `ms` is visible with a margin. */
   reveal(ms: number): void {
     const margin = this.spanMs * 0.06;
     if (ms < this.fromMs + margin || ms > this.toMs - margin) this.#set(ms - this.spanMs / 2, this.spanMs);
@@ -63,7 +63,7 @@ export class Viewport {
   }
 }
 
-/** A round step so that ticks stand at least `leastPx` apart, in milliseconds. */
+/** Returns a round interval in milliseconds that puts the axis's ticks at least `leastPx` apart. */
 export function tickStep(spanMs: number, width: number, leastPx: number): number {
   const least = (spanMs / width) * leastPx;
   const power = 10 ** Math.floor(Math.log10(least));

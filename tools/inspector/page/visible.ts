@@ -5,12 +5,12 @@ import { classOf, MESSAGE_CLASSES } from "./format.js";
 
 const BLOCK = 64;
 
-/** Finds what lies within a stretch of time without looking at the rest. Things are in order of their beginning. */
+/** An index that finds the items which overlap a time range, without scanning all. Items must be sorted by their start. */
 class IntervalIndex<T> {
   readonly #items: readonly T[];
   readonly #from: Float64Array;
   readonly #to: Float64Array;
-  /** Latest end within each block of items. */
+  /** The latest end within each block of items. */
   readonly #latest: Float64Array;
 
   constructor(items: readonly T[], from: (item: T) => number, to: (item: T) => number) {
@@ -24,7 +24,7 @@ class IntervalIndex<T> {
     }
   }
 
-  /** Stops with null where more than `most` are found. */
+  /** Returns the items that overlap the range, or null if there are more than `most`. */
   within(fromMs: number, toMs: number, most = Infinity): T[] | null {
     const found: T[] = [];
     for (let block = 0; block < this.#latest.length; block++) {
@@ -42,24 +42,24 @@ class IntervalIndex<T> {
   }
 }
 
-/** Fault bands with the row in which their label stands. */
+/** A fault's time range, and the row of its label. */
 export interface FaultRow {
   readonly fault: FaultSpan;
   readonly row: number;
   readonly fromMs: number;
   readonly toMs: number;
-  /** Whether there is room for its words: others may lie in the same row. */
+  /** Whether the label is drawn. It is not if the fault has to share its row with an overlapping one. */
   readonly isLabelled: boolean;
 }
 
-/** Everything on the timeline, by time. */
+/** Indexes the messages, operations and faults of a run by time. */
 export class Visible {
   readonly messages: IntervalIndex<Message>;
-  /** By client. */
+  /** The operations of each client. */
   readonly operations: readonly IntervalIndex<Operation>[];
   readonly faults: readonly FaultRow[];
   readonly faultRows: number;
-  /** Times of sending in order, by server and class of message; the last class is "lost". */
+  /** The sorted send times, by server and message class. An extra last class has the lost messages. */
   readonly #sent: readonly (readonly Float64Array[])[];
 
   constructor(run: Run) {
@@ -94,13 +94,15 @@ export class Visible {
     return this.faults.filter((fault) => fault.toMs >= fromMs && fault.fromMs <= toMs);
   }
 
-  /** How many messages of each class, and how many lost ones, `server` sent from `fromMs` to before `toMs`. */
+  /**
+   * Counts the messages that `server` sent from `fromMs` to before `toMs`. Returns a count per class, then that of lost ones.
+   */
   countSent(server: number, fromMs: number, toMs: number): number[] {
     return (this.#sent[server] ?? []).map((times) => lowerBound(times, toMs) - lowerBound(times, fromMs));
   }
 }
 
-/** Labels that would lie on one another take rows of their own; at most four, the rest shares the last. */
+/** Overlapping faults get separate rows for their labels, up to this many. Further faults share the last row. */
 const MOST_ROWS = 4;
 
 function placeFaults(run: Run): FaultRow[] {

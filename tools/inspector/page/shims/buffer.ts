@@ -16,7 +16,7 @@ export class Buffer extends Uint8Array<ArrayBuffer> {
     return new TextEncoder().encode(text).length;
   }
 
-  /** A view, as in Node, where it is made from a buffer; its text's own bytes otherwise. */
+  /** As in Node, returns a view of an ArrayBuffer, and a copy of anything else. */
   static override from(source: unknown, offset?: unknown, length?: unknown): Buffer {
     if (source instanceof ArrayBuffer) return new Buffer(source, offset as number, length as number);
     if (offset === "latin1") return Buffer.from(Array.from(source as string, (unit) => unit.charCodeAt(0)));

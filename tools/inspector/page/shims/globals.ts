@@ -1,6 +1,6 @@
 type Task = () => void;
 
-/** Tasks that run when no promise has anything left to do: a message to oneself arrives only then. */
+/** A macrotask queue. Each task is triggered by a MessageChannel message, which arrives only after all microtasks have run. */
 class TaskQueue {
   readonly #tasks: Task[] = [];
   readonly #channel = new MessageChannel();
@@ -18,9 +18,9 @@ class TaskQueue {
 
 const { add } = new TaskQueue();
 
-/** What the simulation takes from Node's globals. Both come after all promises, and in the order in which they were asked for. */
+/** Replacements for the Node globals that the simulation uses. Both run their tasks in order, after all microtasks. */
 export const setImmediate = add;
 export const process = { nextTick: add };
 
-/** Simulated sockets extend it. The page runs no whole nodes, so it makes none. */
+/** A base class for simulated sockets. It can be empty, because the page runs no whole nodes and so creates no sockets. */
 export class EventEmitter {}

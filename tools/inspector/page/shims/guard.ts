@@ -1,4 +1,4 @@
-/** In the page nothing but the simulation's own code runs within it, and the tests under Node have watched that code. */
+/** The page needs no determinism guard. It simulates only kvraft's own code, which the tests run under the guard in Node. */
 export function installGuard(): void {}
 export function uninstallGuard(): void {}
 export function keepGuard(): void {}

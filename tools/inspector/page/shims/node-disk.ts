@@ -1,4 +1,4 @@
-/** A page has no disk; the servers of a simulation have simulated ones. */
+/** A browser has no disk. Simulated servers use simulated disks, so they never call this. */
 export function nodeDisk(): never {
   throw new Error("a page has no disk");
 }

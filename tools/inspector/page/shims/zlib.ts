@@ -4,7 +4,7 @@ const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
   return value;
 });
 
-/** As node:zlib has it. */
+/** Computes the same checksum as `crc32` of node:zlib. */
 export function crc32(data: Uint8Array, start = 0): number {
   let crc = ~start;
   for (const byte of data) crc = (crc >>> 8) ^ (TABLE[(crc ^ byte) & 0xff] as number);

@@ -2,23 +2,26 @@ import { ENGINE_NAMES, type EngineName, type Intervention } from "../../../sweep
 import type { Lesson } from "../../lesson.js";
 import { FIRST_SOURCE, type Source } from "./source.js";
 
-/** A scene as an address has it: all that is needed to see the same. */
+/** The state that a URL encodes, which is enough to reproduce a moment of the visualizer. */
 export interface Scene {
   readonly source: Source;
   readonly interventions: readonly Intervention[];
-  /** Null: wherever it begins to be interesting. */
+  /** The simulated time to show. If it is null, the visualizer chooses where to start. */
   readonly ms: number | null;
 }
 
 export type Lessons = Readonly<Record<string, Lesson>>;
 
-/** Texts for an address: of JSON it would have to write every second letter as three. */
+/** Encodes a value for a URL as base64 JSON. Plain JSON would be much longer, because its punctuation needs escapes. */
 const pack = (value: unknown): string =>
   btoa(String.fromCodePoint(...new TextEncoder().encode(JSON.stringify(value)))).replace(/=+$/, "");
 const unpack = (text: string): unknown =>
   JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(text), (letter) => letter.codePointAt(0) ?? 0)));
 
-/** `#engine=raft&servers=5&seed=1&ms=3200&do=...`; empty where the source is in no address. */
+/**
+ * Returns a URL fragment such as `#engine=raft&servers=5&seed=1&ms=3200&do=...`, or "" for a recorded plan, which no URL can
+ * name.
+ */
 export function addressOf({ interventions, ms, source }: Scene): string {
   if (source.type === "plan") return "";
   const { type, ...scenario } = source;
@@ -32,7 +35,7 @@ export function addressOf({ interventions, ms, source }: Scene): string {
   return `#${parts}`;
 }
 
-/** Reads an address; what it leaves out is as it is at first. @throws Error where it makes no sense */
+/** Parses a URL fragment. Missing fields get their defaults. @throws Error if the fragment is invalid */
 export function readAddress(hash: string, lessons: Lessons): Scene {
   const parts = new URLSearchParams(hash.replace(/^#/, ""));
   const number = (name: string, otherwise: number): number => {

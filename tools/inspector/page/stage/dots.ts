@@ -6,17 +6,17 @@ import type { Places } from "./places.js";
 import { pressable, set, svg } from "./svg.js";
 import type { Moment } from "./recording.js";
 
-/** A lost message comes half of the way, in the time that others take for it. */
+/** A lost message travels half of its path, and takes this much longer than its recorded time to do so. */
 const LOST_AFTER_MS = 20;
 /** How long a lost message's cross stays visible, in real time. */
 const CROSS_MS = 700;
-/** At high speeds there would be too many of them. */
+/** The limit on that time in simulated milliseconds. Without it, crosses would pile up at high speeds. */
 const MOST_CROSS_MS = 150;
 
-/** So near to a server there are too many messages to read what they say. */
+/** Within this fraction of its path from either end, a message's label is hidden, because labels overlap there. */
 const CROWDED = 0.17;
 
-/** The messages in flight. */
+/** Draws the messages in flight as moving dots. */
 export class Dots {
   readonly group = svg("g", { class: "dots" });
   readonly #press: (message: Message, at: Element) => void;

@@ -12,10 +12,10 @@ interface GroupFigure {
   readonly detail: SVGTextElement;
 }
 
-/** The characters that fit above a group on a phone. */
+/** The number of characters that fit above a shard group on a phone. */
 const MOST_CHARACTERS = 16;
 
-/** Draws a server as the shard map or as a group, with the shard's state and the keys that it holds. */
+/** Draws a server as the shard map or as a shard group, with the shard's state and the keys that it holds. */
 export function showGroup(figure: GroupFigure, server: number, { isUp, shard, store }: ServerState, run: Run): void {
   const isMap = server === MAP_SERVER;
   const kind = !isUp ? "down" : isMap ? "map" : (shard?.state ?? "empty");
@@ -32,7 +32,7 @@ export function showGroup(figure: GroupFigure, server: number, { isUp, shard, st
   write(figure.detail, detail.length > MOST_CHARACTERS ? `${detail.slice(0, MOST_CHARACTERS - 1)}…` : detail);
 }
 
-/** Tells what a change of the shard on a server means. Returns null if the shard has not changed. */
+/** Describes a change of the shard's state on a server. Returns null if the shard has not changed. */
 export function shardSentence(server: number, shard: ShardFigures | undefined): string | null {
   if (shard === undefined) return null;
   const sentences: Readonly<Record<string, string>> = {

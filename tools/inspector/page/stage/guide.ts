@@ -3,14 +3,14 @@ import { button, byId, el, fill } from "../dom.js";
 import type { Stop } from "./player.js";
 import type { Recording } from "./recording.js";
 
-/** Leads through a lesson: the picture stops at each of its moments, and the panel explains, asks and answers. */
+/** Runs a lesson in the visualizer. Playback pauses at each stop, and a panel shows its caption, question and answer. */
 export class Guide {
   readonly #box = byId("stage-lesson");
   readonly #lesson: Lesson;
   readonly #stops: readonly Stop[];
   readonly #play: () => void;
   readonly #close: () => void;
-  /** The step that is shown, or comes next while the picture moves. */
+  /** The index of the step that is shown or, during playback, of the next one. */
   #step = 0;
   #isThere = false;
   #isAnswered = false;
@@ -24,7 +24,7 @@ export class Guide {
     this.#draw();
   }
 
-  /** It waits for an answer, and not for the picture. */
+  /** Whether playback is at a stop, and the lesson is waiting for the user. */
   get isThere(): boolean {
     return this.#isThere;
   }
@@ -33,7 +33,7 @@ export class Guide {
     return this.#isThere ? (this.#stops[this.#step + 1] ?? null) : (this.#stops[this.#step] ?? null);
   }
 
-  /** The picture has come to the next stop. */
+  /** Called when playback has reached the next stop. */
   arrive(): void {
     if (this.#isThere) this.#step++;
     this.#isThere = true;
@@ -44,7 +44,7 @@ export class Guide {
     this.#box.querySelector<HTMLElement>("button.next")?.focus({ preventScroll: true });
   }
 
-  /** Somebody has moved the picture by hand: the panel follows. */
+  /** Updates the panel after the user has moved to another time. */
   follow(ms: number): void {
     const passed = this.#stops.filter((stop) => stop.ms <= ms + 1e-6).length;
     const isThere = this.#stops.some((stop) => Math.abs(stop.ms - ms) < 1e-6);

@@ -2,7 +2,7 @@ import { MESSAGE_KINDS } from "../../../../sim/internal.js";
 import type { Message, Run } from "../run.js";
 import { classOf, entriesOf, fieldOf, type MessageClass } from "../format.js";
 
-/** What the service itself writes into the log. */
+/** The labels of the service's internal log entries, by the start of their text. */
 const OWN_ENTRIES: readonly (readonly [begin: string, label: string])[] = [
   ["open", "join"],
   ["end", "leave"],
@@ -28,7 +28,7 @@ const SHARD_CALLS: readonly (readonly [pattern: RegExp, label: string])[] = [
 
 const shardLabel = (text: string): string | undefined => SHARD_CALLS.find(([pattern]) => pattern.test(text))?.[1];
 
-/** An entry of the log in a few letters: "x=4". `isOwn`: it is the service's, and changes nothing that clients see. */
+/** Returns a short label for a log entry, such as "x=4". `isOwn` marks an internal entry, which clients cannot see. */
 export function entryLabel(text: string): { readonly label: string; readonly isOwn: boolean } {
   const ofShards = shardLabel(text);
   if (ofShards !== undefined) return { label: ofShards, isOwn: true };
@@ -42,7 +42,7 @@ export function entryLabel(text: string): { readonly label: string; readonly isO
   return { label, isOwn: true };
 }
 
-/** A message in a word or two, which travels with it. Heartbeats say nothing. */
+/** Returns the short label that is drawn beside a moving message. Heartbeats have none. */
 export function messageLabel(run: Run, message: Message): string {
   const kind = MESSAGE_KINDS[message.kind] ?? "other";
   const name = classOf(run, message);
@@ -73,7 +73,7 @@ export function messageLabel(run: Run, message: Message): string {
   return kind.startsWith("Ask") && found !== undefined ? found : "done";
 }
 
-/** The shape of each kind of message, around 0 0. */
+/** The SVG path for each class of message, centred on the origin. */
 export const SHAPES: Readonly<Record<MessageClass, string>> = {
   vote: "M0 -10L10 0L0 10L-10 0Z",
   append: "M-8 -8H8V8H-8Z",

@@ -5,7 +5,7 @@ import { svg } from "./svg.js";
 
 const SIGN = { viewBox: "-13 -13 26 26", width: 20, height: 20, "aria-hidden": "true" };
 
-/** Names the dots. */
+/** Renders the legend of the message shapes. */
 export function showLegend(box: HTMLElement): void {
   const shape = (name: string, d: string): SVGElement =>
     svg("g", { class: `dot ${name}` }, svg("path", { class: "shape", d }));

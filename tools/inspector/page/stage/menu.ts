@@ -6,20 +6,20 @@ import { standingOf } from "../state.js";
 import type { Target } from "./picture.js";
 import type { Moment } from "./recording.js";
 
-/** One line of a menu: what it says and does. */
+/** A menu item, with its label and its actions. */
 interface Choice {
   readonly text: string;
   readonly actions: readonly Action[];
 }
 
-/** Carries out what a person has chosen; `message`: for whom the action is meant. */
+/** Carries out the user's choice. `message` is the message that the actions apply to, if any. */
 export type Choose = (actions: readonly Action[], message: Message | null) => void;
 
 const SLOW_MS = 120;
 const LATE_MS = 150;
 const ROOM = 12;
 
-/** The menu that opens beside whatever was pressed. Escape and a click elsewhere close it. */
+/** The context menu of a server, link or message. Escape or a click elsewhere closes it. */
 export class Menu {
   readonly #box = byId("stage-menu");
   readonly #choose: Choose;
@@ -80,7 +80,7 @@ function contentOf(target: Target, moment: Moment): [title: string, choices: rea
   }
 }
 
-/** All ways between a server and the others. */
+/** Returns the links between a server and all others, in both directions. */
 function linksAt(server: number, servers: number): Link[] {
   const others = Array.from({ length: servers }, (_, other) => other).filter((other) => other !== server);
   return others.flatMap((other): Link[] => [
@@ -106,7 +106,7 @@ function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
     isUp
       ? { text: "Crash", actions: [{ type: "crash", server, power: false }] }
       : { text: "Start again", actions: [{ type: "restart", server }] },
-    // The groups of a sharded store send no messages to each other.
+    // Shard groups send no messages to each other, so cutting one off would have no effect.
     ...(plan.sharding === undefined ? [isolation] : []),
     watch.isSlow(server, ms)
       ? { text: "Usual speed", actions: slow(0) }

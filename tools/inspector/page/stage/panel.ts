@@ -11,7 +11,7 @@ import { termSign, termText } from "./terms.js";
 const NAME_WIDTH = 46;
 const CELL_WIDTH = 54;
 
-/** Few servers get more room. */
+/** The row height in pixels, by the number of servers. Small clusters get taller rows. */
 const ROW_HEIGHTS: Readonly<Record<number, number>> = { 1: 56, 2: 56, 3: 56, 4: 50, 5: 48 };
 
 /** The logs and the stores of all servers, beside the picture. */
@@ -33,7 +33,7 @@ export class Panel {
     const endingAt = (last: number): number[] =>
       Array.from({ length: columns }, (_, i) => Math.max(last - columns, 0) + 1 + i);
     const indices = endingAt(Math.max(...servers.map(({ lastIndex }) => lastIndex)));
-    // Each group of a sharded store has a log of its own, so equal indices mean nothing.
+    // Each shard group has its own log, so equal indexes in different rows are unrelated.
     const isOneLog = take.plan.sharding === undefined;
     this.#logs.style.setProperty("--row", `${ROW_HEIGHTS[servers.length] ?? 40}px`);
     this.#logs.classList.toggle("many", servers.length > 3);
@@ -51,7 +51,7 @@ export class Panel {
 
   #showStores(run: Run, servers: readonly ServerState[], { sharding }: StagePlan): void {
     const names = new Map<string, number>();
-    // The picture shows what the shard map says; its own keys would hide those of the clients.
+    // Leave out the shard map's keys, which would crowd out those of the clients. The picture already shows the map.
     const holders = servers.filter((_, server) => sharding === undefined || server !== MAP_SERVER);
     for (const { store } of holders) for (const key of store.keys()) names.set(run.text(key), key);
     const keys = [...names].sort(([a], [b]) => (a < b ? -1 : 1)).slice(-4);

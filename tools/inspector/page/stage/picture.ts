@@ -11,7 +11,7 @@ import { pressable, set, svg, write } from "./svg.js";
 import type { Moment, Recording } from "./recording.js";
 import { termSign, termText } from "./terms.js";
 
-/** What a person points at. */
+/** An item of the picture that the user can click. */
 export type Target =
   | { readonly type: "server"; readonly server: number }
   | { readonly type: "link"; readonly link: readonly [number, number] }
@@ -35,7 +35,7 @@ interface ServerFigure {
   readonly name: SVGTextElement;
   readonly term: SVGTextElement;
   readonly role: SVGTextElement;
-  /** A second line, which only the groups of a sharded store have. */
+  /** A second line of text, which only shard groups have. */
   readonly detail: SVGTextElement;
 }
 
@@ -50,7 +50,7 @@ interface ClientFigure {
   readonly group: SVGGElement;
 }
 
-/** The ring of servers with all that moves between them. */
+/** Draws the servers, their links, the clients and the messages in flight. */
 export class Picture {
   readonly #svg = byId("picture");
   readonly #press: (target: Target, at: Element) => void;
@@ -102,7 +102,7 @@ export class Picture {
     );
     this.#servers = places.servers.map((_, server) => this.#makeServer(server, plan.sharding !== undefined));
     this.#clients = [...places.clients.keys()].map((client) => this.#makeClient(client, clientName(plan, client)));
-    // Groups have no links to each other, so the picture shows the routes of the clients instead.
+    // Shard groups have no links to each other, so the picture shows the routes of the clients instead.
     const routes = (plan.sharding === undefined ? [] : [...places.clients.values()]).flatMap((from) =>
       places.servers.map((to) => svg("line", { class: "route", x1: from.x, y1: from.y, x2: to.x, y2: to.y })),
     );
@@ -131,7 +131,7 @@ export class Picture {
     const term = svg("text", { class: "term", y: radius * 0.45, style: fontSize(Math.max(12, radius * 0.36)) });
     const role = svg("text", { class: "role", y: isGroup ? -radius - 34 : radius + 30 });
     const detail = svg("text", { class: "detail", y: -radius - 15 });
-    // The two lines above a group must fit into its column.
+    // The two lines above a shard group must fit into its column.
     const size = Math.max(12, Math.min(17, this.#places.width / servers.length / 9.5));
     if (isGroup) for (const line of [role, detail]) set(line, { style: fontSize(size) });
     const group = svg(
@@ -163,10 +163,10 @@ export class Picture {
     });
     const { isNarrow, radius } = this.#places;
     const text = termText(take.plan, term);
-    // Ballots would be too wide to be read from afar.
+    // A ballot's full label would need too small a font, so it is abbreviated.
     const time = isNarrow || text.length > "term 99".length ? termSign(take.plan, term) : text;
     write(figure.term, time);
-    // It must fit into the circle.
+    // Shrink the label until it fits into the circle.
     set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / time.length)) });
     write(figure.role, label);
     const timeout =
@@ -193,7 +193,7 @@ export class Picture {
       svg("line", { class: "hit", ...line }),
       svg("line", { class: "wire", ...line }),
       svg("path", { class: "gap", d: "M-5 -13V13M5 -13V13", transform: `${middle} rotate(${along}) scale(${scale})` }),
-      // They point to the side that hears nothing.
+      // On a link that is cut one way, an arrow points to the server that receives nothing.
       svg("path", {
         class: "arrow there",
         d: "M18 -9L32 0L18 9",

@@ -5,15 +5,15 @@ export interface Point {
 
 const CLIENT_WIDTH = 112;
 const CLIENT_HEIGHT = 58;
-/** Below each server stands its role, above a leader its crown. */
+/** The height that is reserved for the role below a server, and for the crown above a leader. */
 const LABEL_HEIGHT = 34;
 const GAP = 16;
-/** Two lines above each group tell its state. */
+/** The height that is reserved for the two lines of state above a shard group. */
 const CAPTION_HEIGHT = 50;
-/** In a taller picture, the groups and the clients do not move further apart. */
+/** The rows of shard groups and clients span at most this height, however tall the picture is. */
 const TALLEST_ROWS = 520;
 
-/** Points on a circle, the first at the top, moved and stretched so that they reach from -1 to 1 both ways. */
+/** Returns evenly spaced points on a circle, the first at the top. Both coordinates are scaled to span -1 to 1. */
 function ringOf(count: number): Point[] {
   if (count === 1) return [{ x: 0, y: 0 }];
   const angles = Array.from({ length: count }, (_, i) => (2 * Math.PI * i) / count - Math.PI / 2);
@@ -28,19 +28,19 @@ function ringOf(count: number): Point[] {
 }
 
 /**
- * The positions in a picture of this size. Servers stand in a ring, with the clients at the left, or below if it is narrow.
- * The groups of a sharded store stand in a row above the clients, because they only talk to clients.
+ * The layout of a picture of a given size. Servers form a ring, with the clients at the left, or below if the picture is
+ * narrow. Shard groups form a row above the clients instead, because they only talk to clients.
  */
 export class Places {
   readonly width: number;
   readonly height: number;
-  /** Of a server. */
+  /** The radius of a server's circle. */
   readonly radius: number;
   readonly servers: readonly Point[];
-  /** The clients that are shown, by their numbers. */
+  /** The positions of the clients that are shown, by client number. */
   readonly clients: ReadonlyMap<number, Point>;
   readonly isNarrow: boolean;
-  /** How large signs are beside those of a large picture. */
+  /** The scale of symbols, relative to their size in a wide picture. */
   readonly scale: number;
 
   constructor(width: number, height: number, servers: number, shownClients: readonly number[], isRow = false) {
@@ -70,7 +70,7 @@ export class Places {
     const rx = roomX / 2 - edge - GAP;
     const ry = roomY / 2 - edge - (this.isNarrow ? LABEL_HEIGHT / 2 : LABEL_HEIGHT);
     const ring = ringOf(servers);
-    // Wider than high, but no more than looks like a ring.
+    // The ring may be wider than it is high, but only so much that it still looks like a ring.
     const a = Math.min(rx, ry * (this.isNarrow ? 2.4 : 1.35));
     const b = Math.min(ry, rx * 1.2);
     this.servers = ring.map(({ x, y }) => ({ x: left + roomX / 2 + a * x, y: roomY / 2 + b * y }));
@@ -81,12 +81,15 @@ export class Places {
     this.clients = new Map(shownClients.map((client, i) => [client, slot(i)]));
   }
 
-  /** Of an actor as records number them: clients are negative. */
+  /** Returns the position of an actor. As in records, clients have negative numbers. */
   of(actor: number): Point {
     return (actor >= 0 ? this.servers[actor] : this.clients.get(-1 - actor)) ?? { x: -99, y: -99 };
   }
 
-  /** A point of the way from one to another: `part` 0 at the edge of the first. Those who come the other way pass beside it. */
+  /**
+   * Returns the point at the fraction `part` of the path between the edges of two actors. The path is offset to one side, so
+   * that messages in opposite directions do not overlap.
+   */
   between(from: number, to: number, part: number): Point {
     const a = this.of(from);
     const b = this.of(to);

@@ -2,15 +2,15 @@ import type { Action, Intervention } from "../../../sweep/index.js";
 import { planOf, type Source } from "./source.js";
 import { Recording } from "./recording.js";
 
-/** The first recording of an endless simulation is short, so that the picture is there at once. */
+/** The length of an endless simulation's first recording. It is short, so that the picture appears at once. */
 const FIRST_MS = 20_000;
-/** The recording is extended when this little of it is left, or the corresponding viewing time at the current speed. */
+/** The recording is extended when less is left than this simulated time plus `LEFT_SECONDS` of playback. */
 const LEFT_MS = 5000;
 const LEFT_SECONDS = 10;
 
 /**
- * The simulation on the stage: a source, what people have done to it, and the recording of both. Whatever changes, the whole is
- * run again from its beginning, which takes less than a second and is the same up to the change.
+ * The simulation in the visualizer: its source, the user's interventions, and the recording of both. After any change the
+ * whole simulation runs again from its start. That takes less than a second, and gives the same events up to the change.
  */
 export class PlaySession {
   source: Source;
@@ -20,7 +20,7 @@ export class PlaySession {
   readonly #onTake: (take: Recording) => void;
   readonly #earlier: (readonly Intervention[])[] = [];
   #lengthMs = FIRST_MS;
-  /** Counts the recordings: only the last one that was asked for is shown. */
+  /** The number of recordings that were requested. Only the latest one is shown. */
   #asked = 0;
   #isExtending = false;
 
@@ -38,7 +38,7 @@ export class PlaySession {
     await this.#record(interventions);
   }
 
-  /** Does this right after an event. Whatever people had done later has not happened then. */
+  /** Applies actions right after an event, and discards the user's later interventions. */
   async act(event: number, actions: readonly Action[]): Promise<void> {
     const seq = this.take?.loaded.run.seq[event] ?? 0;
     const before = this.interventions.filter((each) => each.seq <= seq);
@@ -50,7 +50,7 @@ export class PlaySession {
     const seqs = this.take?.loaded.run.seq;
     const now = seqs?.[event] ?? 0;
     const seq = seqs?.[sent] ?? 0;
-    // That the network drops or doubles a message counts as an event: what was done since comes one later.
+    // Dropping or duplicating a message adds an event, so the sequence numbers of later interventions rise by one.
     const shift = action.type === "delay" ? 0 : 1;
     const before = this.interventions
       .filter((each) => each.seq <= now && each.seq !== seq)

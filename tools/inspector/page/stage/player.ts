@@ -2,7 +2,7 @@ import type { Recording } from "./recording.js";
 
 export const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
 const FIRST_SPEED = 2;
-/** A tab that was in the background does not jump ahead. */
+/** The most real time that one frame may advance, so that a tab returning from the background does not jump ahead. */
 const LONGEST_FRAME_MS = 100;
 /** With reduced motion, the player shows one event after another, each for this long. */
 const STILL_MS = 2500;
@@ -12,23 +12,23 @@ export function speedText(speed: number): string {
   return speed < 1 ? `${Math.round(1 / speed)}× slower` : `${speed}× faster`;
 }
 
-/** A place at which the picture stops by itself. */
+/** A point at which playback pauses automatically. */
 export interface Stop {
   readonly ms: number;
   readonly event: number;
 }
 
-/** Moves through a recording: plays it, steps, and jumps. */
+/** Controls the position in a recording: it plays, steps and jumps. */
 export class Player {
   ms = 0;
-  /** Where it was stopped at one event among several of the same moment. */
+  /** The exact event at which the player stopped, since several events can share one time. If null, `ms` decides. */
   #event: number | null = null;
   isPlaying = false;
   #speed = FIRST_SPEED;
   #last = 0;
   #stillMs = 0;
   readonly #stillness = matchMedia("(prefers-reduced-motion: reduce)");
-  /** The next place to stop at; null: none. */
+  /** Returns the next stop, or null if there is none. */
   nextStop: () => Stop | null = () => null;
   onStop: () => void = () => {};
 
@@ -49,7 +49,7 @@ export class Player {
     this.#event = event;
   }
 
-  /** The recording has changed: its events have other places. */
+  /** Call this when the recording changes, because the stored event index is then invalid. */
   forgetEvent(): void {
     this.#event = null;
   }
@@ -58,7 +58,7 @@ export class Player {
     this.#speed = Math.max(0, Math.min(SPEEDS.length - 1, this.#speed + by));
   }
 
-  /** To the next thing that deserves a sentence, or back to the one before. False where there is none. */
+  /** Moves to the next or previous narrated event. Returns false if there is none. */
   step(take: Recording, direction: 1 | -1): boolean {
     const now = this.eventIn(take);
     const { story } = take;
@@ -68,7 +68,7 @@ export class Player {
     return true;
   }
 
-  /** Moves on by a frame. */
+  /** Advances playback by one animation frame. */
   frame(take: Recording, nowMs: number): void {
     const sinceMs = Math.min(LONGEST_FRAME_MS, nowMs - this.#last);
     this.#last = nowMs;

@@ -9,7 +9,7 @@ import { Watch } from "./watch.js";
 
 /** The simulation yields to the page for rendering at this interval of virtual time. */
 const BREATH_MS = 1500;
-/** The checker gives up on a question that is as hard as this; no history of people at a page is. */
+/** The checker's search budget. The histories that the visualizer produces stay below it. */
 const MOST_NODES = 200_000;
 
 export interface Verdict {
@@ -22,19 +22,19 @@ export interface Verdict {
 export interface Moment {
   readonly take: Recording;
   readonly ms: number;
-  /** The last that has happened. */
+  /** The last event that has happened. */
   readonly event: number;
-  /** Simulated milliseconds for each of the person's. */
+  /** The ratio of simulated time to real time. */
   readonly speed: number;
 }
 
-/** One recording of a plan, with all that the stage shows of it. */
+/** One recorded run of a plan, with the data that the visualizer derives from it. */
 export class Recording {
   readonly plan: StagePlan;
   readonly loaded: Loaded;
   readonly watch: Watch;
   readonly outcome: Outcome;
-  /** What is worth a sentence, in order of time. */
+  /** The narrated events, in order of time. */
   readonly story: readonly StoryEvent[];
   /** The longest time that a message was in flight. */
   readonly longestMs: number;
@@ -74,7 +74,7 @@ export class Recording {
     return new Recording(plan, load(record), watch, outcome, history);
   }
 
-  /** What the checker says of everything that clients have seen by now. */
+  /** Returns the checker's verdict on the history up to `ms`. */
   verdictAt(ms: number): Verdict {
     const { violation } = this.outcome;
     if (violation !== null && violation.atMs <= ms) {

@@ -4,17 +4,17 @@ import { type EngineName, type Intervention, type Operation, type Plan } from ".
 import { planOfLesson, type Lesson } from "../../lesson.js";
 import { checkStagePlan, type StagePlan } from "../../sharded-plan.js";
 
-/** A simulation that goes on for as long as people watch it. */
+/** A simulation without an end, whose recording is extended as the user watches. */
 export interface Endless {
   readonly type: "endless";
   readonly engine: EngineName;
   readonly servers: number;
   readonly seed: number;
-  /** This many servers begin the cluster, and the others can be added. Without it, the members are fixed. */
+  /** This many servers found the cluster, and the others can be added. If it is absent, the members are fixed. */
   readonly members?: number | undefined;
 }
 
-/** What the stage shows: a simulation of its own, a lesson, or the plan of a run that was recorded elsewhere. */
+/** The input of the visualizer: an endless simulation, a lesson, or the plan of a run that was recorded elsewhere. */
 export type Source =
   | Endless
   | { readonly type: "lesson"; readonly name: string; readonly lesson: Lesson }
@@ -27,12 +27,13 @@ export const SIZES: readonly string[] = ["3", "5", "7", "3 of 5"];
 const CLIENTS = 2;
 const KEYS = ["x", "y"] as const;
 const PAUSE_MS = [500, 1500] as const;
-/** Longer than anybody watches. */
+/** A time that is longer than any viewing. */
 const NEVER_MS = 1e8;
 
 /**
- * The protocol as the papers have it. Timeouts are short relative to the network latency, so that an election fits into a few
- * seconds when a message can be read. Pre-vote is on only if the members can change, so that a removed server deposes no leader.
+ * The protocols as the papers describe them. Timeouts are short relative to the network latency, so that an election takes
+ * only seconds even when playback is slow enough to read the messages. Pre-vote is on only if the members can change, because
+ * a removed server would otherwise depose the leader.
  */
 const SETTINGS: Plan["raft"] = {
   heartbeatMs: 200,
@@ -53,7 +54,7 @@ export function planOf(source: Source, forMs: number, interventions: readonly In
   return checkStagePlan({ ...plan, clients: withPerson(plan.clients), interventions });
 }
 
-/** The last client belongs to the person who watches: it does only what it is told. */
+/** Makes sure that the last client has no operations of its own. That client sends the user's requests. */
 function withPerson(clients: Plan["clients"]): Plan["clients"] {
   return clients.at(-1)?.operations.length === 0 ? clients : [...clients, { operations: [] }];
 }
@@ -81,7 +82,7 @@ function endlessPlan({ engine, members, seed, servers }: Endless, chaosMs: numbe
   };
 }
 
-/** Writes count up, so that everybody sees at once which is newer. */
+/** Generates a client's operations. The written values count up, so that the user can see which is newer. */
 function operationsOf(seed: number, client: number, forMs: number): Operation[] {
   const random = forkRandom(new SeededRandom(seed), `client ${client}`);
   const defaults = { timeoutMs: 0, byAbort: false, pipelined: false };

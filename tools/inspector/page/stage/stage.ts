@@ -16,13 +16,13 @@ import { PlaySession } from "./play-session.js";
 import { FIRST_SOURCE, SIZES, type Endless, type Source } from "./source.js";
 import type { Moment, Recording } from "./recording.js";
 
-/** A view that opens automatically starts this long before the event. */
+/** An endless simulation opens this long before its first election. */
 const BEFORE_MS = 150;
 /** Minimum time for which a sentence is shown, unless the user steps. */
 const READING_MS = 900;
 const ADDRESS_MS = 250;
 
-/** The live picture: a simulation that people watch, stop, and change. */
+/** The visualizer: a simulation that the user can watch, pause and change. */
 export class Stage {
   readonly #root = byId("stage");
   readonly #lessons: Lessons;
@@ -41,7 +41,7 @@ export class Stage {
   #address = "";
   #addressTimer = 0;
 
-  /** `toTimeline` shows the same moment in the other view. */
+  /** `toTimeline` is called to show the same moment in the timeline view. */
   constructor(lessons: Lessons, toTimeline: (take: Recording, event: number) => void) {
     this.#lessons = lessons;
     this.#show = new PlaySession(FIRST_SOURCE, () => {
@@ -93,12 +93,12 @@ export class Stage {
     this.#player.goTo(ms ?? (source.type === "endless" ? first - BEFORE_MS : 0));
     if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, take);
     this.#showSource(source);
-    // A link to a moment shows that moment, and a lesson may begin with a question.
+    // Stay paused if the link names a moment, or if the lesson begins with a stop.
     if (ms === null && this.#guide?.isThere !== true) this.#play();
     this.#changed();
   }
 
-  /** Shows an event of a run: its own, which goes on from there, or any other that has a plan. */
+  /** Shows an event of a run. If that is not the current recording, the run's plan is simulated first. */
   async showEvent(loaded: Loaded, plan: Plan, event: number): Promise<void> {
     const ms = loaded.run.timeAt(event);
     if (loaded !== this.#show.take?.loaded) {
@@ -148,7 +148,7 @@ export class Stage {
     try {
       if (message === null) await this.#show.act(moment.event, actions);
       else await this.#show.divert(moment.event, message.sent, actions[0] as Action);
-      // It is no longer the run that the lesson explains.
+      // The lesson's captions no longer match the changed run.
       this.#leaveLesson();
       this.#play();
     } catch (error) {
@@ -294,7 +294,7 @@ export class Stage {
     this.#moved();
   }
 
-  /** Somebody went to another moment. */
+  /** Called after the user has jumped to another moment. */
   #moved(): void {
     this.#pause();
     this.#guide?.follow(this.#player.ms);
@@ -354,7 +354,9 @@ export class Stage {
     if (verdict.textContent !== text) verdict.textContent = text;
   }
 
-  /** The sentence of the moment. Too many in a second could not be read: then only elections and faults have one. */
+  /**
+   * Shows the narration for a moment. At high speeds only elections and faults are narrated, so that the text stays readable.
+   */
   #tell({ event, speed, take }: Moment, nowMs: number): void {
     const isFast = this.#player.isPlaying && speed >= 0.25;
     const told = take.story.findLast((each) => each.event <= event && (!isFast || each.isBig));

@@ -10,7 +10,7 @@ export interface StoryEvent {
   readonly event: number;
   readonly ms: number;
   readonly text: string;
-  /** About who leads, and what fails: told even where there is no time for all the rest. */
+  /** Whether the event concerns leadership or a fault. Such events are narrated even at high speeds. */
   readonly isBig: boolean;
 }
 
@@ -19,7 +19,7 @@ const SMALL: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return])
 const CANDIDATE = 2;
 const LEADER = 3;
 
-/** What a server was when the story last came by. */
+/** A server's state as of the last event that the narrator has processed. */
 interface Known {
   role: number;
   term: number;
@@ -35,7 +35,7 @@ export function clientName(plan: StagePlan, client: number): string {
   return client === plan.clients.length - 1 ? "you" : `client ${client}`;
 }
 
-/** Tells a run in sentences. */
+/** Returns the narration of a run, with one sentence for each notable event. */
 export function storyOf(run: Run, plan: Plan): StoryEvent[] {
   return new Narrator(run, plan).tell();
 }
@@ -66,7 +66,7 @@ class Narrator {
       if (text === null) continue;
       const isBig = !SMALL.has(run.kind[event] as number) && !/^Entry|votes for/.test(text);
       const storyEvent = { event, ms: run.timeAt(event), text, isBig };
-      // Servers that start together are one thing.
+      // Merge equal sentences at the same time, as when all servers start together.
       const last = this.#story.at(-1);
       if (last?.text === text && last.ms === storyEvent.ms) this.#story.pop();
       this.#story.push(storyEvent);
@@ -89,7 +89,7 @@ class Narrator {
       case EventKind.resume:
         return `S${number} wakes up, and knows nothing of what it missed.`;
       case EventKind.step:
-        // The elections and commits of a group with one server would only distract from the shard.
+        // The elections and commits of a shard group with one server would only distract from the shard.
         if (this.#plan.sharding !== undefined) return shardSentence(number, run.step(event).h);
         return this.#step(number, run.step(event));
       case EventKind.snapshot:
@@ -117,7 +117,7 @@ class Narrator {
 
   #fault(text: string, begins: boolean): string | null {
     const sides = /^partition (.*)/.exec(text)?.[1]?.replaceAll(" | ", " and ");
-    // A crash, and what ends it, have sentences of their own.
+    // A crash and its restart are narrated by their own events.
     if (text.startsWith("crash")) return null;
     if (sides === undefined) return plainFault(text, begins);
     return begins
@@ -125,7 +125,7 @@ class Narrator {
       : "The network is whole again.";
   }
 
-  /** The next of the interventions: their notes come in the same order. */
+  /** Describes the next intervention. The record's notes are in the same order as the interventions. */
   #byHand(): string | null {
     const action = this.#actions.shift();
     switch (action?.type) {
@@ -141,7 +141,7 @@ class Narrator {
       case "slow":
         return `S${action.server} ${action.byMs > 0 ? "becomes slow: its messages take longer" : "has its usual speed again"}.`;
       default:
-        // Crashes, starts and operations have sentences of their own.
+        // Crashes, restarts and operations are narrated by their own events.
         return null;
     }
   }
@@ -183,7 +183,7 @@ class Narrator {
     return `Entry ${step.c} is committed: a majority has it on disk.`;
   }
 
-  /** A sentence where entries give way to others. */
+  /** Tracks the end of a server's log. Returns a sentence if the step overwrites entries, and otherwise null. */
   #log(known: Known, number: number, { e = [], f, s }: StepData): string | null {
     if (s !== undefined) known.lastIndex = Math.max(known.lastIndex, s);
     if (f === undefined) return null;
@@ -197,7 +197,7 @@ class Narrator {
     if (operation === null) return null;
     const { answer, argument, client, f, key, outcome } = operation;
     const number = -1 - client;
-    // One more reads every key in the end.
+    // Skip the extra client that reads every key at the end of the run.
     if (number >= this.#plan.clients.length) return null;
     const name = clientName(this.#plan, number);
     const [who, has, asks] = name === "you" ? ["You", "have", "ask"] : [sentence(name, ""), "has", "asks"];
@@ -232,7 +232,7 @@ function membersSentence(
   return added.length === 0 ? null : `S${number} adds ${added.join(" and ")} without a vote, to catch up first.`;
 }
 
-/** What lessons use beside crashes and partitions. */
+/** Describes a fault other than a crash or a partition. */
 function plainFault(text: string, begins: boolean): string | null {
   const cut = /^cut (.*)/.exec(text)?.[1];
   if (cut !== undefined) {
@@ -241,7 +241,7 @@ function plainFault(text: string, begins: boolean): string | null {
       ? `Messages from ${links.join(" and ")} are lost.`
       : `Messages from ${links.join(" and ")} arrive again.`;
   }
-  // The snapshot has a sentence of its own.
+  // A snapshot is narrated by its own event.
   if (text.startsWith("snapshot")) return null;
   return sentence(begins ? text : `${text} is over`);
 }

@@ -1,11 +1,11 @@
 import { byId } from "../dom.js";
 
-/** The page holds no address of anything, not even that of a namespace. */
+/** Returns the SVG namespace. It is read from an element, so that the page contains no URL at all. */
 const namespace = (): string => byId("picture").namespaceURI as string;
 
 type Attributes = Readonly<Record<string, string | number>>;
 
-/** A new element of a picture. */
+/** Creates an SVG element. */
 export function svg<K extends keyof SVGElementTagNameMap>(
   tag: K,
   attributes: Attributes = {},
@@ -17,7 +17,7 @@ export function svg<K extends keyof SVGElementTagNameMap>(
   return element;
 }
 
-/** Changes attributes, and leaves those alone that stay as they are: the browser would lay them out again. */
+/** Sets attributes. It skips unchanged ones, because setting them would still cause a new layout. */
 export function set(element: Element, attributes: Attributes): void {
   for (const [name, value] of Object.entries(attributes)) {
     const text = String(value);
@@ -29,11 +29,14 @@ export function write(element: Element, text: string): void {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** Makes an element of a picture something that can be pressed: by a click or Enter. The space bar plays, wherever one is. */
+/**
+ * Makes an SVG element act as a button for clicks and Enter. The space bar is not handled, because it always controls
+ * playback.
+ */
 export function pressable(element: SVGElement, press: () => void): void {
   set(element, { tabindex: 0, role: "button" });
   element.addEventListener("click", press);
-  // The focus is for those who came with the keyboard.
+  // A mouse click must not move the focus, which is only for keyboard users.
   element.addEventListener("mousedown", (event) => event.preventDefault());
   element.addEventListener("keydown", (event) => {
     if (event.key !== "Enter") return;

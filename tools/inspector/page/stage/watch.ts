@@ -1,13 +1,13 @@
 import type { CoreState, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
 import { lowerBound } from "../lower-bound.js";
 
-/** The election timeout of a server: when it was set, and when it ends. */
+/** A server's election timer: when it was set, and when it expires. */
 export interface Timeout {
   readonly fromMs: number;
   readonly toMs: number;
 }
 
-/** Values by the time from which they hold. */
+/** A value that changes over time. Each value holds from its time until the next one's. */
 class Timeline<T> {
   readonly #times: number[] = [];
   readonly #values: T[] = [];
@@ -26,7 +26,7 @@ class Timeline<T> {
   }
 }
 
-/** Keeps what a record does not hold: the timeouts in the cores of the servers, and which links work. */
+/** Records what the visualizer needs beyond the run's record: election timers, cut links and slow servers. */
 export class Watch implements ClusterObserver {
   readonly #timeouts: readonly Timeline<Timeout>[];
   readonly #links = new Timeline<readonly (readonly boolean[])[]>();
@@ -65,7 +65,7 @@ export class Watch implements ClusterObserver {
 
   #timeout(server: number, state: CoreState, atMs: number): void {
     const timeline = this.#timeouts[server] as Timeline<Timeout>;
-    // The server's own clock may be another than the simulation's.
+    // Convert the deadline from the server's clock, which may differ from the simulation's.
     const toMs = atMs + state.electionDeadline - state.now;
     if (Math.abs((timeline.last?.toMs ?? -1) - toMs) > 1e-3) timeline.set(atMs, { fromMs: atMs, toMs });
   }
