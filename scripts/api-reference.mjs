@@ -54,7 +54,7 @@ const OPTIONS = {
 // TypeDoc imports "typescript" for the compiler API, which only version 6 has. `overrides` in package.json lets npm install it.
 const HOOK = `export const resolve = (name, context, next) => next(name === "typescript" ? "@typescript/typescript6" : name, context);`;
 register(`data:text/javascript,${encodeURIComponent(HOOK)}`);
-const { Application, Converter, ReflectionKind, TSConfigReader } = await import("typedoc");
+const { Application, Comment, Converter, ReflectionKind, TSConfigReader } = await import("typedoc");
 
 const { values: flags } = parseArgs({ options: { check: { type: "boolean" } } });
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
@@ -96,6 +96,7 @@ async function generate() {
   );
   const app = await Application.bootstrapWithPlugins({ ...OPTIONS, entryPoints }, [new TSConfigReader()]);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => prune(project), -1000);
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => linkInherited(project), -1001);
   const project = await app.convert();
   if (project === undefined) throw new Error("TypeDoc could not read the sources; see its errors above");
   for (const { path, page, names } of modules) {
@@ -114,6 +115,62 @@ function prune(project) {
   }
 }
 
+/**
+ * Describes each inherited member once. If its base type is published, the "Extends" section links there. Otherwise the first type
+ * that extends the base keeps the member, and later types link to that one.
+ */
+function linkInherited(project) {
+  const firstHeirs = new Map();
+  const repeated = [];
+  for (const type of project.getReflectionsByKind(ReflectionKind.ClassOrInterface)) {
+    const inherited = (type.children ?? []).filter((member) => member.flags.isInherited);
+    for (const base of type.extendedTypes ?? []) {
+      const published = publishedBaseOf(base);
+      if (published !== undefined) {
+        repeated.push(...inherited.filter((member) => isDescribedBy(published, member)));
+      } else if (firstHeirs.has(base.name)) {
+        repeated.push(...linkToSibling(type, inherited, firstHeirs.get(base.name)));
+      } else if (base.package === "kvraft") {
+        firstHeirs.set(base.name, type);
+      }
+    }
+  }
+  // Nothing is removed earlier, because a base type may itself have inherited the member.
+  for (const member of new Set(repeated)) project.removeReflection(member);
+}
+
+/** Whether `base` has the member. One that has become optional does not count, because the base would not show that. */
+function isDescribedBy(base, member) {
+  return base.children?.some(({ name, flags }) => name === member.name && flags.isOptional === member.flags.isOptional);
+}
+
+/** Returns the documented type that a base names, also through `Omit`, `Pick` and `Partial`. */
+function publishedBaseOf(base) {
+  if (["Omit", "Pick", "Partial"].includes(base.name)) return publishedBaseOf(base.typeArguments[0]);
+  return base.reflection;
+}
+
+/** Returns the members of `inherited` that `sibling` has with the same types, and names them in the comment of `type` with a link. */
+function linkToSibling(type, inherited, sibling) {
+  const known = new Set(sibling.children?.map(shapeOf));
+  const shared = inherited.filter((member) => !member.kindOf(ReflectionKind.Constructor) && known.has(shapeOf(member)));
+  if (shared.length === 0) return [];
+  type.comment ??= new Comment();
+  type.comment.summary.push(
+    { kind: "text", text: "\n\nIt shares these members with " },
+    { kind: "inline-tag", tag: "@link", text: sibling.name, target: sibling },
+    { kind: "text", text: `, where they are described: ${shared.map(({ name }) => `\`${name}\``).join(", ")}.` },
+  );
+  return shared;
+}
+
+/** Returns a member's name and types as a string. Type arguments can make them differ between two heirs of one base. */
+function shapeOf(member) {
+  const signatures = member.getAllSignatures();
+  const parts = [member, ...signatures, ...signatures.flatMap(({ parameters = [] }) => parameters)];
+  return parts.map(({ name, type }) => `${name}: ${type?.toString()}`).join();
+}
+
 function overview() {
   const rows = modules.map(({ path, page, summary }) => `| [\`${path}\`](api/${page}.md) | ${summary} |`);
   return (
@@ -122,6 +179,7 @@ function overview() {
       "# API reference",
       "Each import path has one page. To use the store from a program, start with [`connect`](api/server.md#connect) and " +
         "[`Clerk`](api/kvraft.md#clerk). Deprecated names are in [deprecated.md](../deprecated.md).",
+      "A type lists only its own members. For those that it inherits, follow the link under _Extends_.",
       ["| import path | contents |", "| --- | --- |", ...rows].join("\n"),
     ].join("\n\n") + "\n"
   );

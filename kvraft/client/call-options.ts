@@ -12,7 +12,7 @@ export interface KvCallOptions extends CallOptions {
 
 /** Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes (by UTF-16 in cluster version 1). */
 export interface RangeOptions {
-  /** Maximum number of entries. Default: all. */
+  /** Maximum number of entries. 0 means no limit, which is the default. */
   readonly limit?: number;
   /** Returns only keys greater than this one. To get the next page, pass the last key of the previous page. */
   readonly after?: string;

@@ -143,7 +143,7 @@ export interface Clerk {
    */
   entry(key: string, options?: KvCallOptions): Promise<Entry | null>;
   /**
-   * Returns the keys that start with `prefix` at one revision, sorted as JavaScript compares strings. Without `limit` it returns
+   * Returns the keys that start with `prefix` at one revision, sorted by their UTF-8 bytes. Without `limit` it returns
    * all of them; {@link Clerk.scan} needs less memory. `more` says whether `limit` has left any out.
    * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be read.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
