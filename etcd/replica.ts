@@ -5,7 +5,7 @@
 // a follower, dissertation §6.4); all reads of one round trip share that query. The leader may answer a write before this replica
 // has applied it, so other reads wait for the highest revision that this node has answered.
 
-import { KvraftError, Queue, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { KvraftError, TimeSlicer, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
   isFailed,
   MAX_TXN_WORK,
@@ -68,10 +68,9 @@ export class Replica {
   #waiters: Waiter[] = [];
   #timer: TimerHandle | undefined;
   /** The large reads that wait for their next slice. They take turns, so that together they block the thread for one slice. */
-  readonly #paused = new Queue<() => void>();
+  readonly #paused: TimeSlicer;
   /** The work of the reads that have started since the last pause for that reason, and the reads that wait to start. */
-  readonly #meter = { work: 0 };
-  readonly #starting = new Queue<() => void>();
+  readonly #starting: TimeSlicer;
   readonly #largeReads = new Semaphore(MAX_LARGE_READS);
   readonly #writeWork = new Semaphore(MAX_TXN_WORK);
   #isClosed = false;
@@ -81,6 +80,8 @@ export class Replica {
     this.server = options.server;
     this.store = options.server.store;
     this.runtime = options.runtime;
+    this.#paused = new TimeSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
+    this.#starting = new TimeSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
     this.server.onApplied = () => this.#wake();
   }
 
@@ -165,7 +166,7 @@ export class Replica {
     try {
       for (;;) {
         while (this.server.isRestoring) await this.#until(() => true);
-        const isOverBudget = this.#meter.work >= SLICE_WORK && !isPointRead(txn);
+        const isOverBudget = this.#starting.isSpent && !isPointRead(txn);
         let read = isOverBudget ? await this.#startLater(txn) : this.#start(txn);
         if (read === undefined) continue;
         if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryAcquire(1))) {
@@ -189,36 +190,19 @@ export class Replica {
   /** Runs the first slice of a read. Returns undefined while a snapshot is being restored. */
   #start(txn: Branches): StartedRead | undefined {
     if (this.server.isRestoring) return undefined;
-    const slices = readTxn(this.store.view, txn, isPointRead(txn) ? undefined : this.#meter);
+    const slices = readTxn(this.store.view, txn, isPointRead(txn) ? undefined : this.#starting);
     return { slices, next: slices.next() };
   }
 
   /** Starts a read in a later turn. All reads behind one barrier resume together, and would otherwise add up their first slices. */
   #startLater(txn: Branches): Promise<StartedRead | undefined> {
-    return new Promise((resolve) => {
-      this.#starting.push(() => resolve(this.#start(txn)));
-      if (this.#starting.length === 1) this.runtime.clock.setTimeout(this.#startSome, 0);
-    });
+    return new Promise((resolve) => this.#starting.defer(() => resolve(this.#start(txn))));
   }
-
-  readonly #startSome = (): void => {
-    this.#meter.work = 0;
-    while (this.#starting.length > 0 && this.#meter.work < SLICE_WORK) this.#starting.shift()?.();
-    if (this.#starting.length > 0) this.runtime.clock.setTimeout(this.#startSome, 0);
-  };
 
   /** Yields to the event loop. One caller continues per turn, however many are waiting. */
   pause(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#paused.push(resolve);
-      if (this.#paused.length === 1) this.runtime.clock.setTimeout(this.#resumeOne, 0);
-    });
+    return this.#paused.pause();
   }
-
-  readonly #resumeOne = (): void => {
-    this.#paused.shift()?.();
-    if (this.#paused.length > 0) this.runtime.clock.setTimeout(this.#resumeOne, 0);
-  };
 
   /** Fails the waiting reads. The caller closes the client. */
   close(): void {

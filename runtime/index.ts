@@ -20,6 +20,7 @@ export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from ".
 export { getOrMake } from "./maps.js";
 export { RingMap } from "./ring-map.js";
 export { poll } from "./poll.js";
+export { TimeSlicer, turnsOf, WorkBudget } from "./time-slicer.js";
 export { Backoff } from "./backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";

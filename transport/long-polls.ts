@@ -1,4 +1,4 @@
-import { Queue, type Clock, type TimerHandle } from "../runtime/index.js";
+import { Queue, TimeSlicer, turnsOf, type Clock } from "../runtime/index.js";
 import type { LongPoll } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";
 import type { TransportLimits } from "./limits.js";
@@ -25,17 +25,16 @@ interface Queued {
  * 0.1.0 counts them as ordinary requests.
  */
 export class LongPolls {
-  readonly #clock: Clock;
+  readonly #slicer: TimeSlicer;
   readonly #limits: TransportLimits;
   readonly #main: Connection;
   readonly #dedicated: Connection;
   readonly #queue = new Queue<Queued>();
   #onMain = 0;
   #onDedicated = 0;
-  #timer: TimerHandle | undefined;
 
   constructor(clock: Clock, limits: TransportLimits, main: Connection, dedicated: Connection) {
-    this.#clock = clock;
+    this.#slicer = new TimeSlicer(SLICE, turnsOf(clock));
     this.#limits = limits;
     this.#main = main;
     this.#dedicated = dedicated;
@@ -54,8 +53,7 @@ export class LongPolls {
 
   /** Resolves the queued long polls with null. The caller must close the connections first. */
   close(): void {
-    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
-    this.#timer = undefined;
+    this.#slicer.clear();
     while (this.#queue.length > 0) this.#queue.shift()?.resolve(null);
   }
 
@@ -84,17 +82,15 @@ export class LongPolls {
   };
 
   #schedule(): void {
-    if (this.#queue.length > 0 && this.#hasCapacity) this.#timer ??= this.#clock.setTimeout(this.#drain, 0);
+    if (this.#queue.length > 0 && this.#hasCapacity) this.#slicer.defer(this.#drain);
   }
 
   readonly #drain = (): void => {
-    this.#timer = undefined;
-    for (let left = SLICE; left > 0 && this.#queue.length > 0 && this.#hasCapacity; left--) {
+    while (this.#queue.length > 0 && this.#hasCapacity && this.#slicer.admit(this.#drain)) {
       const call = this.#queue.shift() as Queued;
       call.poll.setQueued(false);
       if (call.poll.isCancelled) call.resolve(null);
       else this.#transmit(call);
     }
-    this.#schedule();
   };
 }

@@ -28,24 +28,6 @@ export class MemoryShare {
 }
 
 /** A step takes one to three microseconds, such as sending a small event. */
-const SLICE_STEPS = 2048;
+export const SLICE_STEPS = 2048;
 /** Encoding this many bytes takes about one step. */
 export const BYTES_PER_STEP = 1024;
-
-/** Counts the work since the last yield to the event loop. */
-export class Slice {
-  #left = SLICE_STEPS;
-
-  get isOver(): boolean {
-    return this.#left <= 0;
-  }
-
-  begin(): void {
-    this.#left = SLICE_STEPS;
-  }
-
-  /** Returns whether the slice is over. */
-  spend(steps: number): boolean {
-    return (this.#left -= steps) <= 0;
-  }
-}

@@ -1,7 +1,7 @@
 // Reads the events of a watch that is behind from the store's history, one page at a time.
 
 import type { KvStore } from "../../kvraft/internal.js";
-import type { Slice } from "./budgets.js";
+import { type WorkBudget } from "../../runtime/index.js";
 import { Batch, Change } from "./events.js";
 import type { Subscriber } from "./feed.js";
 import type { Range } from "./range-tree.js";
@@ -34,14 +34,14 @@ export function* readPage(
   store: KvStore,
   watch: Subscriber,
   maxBytes: number,
-  slice: Slice,
+  slice: WorkBudget,
 ): Generator<void, Page | undefined> {
   const { history, view } = store;
   const { from, next, to } = watch;
   /** Pauses, and brings the history's index up to date in slices. Returns whether the page can still be read. */
   function* pause(): Generator<void, boolean> {
     for (; ; history.index(MAX_INDEXED_AT_ONCE), slice.spend(MAX_INDEXED_AT_ONCE)) {
-      if (slice.isOver) yield;
+      if (slice.isSpent) yield;
       if (store.history !== history || history.oldest > next) return false;
       if (history.unindexedFor(next) <= MAX_INDEXED_AT_ONCE) return true;
     }

@@ -5,11 +5,11 @@
 // missing, because the backlog was full or a snapshot has replaced the state, the backlog holds a gap instead. A gap, or a revision
 // that is too large to collect, makes the watches fall behind, so that they read the history or end as compacted.
 
-import { Queue } from "../../runtime/index.js";
+import { Queue, type WorkBudget } from "../../runtime/index.js";
 import type { Changeset, Item, KvStore, Removal, StoreListener } from "../../kvraft/internal.js";
 import type { ResponseHeader } from "../messages.js";
 import type { Replica } from "../replica.js";
-import type { MemoryShare, Slice } from "./budgets.js";
+import type { MemoryShare } from "./budgets.js";
 import { Batch, Change } from "./events.js";
 import { RangeTree, type Range } from "./range-tree.js";
 
@@ -59,7 +59,7 @@ export class Feed implements StoreListener {
   readonly #replica: Replica;
   readonly #store: KvStore;
   readonly #memory: MemoryShare;
-  readonly #slice: Slice;
+  readonly #slice: WorkBudget;
   readonly #onBacklog: () => void;
   readonly #subscribers = new Set<Subscriber>();
   readonly #groups = new RangeTree<Group>();
@@ -69,7 +69,7 @@ export class Feed implements StoreListener {
   /** The store's revision when the feed last heard from it. */
   #seen = 0;
 
-  constructor(replica: Replica, memory: MemoryShare, slice: Slice, onBacklog: () => void) {
+  constructor(replica: Replica, memory: MemoryShare, slice: WorkBudget, onBacklog: () => void) {
     this.#replica = replica;
     this.#store = replica.store;
     this.#memory = memory;
@@ -180,7 +180,7 @@ export class Feed implements StoreListener {
 
   /** Dispatches the backlog until the slice is over. */
   work(): void {
-    for (let first = this.#backlog.at(0); first !== undefined && !this.#slice.isOver; first = this.#backlog.at(0)) {
+    for (let first = this.#backlog.at(0); first !== undefined && !this.#slice.isSpent; first = this.#backlog.at(0)) {
       this.#current ??=
         first.gapEnd > 0 ? this.#evict(this.#subscribers, first.revision, first.gapEnd) : this.#dispatch(first);
       if (this.#current.next().done !== true) return;

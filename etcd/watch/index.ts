@@ -3,12 +3,12 @@
 // `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging watches. This
 // file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and continues in slices.
 
-import { Queue } from "../../runtime/index.js";
+import { Queue, WorkBudget } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
 import { etcdError } from "../errors.js";
 import type { Replica } from "../replica.js";
 import type { WatchService } from "../rpc.js";
-import { MemoryShare, Slice } from "./budgets.js";
+import { MemoryShare, SLICE_STEPS } from "./budgets.js";
 import { Feed } from "./feed.js";
 import { WatchStream, type StreamHost } from "./stream.js";
 
@@ -41,7 +41,7 @@ export function watchService(replica: Replica, options: WatchOptions): Watches {
 class Hub implements StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
-  readonly slice = new Slice();
+  readonly slice = new WorkBudget(SLICE_STEPS);
   readonly memory: Memory;
   readonly responses: MemoryShare;
   readonly maxWatches: number;
@@ -97,16 +97,16 @@ class Hub implements StreamHost {
   /** The streams and the feed get a slice each, so that neither can starve the other. */
   readonly #work = (): void => {
     if (this.isClosed) return;
-    this.slice.begin();
+    this.slice.renew();
     this.#serveStreams();
-    this.slice.begin();
+    this.slice.renew();
     this.feed.work();
     this.#isScheduled = this.#current !== undefined || this.#queue.length > 0 || this.feed.hasBacklog;
     if (this.#isScheduled) void this.replica.pause().then(this.#work);
   };
 
   #serveStreams(): void {
-    while (!this.slice.isOver) {
+    while (!this.slice.isSpent) {
       if (this.#current === undefined) {
         const stream = this.#queue.shift();
         if (stream === undefined) return;

@@ -1,9 +1,9 @@
 // The responses of one stream, in order. They go straight to the client, and wait here only while the client is behind.
 
-import { Queue } from "../../runtime/index.js";
+import { Queue, type WorkBudget } from "../../runtime/index.js";
 import type { WatchResponse } from "../messages.js";
 import type { Outbound } from "../rpc.js";
-import { BYTES_PER_STEP, type MemoryShare, type Slice } from "./budgets.js";
+import { BYTES_PER_STEP, type MemoryShare } from "./budgets.js";
 
 /** The memory of a queued response without its events. */
 const RESPONSE_BYTES = 150;
@@ -27,14 +27,14 @@ interface Queued {
 export class Outbox {
   readonly #out: Outbound<WatchResponse>;
   readonly #memory: MemoryShare;
-  readonly #slice: Slice;
+  readonly #slice: WorkBudget;
   #queue = new Queue<Queued>();
   #bytes = 0;
   /** Whether the last `send` has returned false, and the client has not drained the stream since. */
   #isBlocked = false;
   #isClosed = false;
 
-  constructor(out: Outbound<WatchResponse>, memory: MemoryShare, slice: Slice) {
+  constructor(out: Outbound<WatchResponse>, memory: MemoryShare, slice: WorkBudget) {
     this.#out = out;
     this.#memory = memory;
     this.#slice = slice;

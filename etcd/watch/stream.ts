@@ -5,12 +5,12 @@
 // pass through the outbox in order, so a progress response cannot overtake an event. Everything but the feed's events is done in
 // `work`, which the service runs in slices.
 
-import type { TimerHandle } from "../../runtime/index.js";
+import { type TimerHandle, type WorkBudget } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../messages.js";
 import type { Replica } from "../replica.js";
 import type { Call, Inbound, Outbound } from "../rpc.js";
-import type { MemoryShare, Slice } from "./budgets.js";
+import type { MemoryShare } from "./budgets.js";
 import { oldestWatchable, readPage } from "./catch-up.js";
 import type { Batch } from "./events.js";
 import type { Feed } from "./feed.js";
@@ -34,7 +34,7 @@ const WATCH_STEPS = 3;
 export interface StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
-  readonly slice: Slice;
+  readonly slice: WorkBudget;
   readonly memory: Memory;
   /** The memory for queued responses. No response is larger than this share. */
   readonly responses: MemoryShare;
@@ -121,7 +121,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const outbox = this.#outbox;
     let lagging: Iterator<Watch> | undefined;
     while (!this.#isClosed) {
-      if (slice.isOver) return this.#host.wake(this);
+      if (slice.isSpent) return this.#host.wake(this);
       if (outbox.canFlush) outbox.flush();
       // The store is empty during a restore.
       else if (replica.server.isRestoring) return this.#retryLater();
@@ -133,7 +133,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       else yield* this.#catchUp((lagging ??= this.#lagging.values()).next().value as Watch);
     }
     for (const watch of this.#watches.values()) {
-      if (slice.isOver) return this.#host.wake(this);
+      if (slice.isSpent) return this.#host.wake(this);
       this.#remove(watch);
     }
   }
@@ -329,7 +329,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     while (this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {
       this.#progressRequests--;
       this.#outbox.push(response);
-      if (slice.isOver) break;
+      if (slice.isSpent) break;
     }
     if (this.#progressRequests > 0) this.#host.wake(this);
   }

@@ -4,7 +4,7 @@
 // the response has been written or the client has gone. It counts against the limits until it is closed and its handler has returned,
 // so a client cannot pile up work by cancelling. A call has no timer of its own; the listener calls `check` periodically.
 
-import type { Clock } from "../../runtime/index.js";
+import { type Clock, type TimeSlicer } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import { etcdError, EtcdError, Status } from "../errors.js";
 import type { Call, Credentials, Inbound, Outbound, Rights, Services, Stream, Unary } from "../rpc.js";
@@ -16,7 +16,6 @@ import type { Link } from "./links.js";
 import type { Method, MethodName } from "./methods.js";
 import { Outbox, type OutboxOwner } from "./outbox.js";
 import type { Protocol } from "./protocols.js";
-import type { Pacer } from "./slices.js";
 
 /** Reports a finished call or stream with its gRPC status. A method that is not implemented has the name "unknown". */
 export type OnCall = (method: MethodName | "unknown", status: number, durationMs: number) => void;
@@ -28,8 +27,8 @@ export interface Host {
   readonly logger: Logger;
   readonly limits: WireLimits;
   readonly budget: Budget;
-  readonly decoding: Pacer;
-  readonly encoding: Pacer;
+  readonly decoding: TimeSlicer;
+  readonly encoding: TimeSlicer;
   readonly onCall: OnCall | undefined;
   /** The number of calls that count against `limits.maxCalls`. */
   calls: number;
@@ -141,7 +140,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#charge();
   }
 
-  /** Hands the complete requests to the service, as far as it and the pacer allow. */
+  /** Hands the complete requests to the service, as far as it and the slicer allow. */
   #deliver(): void {
     if (!this.#wantsRequests) return;
     const { decoding } = this.#host;
@@ -149,7 +148,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     try {
       while (this.#wantsRequests && !this.#isPaused) {
         if (decoding.isSpent) {
-          decoding.wait(() => this.#deliver());
+          decoding.defer(() => this.#deliver());
           return this.#charge();
         }
         if (!this.#deliverOne()) break;
@@ -178,7 +177,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return true;
   }
 
-  /** Charges the pacer for invalid requests too, which can take as long as valid ones. */
+  /** Charges the slicer for invalid requests too, which can take as long as valid ones. */
   #decodeNext(): object | undefined {
     const deframer = this.#deframer;
     try {

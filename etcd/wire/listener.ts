@@ -18,7 +18,7 @@ import { CONNECTION_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
 import { readPreface } from "./preface.js";
 import { Router } from "./router.js";
-import { Pacer } from "./slices.js";
+import { makeWireSlicer } from "./slices.js";
 
 export interface ListenOptions {
   readonly host: string;
@@ -93,8 +93,8 @@ class Listener implements WireServer {
     this.#tls = tls && this.#createTls(tls);
     const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
     const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
-    const pacers = { decoding: new Pacer(), encoding: new Pacer() };
-    this.#host = { services, clock, logger, limits, budget, onCall, calls: 0, ...pacers };
+    const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
+    this.#host = { services, clock, logger, limits, budget, onCall, calls: 0, ...slicers };
     this.#router = new Router(this.#host, options.hasLeader, [options.host, ...names]);
     this.#http2 = createHttp2Server({
       ...CANCELLATIONS,

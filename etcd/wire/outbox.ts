@@ -3,12 +3,13 @@
 // One write is in flight at a time, and the small messages that are queued meanwhile, or in the same tick, share the next one. A
 // large message is encoded one slice at a time, each after the previous one has been written.
 
+import { type TimeSlicer } from "../../runtime/index.js";
 import type { EtcdError } from "../errors.js";
 import type { Link } from "./links.js";
 import type { Method } from "./methods.js";
 import type { Protocol } from "./protocols.js";
 import type { Message } from "./schema.js";
-import { countElements, SLICE_WORK, type Pacer, type Slices } from "./slices.js";
+import { countElements, SLICE_WORK, type Slices } from "./slices.js";
 
 /** A stream that has queued this many bytes is behind. */
 const HIGH_WATER_BYTES = 256 << 10;
@@ -35,7 +36,7 @@ export class Outbox {
   readonly #link: Link;
   readonly #protocol: Protocol;
   readonly #method: Method;
-  readonly #pacer: Pacer;
+  readonly #slicer: TimeSlicer;
   readonly #owner: OutboxOwner;
   #queue: (Buffer | LargeMessage)[] = [];
   #writingBytes = 0;
@@ -49,11 +50,11 @@ export class Outbox {
   #state: "open" | "ending" | "ended" = "open";
   #error: EtcdError | undefined;
 
-  constructor(link: Link, protocol: Protocol, method: Method, pacer: Pacer, owner: OutboxOwner) {
+  constructor(link: Link, protocol: Protocol, method: Method, slicer: TimeSlicer, owner: OutboxOwner) {
     this.#link = link;
     this.#protocol = protocol;
     this.#method = method;
-    this.#pacer = pacer;
+    this.#slicer = slicer;
     this.#owner = owner;
   }
 
@@ -145,7 +146,7 @@ export class Outbox {
 
   #awaitSlice(message: LargeMessage): void {
     this.#isBusy = true;
-    this.#pacer.wait(() => {
+    this.#slicer.defer(() => {
       try {
         if (this.#state !== "ended") this.#writeSlice(message);
       } catch (error) {
@@ -161,7 +162,7 @@ export class Outbox {
       this.#isInsideMessage = false;
       this.bytes -= message.bytes;
     } else {
-      this.#pacer.spend(SLICE_WORK);
+      this.#slicer.spend(SLICE_WORK);
       this.bytes += value.length;
     }
     if (done || value.length === 0) this.pump();

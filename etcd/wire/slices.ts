@@ -2,7 +2,7 @@
 //
 // Work is measured in bytes, plus a fixed amount for each message or element.
 
-import { Queue } from "../../runtime/index.js";
+import { TimeSlicer } from "../../runtime/index.js";
 import { Kind, type Field, type Message, type Type } from "./schema.js";
 
 /** The work of one slice, which takes a few milliseconds at most. */
@@ -51,36 +51,10 @@ export function countElements(type: Type, message: Message): number {
   return count;
 }
 
-/** A work budget that many calls share. When it is spent, they continue in later turns of the event loop, in FIFO order. */
-export class Pacer {
-  #spent = 0;
-  readonly #waiting = new Queue<() => void>();
-  #isScheduled = false;
-
-  /** Whether the caller must `wait` before it does more work. */
-  get isSpent(): boolean {
-    return this.#spent >= SLICE_WORK;
-  }
-
-  spend(work: number): void {
-    this.#spent += work;
-  }
-
-  wait(resume: () => void): void {
-    this.#waiting.push(resume);
-    this.#schedule();
-  }
-
-  #schedule(): void {
-    if (this.#isScheduled || this.#waiting.length === 0) return;
-    this.#isScheduled = true;
-    setImmediate(this.#runTurn);
-  }
-
-  readonly #runTurn = (): void => {
-    this.#spent = 0;
-    for (let left = this.#waiting.length; left > 0 && !this.isSpent; left--) this.#waiting.shift()?.();
-    this.#isScheduled = false;
-    this.#schedule();
-  };
+/** Returns a slicer for many calls to share. Its turns are immediates, because a timer would add a millisecond to each slice. */
+export function makeWireSlicer(): TimeSlicer {
+  return new TimeSlicer(SLICE_WORK, (run) => {
+    const immediate = setImmediate(run);
+    return () => clearImmediate(immediate);
+  });
 }

@@ -1,7 +1,7 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
 // A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 
-import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { QueryKind, revisionOf } from "../commands.js";
 import type { ChangesResult, Compacted, LeaseTtlResult, ListResult, Query, QueryResult } from "../commands.js";
@@ -32,7 +32,8 @@ export class StoreHost {
   readonly #clock: Clock;
   readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
-  #workTimer: TimerHandle | undefined;
+  /** The store counts its own work, so each job here is a whole slice. */
+  readonly #slicer: TimeSlicer;
   #indexing: Promise<void> | undefined;
 
   constructor(streams: StreamHub, log: HostLog) {
@@ -41,12 +42,13 @@ export class StoreHost {
     this.streams = streams;
     this.#log = log;
     this.#clock = log.clock;
+    this.#slicer = new TimeSlicer(1, turnsOf(log.clock));
     this.#expiry = new LeaseExpiry({ ...log, leases: () => store.leases });
     store.leases.listener = this.#expiry;
     this.#expiry.check();
     store.watchers.onFirst = () => this.#startIdleTimer();
     store.onRestore = () => streams.reset();
-    store.onWork = store.fanout.onBacklog = () => this.#work();
+    store.onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
   }
 
   /** Call it whenever this server may have gained or lost leadership. */
@@ -64,7 +66,8 @@ export class StoreHost {
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
     this.#expiry.close();
-    for (const timer of [this.#idleTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    if (this.#idleTimer !== undefined) this.#clock.clearTimeout(this.#idleTimer);
+    this.#slicer.clear();
   }
 
   answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
@@ -117,12 +120,9 @@ export class StoreHost {
   }
 
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
-  #work(): void {
-    this.#workTimer ??= this.#clock.setTimeout(() => {
-      this.#workTimer = undefined;
-      if (this.store.work()) this.#work();
-    }, 0);
-  }
+  readonly #work = (): void => {
+    if (this.store.work()) this.#slicer.defer(this.#work);
+  };
 
   /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
   #startIdleTimer(): void {

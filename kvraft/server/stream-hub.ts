@@ -5,9 +5,11 @@
 
 import {
   forkRandom,
-  Queue,
-  MICROTASK,
   integer,
+  MICROTASK,
+  Queue,
+  TimeSlicer,
+  turnsOf,
   type Random,
   type Runtime,
   type TimerHandle,
@@ -77,12 +79,11 @@ export class StreamHub implements StreamHost {
   readonly #closed = new Queue<ServerStream>();
   readonly #queues: QueueIndexes;
   /** The work done since the event loop last had control. */
-  #spent = 0;
+  readonly #slicer: TimeSlicer;
   #isScheduled = false;
   #isStopped = false;
   #random: Random | undefined;
   #tickTimer: TimerHandle | undefined;
-  #workTimer: TimerHandle | undefined;
 
   /** @throws InvalidArgumentError */
   constructor({ store, runtime, guard, maxWatches, totals = { watches: 0, queuedBytes: 0 } }: StreamHubOptions) {
@@ -91,6 +92,7 @@ export class StreamHub implements StreamHost {
     this.store = store;
     this.#totals = totals;
     this.#runtime = runtime;
+    this.#slicer = new TimeSlicer(SLICE_BYTES, turnsOf(this.#runtime.clock));
     this.#guard = guard;
     this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
     this.#queues = new QueueIndexes(store);
@@ -146,9 +148,8 @@ export class StreamHub implements StreamHost {
   /** Stops the hub and clears its timers. */
   stop(): void {
     this.#isStopped = true;
-    for (const timer of [this.#tickTimer, this.#workTimer]) {
-      if (timer !== undefined) this.#runtime.clock.clearTimeout(timer);
-    }
+    if (this.#tickTimer !== undefined) this.#runtime.clock.clearTimeout(this.#tickTimer);
+    this.#slicer.clear();
   }
 
   onReady(stream: ServerStream): void {
@@ -252,22 +253,18 @@ export class StreamHub implements StreamHost {
     if (this.#isStopped) return;
     this.#detachClosed();
     for (const stream of this.#ready) {
-      if (this.#spent >= SLICE_BYTES) break;
+      if (this.#slicer.isSpent) break;
       this.#serve(stream);
     }
-    this.#isScheduled = this.#spent >= SLICE_BYTES;
-    if (!this.#isScheduled) return;
-    this.#workTimer = this.#runtime.clock.setTimeout(() => {
-      this.#spent = 0;
-      this.#work();
-    }, 0);
+    this.#isScheduled = this.#slicer.isSpent;
+    if (this.#isScheduled) this.#slicer.defer(this.#work);
   };
 
   #detachClosed(): void {
     for (let stream = this.#closed.at(0); stream !== undefined; stream = this.#closed.at(0)) {
       for (const subscription of stream.subscriptions.values()) {
-        if (this.#spent >= SLICE_BYTES) return;
-        this.#spent += 2 * STEP_BYTES;
+        if (this.#slicer.isSpent) return;
+        this.#slicer.spend(2 * STEP_BYTES);
         this.onEnded(stream, subscription);
       }
       this.#closed.shift();
@@ -276,17 +273,17 @@ export class StreamHub implements StreamHost {
 
   #serve(stream: ServerStream): void {
     const poll = this.#polls.get(stream);
-    this.#spent += stream.catchUp(SLICE_BYTES - this.#spent);
+    this.#slicer.spend(stream.catchUp(this.#slicer.left));
     this.#ready.delete(stream);
     // A stream whose watches are still catching up when the work budget runs out goes to the back of the queue.
-    if (this.#spent >= SLICE_BYTES && stream.lagging.size > 0) this.#ready.add(stream);
+    if (this.#slicer.isSpent && stream.lagging.size > 0) this.#ready.add(stream);
     if (poll === undefined || !(stream.hasEvents || this.#runtime.clock.now() >= poll.dueAt)) return;
     const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>
       poll.caller === undefined ? null : (this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null),
     );
     this.#polls.delete(stream);
     // Sending a reply costs as much as some ten events.
-    this.#spent += bytes + 10 * STEP_BYTES;
+    this.#slicer.spend(bytes + 10 * STEP_BYTES);
     stream.usedAt = this.#runtime.clock.now();
     poll.resolve([next, events]);
   }

@@ -3,7 +3,7 @@
 // proves to be the leader, every call that waits elsewhere is sent to it. A probe never takes a call from a leader that is only
 // slow, so it is safe to suspect a server early.
 
-import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Linked } from "../server/lru-map.js";
 import { NO_SESSION } from "../entries.js";
@@ -59,10 +59,11 @@ export class Failover {
   readonly #heartbeatAt: number[];
   readonly #probedAt: number[];
   #timer: TimerHandle | undefined;
-  #redirectTimer: TimerHandle | undefined;
+  readonly #redirects: TimeSlicer;
 
   constructor({ clock, methods }: FailoverOptions, ends: readonly ClientEnd[], route: Route) {
     this.#clock = clock;
+    this.#redirects = new TimeSlicer(REDIRECT_SLICE, turnsOf(clock));
     this.#methods = methods;
     this.#ends = ends;
     this.#route = route;
@@ -87,8 +88,9 @@ export class Failover {
   }
 
   close(): void {
-    for (const timer of [this.#timer, this.#redirectTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
-    this.#timer = this.#redirectTimer = undefined;
+    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#redirects.clear();
   }
 
   #noteAlive(end: number, nowMs: number): void {
@@ -107,17 +109,13 @@ export class Failover {
         if ((attempt as Attempt).target !== end) this.#stranded.push(attempt as Attempt);
       }
     }
+    this.#redirects.renew();
     this.#redirect();
   }
 
-  #redirect(): void {
-    for (let left = REDIRECT_SLICE; left > 0; left--) this.#stranded.shift()?.redirect();
-    if (this.#stranded.length === 0) return;
-    this.#redirectTimer ??= this.#clock.setTimeout(() => {
-      this.#redirectTimer = undefined;
-      this.#redirect();
-    }, 0);
-  }
+  readonly #redirect = (): void => {
+    while (this.#stranded.length > 0 && this.#redirects.admit(this.#redirect)) this.#stranded.shift()?.redirect();
+  };
 
   readonly #check = (): void => {
     this.#timer = undefined;

@@ -1,4 +1,4 @@
-import { Queue, type Clock } from "../../runtime/index.js";
+import { Queue, TimeSlicer, turnsOf, type Clock } from "../../runtime/index.js";
 
 /** The query work allowed per time slice, in the units of `workOf`: about 10 ms, including the encoding of replies. */
 export const SLICE_WORK = 32_768;
@@ -20,31 +20,26 @@ export function workOf(value: unknown): number {
 /**
  * Cooperative scheduling of a leader's replies to queries. One read barrier or one write can release thousands of them. Once a
  * slice of work is done, the rest waits in order for a later tick of the event loop, so that heartbeats and writes go in between.
- * Work is counted and not timed, which keeps simulations deterministic.
  */
 export class QuerySlices {
-  readonly #clock: Clock;
+  readonly #slicer: TimeSlicer;
   readonly #urgent = new Queue<() => void>();
   readonly #ordinary = new Queue<() => void>();
-  #work = 0;
-  #isScheduled = false;
 
   constructor(clock: Clock) {
-    this.#clock = clock;
+    this.#slicer = new TimeSlicer(SLICE_WORK, turnsOf(clock));
   }
 
   /** Whether the current time slice has budget left for a query. If not, the query must go through `defer`. */
   get isOpen(): boolean {
-    return this.#work < SLICE_WORK;
+    return !this.#slicer.isSpent;
   }
 
   /** Charges finished query work to the current time slice. */
   charge(work: number): void {
-    this.#work += work;
+    this.#slicer.spend(work);
     // Schedule the next time slice when half the budget is spent, so that a steady load of queries never waits for it.
-    if (this.#work < SLICE_WORK / 2 || this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.#clock.setTimeout(this.#nextSlice, 0);
+    if (this.#slicer.spent >= SLICE_WORK / 2) this.#slicer.defer(this.#nextSlice);
   }
 
   /**
@@ -64,10 +59,8 @@ export class QuerySlices {
   }
 
   readonly #nextSlice = (): void => {
-    this.#isScheduled = false;
-    this.#work = 0;
     while (this.isOpen) {
-      const isUrgent = this.#urgent.length > 0 && (this.#work < SLICE_WORK / 2 || this.#ordinary.length === 0);
+      const isUrgent = this.#urgent.length > 0 && (this.#slicer.spent < SLICE_WORK / 2 || this.#ordinary.length === 0);
       const job = (isUrgent ? this.#urgent : this.#ordinary).shift();
       if (job === undefined) return;
       // Charge every deferred job a minimum, so that jobs that answer no query also use up the time slice.

@@ -5,13 +5,15 @@
 // taking snapshots, and applies backpressure when too many proposed bytes are pending.
 
 import {
+  assert,
   CALL_OPTIONS,
   checkOptions,
-  assert,
-  SnapshotBlob,
   InvalidArgumentError,
-  RingMap,
   Queue,
+  RingMap,
+  SnapshotBlob,
+  TimeSlicer,
+  turnsOf,
   type CallOptions,
   type Runtime,
 } from "../../runtime/index.js";
@@ -79,6 +81,7 @@ export class Rsm<E, R> {
   readonly log: ReplicatedLog;
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
+  readonly #rejections: TimeSlicer;
   readonly #maxRaftState: number;
   readonly #growsWithState: boolean;
   readonly #maxLogEntries: number;
@@ -122,6 +125,7 @@ export class Rsm<E, R> {
     }
     this.#machine = machine;
     this.#runtime = options.runtime;
+    this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
     this.#growsWithState = options.growsWithState ?? false;
     this.#maxRaftState = maxRaftState;
     this.#maxLogEntries = options.maxLogEntries ?? Infinity;
@@ -387,17 +391,19 @@ export class Rsm<E, R> {
    * for that must set a timeout.
    */
   #onStateChange(): void {
+    this.#rejections.renew();
+    this.#rejectStale();
+  }
+
+  readonly #rejectStale = (): void => {
     const { term } = this.log.getState();
-    let left = REJECT_SLICE;
     for (const [index, waiter] of this.#waiters) {
       if (waiter.term === term) continue;
+      if (!this.#rejections.admit(this.#rejectStale)) break;
       this.#reject(index, true);
-      if (--left > 0) continue;
-      this.#runtime.clock.setTimeout(() => this.#onStateChange(), 0);
-      break;
     }
     this.#wakeDrained();
-  }
+  };
 
   #reject(index: number, maybeApplied: boolean): void {
     const waiter = this.#waiters.get(index);

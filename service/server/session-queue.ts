@@ -1,4 +1,4 @@
-import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 /** How often the first waiting client checks whether a session has become idle. */
 const POLL_INTERVAL_MS = 250;
@@ -16,10 +16,11 @@ export class SessionQueue {
   /** How many clients should be asked to release their sessions. */
   #releasesWanted = 0;
   #pollTimer: TimerHandle | undefined;
-  #wakeTimer: TimerHandle | undefined;
+  readonly #slicer: TimeSlicer;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+    this.#slicer = new TimeSlicer(WAKE_SLICE, turnsOf(clock));
   }
 
   get isEmpty(): boolean {
@@ -50,7 +51,9 @@ export class SessionQueue {
     this.#releasesWanted = 0;
     while (this.#length > 0) this.#called.push(this.#takeFirst() as () => void);
     this.#updateTimer();
-    if (this.#wakeTimer === undefined) this.#wakeSlice();
+    if (this.#slicer.isWaiting(this.#wakeCalled)) return;
+    this.#slicer.renew();
+    this.#wakeCalled();
   }
 
   /** Returns whether a client should be asked to release its session. It returns true once for each waiting client. */
@@ -77,8 +80,7 @@ export class SessionQueue {
     this.callNext();
   };
 
-  readonly #wakeSlice = (): void => {
-    for (let left = WAKE_SLICE; left > 0; left--) this.#called.shift()?.();
-    this.#wakeTimer = this.#called.length === 0 ? undefined : this.#clock.setTimeout(this.#wakeSlice, 0);
+  readonly #wakeCalled = (): void => {
+    while (this.#called.length > 0 && this.#slicer.admit(this.#wakeCalled)) this.#called.shift()?.();
   };
 }

@@ -5,7 +5,7 @@ import { isWriteOp } from "../../kvraft/commands.js";
 import { CompareResult, CompareTarget, Failure, isFailed, KvStore, OpKind, PutFlag } from "../../kvraft/internal.js";
 import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortOrder, SortTarget } from "../../kvraft/internal.js";
 import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";
-import { decode, encode } from "../../runtime/index.js";
+import { decode, encode, WorkBudget } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 
 const put = (key: string, value = "v", lease: number | bigint = 0, flags = 0): EtcdStep => [
@@ -241,9 +241,9 @@ describe("work that is bounded per step", () => {
     store.txn(put("z"));
     store.txn(...Array.from({ length: 1000 }, (_, i) => put(keyOf(i))));
     const workOf = (flags: number) => {
-      const meter = { work: 0 };
+      const meter = new WorkBudget(Infinity);
       readTxn(store.view, [[], [range("k", "\0", { at: 2, flags })], []], meter).next();
-      return meter.work;
+      return meter.spent;
     };
     expect(workOf(0) - workOf(RangeFlag.countOnly)).toBeGreaterThan(1000);
   });
@@ -254,10 +254,10 @@ describe("work that is bounded per step", () => {
     store.run([OpKind.etcdGrant, 1, 1000, ""]);
     store.txn(...Array.from({ length: 2200 }, (_, i) => put(keyOf(i), "v", i % 50 === 0 ? 0 : 1)));
     store.run([OpKind.etcdRevoke, 1]);
-    const meter = { work: 0 };
+    const meter = new WorkBudget(Infinity);
     const { value } = readTxn(store.view, [[], [range("k", "l")], []], meter).next();
     expect(value).toMatchObject({ 2: [{ 1: { length: 44 }, 3: 44 }] });
-    expect(meter.work).toBeGreaterThan(2000);
+    expect(meter.spent).toBeGreaterThan(2000);
     expect(store.read(range("k", "l", { at: 2 }))[1].length).toBe(2200);
   });
 

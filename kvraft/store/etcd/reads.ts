@@ -3,6 +3,7 @@
 // A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between slices, so it
 // sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
 
+import { type WorkBudget } from "../../../runtime/index.js";
 import { Failure, StepKind } from "../../etcd-commands.js";
 import type {
   Branches,
@@ -26,11 +27,6 @@ export const SLICE_WORK = 8192;
 const SCAN_WORK = 1 / 8;
 const SCAN_LUMP = 2048;
 
-/** Adds up the work of reads, in the units of `SLICE_WORK`. */
-export interface WorkMeter {
-  work: number;
-}
-
 /** The state that one read sees. */
 interface Source {
   readonly keys: Keys;
@@ -43,12 +39,12 @@ interface Source {
 
 /**
  * Runs a transaction that has only ranges and nested transactions. The generator yields between slices, and the caller may apply
- * commands in between. The read sees the store as it is at the first call of `next`. `meter` counts the work of that call.
+ * commands in between. The read sees the store as it is at the first call of `next`. That call is charged to `budget`.
  */
 export function* readTxn(
   view: StoreView,
   txn: Branches,
-  meter: WorkMeter = { work: 0 },
+  budget?: WorkBudget,
 ): Generator<void, EtcdTxnResult | Failed, void> {
   const { compacted, history, items, revision } = view;
   const oldest = Math.max(compacted, history.oldest - 1);
@@ -57,8 +53,8 @@ export function* readTxn(
     revision,
   );
   const source = { keys: keysOf(items), revision, oldest, changes: first < revision ? history.after(first) : [] };
-  meter.work += source.changes.length * SCAN_WORK;
-  const quick = slice(run(source, txn), meter);
+  budget?.spend(source.changes.length * SCAN_WORK);
+  const quick = slice(run(source, txn), budget);
   if (quick !== undefined) return quick;
   for (const work = run({ ...source, keys: keysOf(items.copy(revision)) }, txn); ;) {
     yield;
@@ -77,12 +73,12 @@ function keysOf(items: VisibleItems): Keys {
 }
 
 /** Runs one slice, and returns the result if the work is done. */
-function slice<T>(work: Work<T>, meter?: WorkMeter): T | undefined {
+function slice<T>(work: Work<T>, budget?: WorkBudget): T | undefined {
   for (let done = 0; done < SLICE_WORK;) {
     const next = work.next();
     if (next.done === true) return next.value;
     done += next.value + 1;
-    if (meter !== undefined) meter.work += next.value + 1;
+    budget?.spend(next.value + 1);
   }
   return undefined;
 }

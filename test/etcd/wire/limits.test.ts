@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 
 import { WIRE_LIMITS } from "../../../etcd/wire/index.js";
 import { CALL_BYTES, CONNECTION_BYTES } from "../../../etcd/wire/limits.js";
-import { Pacer, SLICE_WORK } from "../../../etcd/wire/slices.js";
+import { makeWireSlicer, SLICE_WORK } from "../../../etcd/wire/slices.js";
 import { Memory } from "../../../transport/index.js";
 import { PROTOCOLS } from "../../harness/process/etcd-client.js";
 import { header, serve, until, type Served } from "./stubs.js";
@@ -204,10 +204,10 @@ describe("connections", () => {
   });
 });
 
-test("the pacer runs one slice of work per turn, in order", async () => {
-  const pacer = new Pacer();
+test("the slicer runs one slice of work per turn, in order", async () => {
+  const slicer = makeWireSlicer();
   const done: number[] = [];
-  for (let i = 0; i < 5; i++) pacer.wait(() => (done.push(i), pacer.spend(SLICE_WORK / 2)));
+  for (let i = 0; i < 5; i++) slicer.defer(() => (done.push(i), slicer.spend(SLICE_WORK / 2)));
   for (const count of [2, 4, 5]) {
     await new Promise((resolve) => setImmediate(resolve));
     expect(done).toEqual([0, 1, 2, 3, 4].slice(0, count));
