@@ -18,6 +18,8 @@ export { readTxn, SLICE_WORK } from "./store/etcd/reads.js";
 export { boundsOfRange } from "./store/etcd/ranges.js";
 export { MAX_TTL_MS } from "./values.js";
 export { fromByteString, toByteString } from "./keys.js";
+export { Dispatcher, type WatchGroup } from "./store/dispatcher.js";
+export { UNBOUNDED, type Range } from "./store/range-tree.js";
 export type { Changeset, Removal } from "./store/changeset.js";
 export type { Past } from "./store/history.js";
 export type { Item } from "./store/items.js";

@@ -1,10 +1,9 @@
 // Reads the events of a watch that is behind from the store's history, one page at a time.
 
-import type { KvStore } from "../../kvraft/internal.js";
+import { type KvStore, type Range } from "../../kvraft/internal.js";
 import { type WorkBudget } from "../../runtime/index.js";
 import { Batch, Change } from "./events.js";
 import type { Subscriber } from "./feed.js";
-import type { Range } from "./range-tree.js";
 
 /** etcd's limit for the revisions in one response. */
 const MAX_PAGE_REVISIONS = 1000;

@@ -1,11 +1,10 @@
-import type { ByteString } from "../../kvraft/internal.js";
+import { UNBOUNDED, type ByteString } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchResponse } from "../messages.js";
 import type { Rights } from "../rpc.js";
 import { formatOf, type Batch } from "./events.js";
 import type { Subscriber } from "./feed.js";
 import type { Sender } from "./outbox.js";
-import { UNBOUNDED } from "./range-tree.js";
 
 /** The stream that a watch belongs to. */
 export interface WatchOwner {

@@ -1,15 +1,15 @@
-// Hands the changes of each revision to the watches of their keys.
+// The dispatcher of the Clerk's watches, each of which watches a prefix.
 //
-// A radix tree finds the watched prefixes of a key, so a write costs nothing for watches of other keys. Revisions are dispatched at
-// once until a budget of steps is used up. After that they wait in order, and `work` continues in slices: one deleteRange, or one
-// put with 100,000 watches, must not block the event loop.
-//
-// Prefixes and rows are the Clerk's text. The tree matches their bytes, which do not depend on the cluster version.
+// Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work` continues in slices.
+// Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend on the cluster version.
 
-import { Queue } from "../../runtime/index.js";
+import { WorkBudget } from "../../runtime/index.js";
 import type { ChangeRow, RevisionRow } from "../commands.js";
+import type { ByteString } from "../etcd-commands.js";
 import { toByteString } from "../keys.js";
-import { PrefixTree } from "./prefix-tree.js";
+import { Dispatcher, type WatchGroup } from "./dispatcher.js";
+import { prefixEnd } from "./ordered-map.js";
+import { UNBOUNDED, type Range } from "./range-tree.js";
 import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
 
 export interface Subscriber {
@@ -22,12 +22,7 @@ export interface Subscriber {
   onTooLarge(revision: number): void;
 }
 
-/** The subscribers of one prefix, and the changes under that prefix in the revision that is being dispatched. */
-interface Group {
-  readonly subscribers: Set<Subscriber>;
-  changes: [revision: number, ...ChangeRow[]] | null;
-  bytes: number;
-}
+type Group = WatchGroup<Subscriber, ChangeRow>;
 
 interface Published {
   readonly revision: number;
@@ -37,20 +32,15 @@ interface Published {
 /** The key lookups and subscriber notifications that may run before yielding to the event loop: a few milliseconds. */
 const SLICE_STEPS = 4096;
 
-export class Fanout {
+export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
   /** Called when revisions wait for `work`. Without it everything is dispatched at once. */
   onBacklog: (() => void) | undefined;
-  /** Keys looked up and subscribers notified so far, for tests and benchmarks. */
-  steps = 0;
   readonly #maxReplyBytes: number;
-  readonly #groups = new PrefixTree<Group>();
-  readonly #backlog = new Queue<Published>();
-  /** The dispatch of the first revision in the backlog, if it has begun. */
-  #current: Generator<void> | undefined;
-  #sliceEnd = SLICE_STEPS;
+  #earlierSteps = 0;
   #size = 0;
 
   constructor(maxReplyBytes: number) {
+    super(new WorkBudget(SLICE_STEPS));
     this.#maxReplyBytes = maxReplyBytes;
   }
 
@@ -58,92 +48,79 @@ export class Fanout {
     return this.#size;
   }
 
-  /** The first revision that has not been dispatched in full, or undefined if there is no backlog. */
-  get firstPending(): number | undefined {
-    return this.#backlog.at(0)?.revision;
+  /** Keys looked up and subscribers notified so far, for tests and benchmarks. */
+  get steps(): number {
+    return this.#earlierSteps + this.budget.spent;
   }
 
   /** Adds a subscriber, whose `next` must be above the store's revision. */
   add(subscriber: Subscriber): void {
-    const prefix = toByteString(subscriber.prefix);
-    let group = this.#groups.get(prefix);
-    if (group === undefined) this.#groups.set(prefix, (group = { subscribers: new Set(), changes: null, bytes: 0 }));
-    group.subscribers.add(subscriber);
+    this.subscribe(rangeOf(subscriber), subscriber);
     this.#size++;
   }
 
   /** Removes a subscriber, if it is subscribed. */
   delete(subscriber: Subscriber): void {
-    const prefix = toByteString(subscriber.prefix);
-    const group = this.#groups.get(prefix);
-    if (group?.subscribers.delete(subscriber) !== true) return;
-    this.#size--;
-    if (group.subscribers.size === 0) this.#groups.delete(prefix);
+    if (this.unsubscribe(rangeOf(subscriber), subscriber)) this.#size--;
   }
 
   /** Whether any stored key with this prefix may be watched. */
   watches(prefix: string): boolean {
     // From a byte of 0xEE on, the form of a stored key depends on the cluster version.
-    return this.#groups.overlaps(prefix.replace(/[\u00ee-\u01ff].*/s, ""));
+    return this.overlaps(prefix.replace(/[\u00ee-\u01ff].*/s, ""));
   }
 
   /** Dispatches or queues a revision. `rows` may be iterated later, so it must not depend on the store's current state. */
   publish(revision: number, rows: Iterable<ChangeRow>): void {
-    this.#backlog.push({ revision, rows });
-    if (this.#backlog.length === 1 && this.#drain()) this.onBacklog?.();
+    this.backlog.push({ revision, rows });
+    if (this.backlog.length > 1 || !this.drain()) return;
+    if (this.onBacklog === undefined) while (this.work());
+    else this.onBacklog();
   }
 
   /** Dispatches the next slice of the backlog. Returns whether more is left. */
   work(): boolean {
-    this.#sliceEnd = this.steps + SLICE_STEPS;
-    return this.#drain();
+    this.#earlierSteps += this.budget.spent;
+    this.budget.renew();
+    return this.drain();
   }
 
-  #drain(): boolean {
-    for (let first = this.#backlog.at(0); first !== undefined; first = this.#backlog.at(0)) {
-      this.#current ??= this.#dispatch(first);
-      if (this.#current.next().done !== true) return true;
-      this.#current = undefined;
-      this.#backlog.shift();
-    }
-    return false;
+  protected changesOf({ rows }: Published): Iterable<ChangeRow> {
+    return rows;
   }
 
-  #isSliceOver(): boolean {
-    return ++this.steps > this.#sliceEnd && this.onBacklog !== undefined;
+  protected keyOf(row: ChangeRow): ByteString {
+    return toByteString(row[0]);
   }
 
-  *#dispatch({ revision, rows }: Published): Generator<void> {
-    const touched: Group[] = [];
-    for (const row of rows) {
-      let bytes = -1;
-      this.#groups.forEachPrefixOf(toByteString(row[0]), (group) => {
-        if (bytes < 0) bytes = bytesOfRow(row);
-        if (group.changes === null) touched.push(group);
-        group.changes ??= [revision];
-        group.bytes += bytes;
-        if (!this.#isTooLarge(group)) group.changes.push(row);
-      });
-      if (this.#isSliceOver()) yield;
-    }
-    for (const group of touched) {
-      const { bytes, changes, subscribers } = group;
-      const isTooLarge = this.#isTooLarge(group);
-      group.changes = null;
-      group.bytes = 0;
+  protected bytesOf(row: ChangeRow): number {
+    return bytesOfRow(row);
+  }
+
+  /** One revision's changes under a prefix must fit into a reply, in bytes and in number. */
+  protected account(_pending: Published, group: Group, bytes: number): boolean {
+    if (group.changes === null) return true;
+    group.bytes += bytes;
+    return group.bytes <= this.#maxReplyBytes && group.changes.length <= MAX_REVISION_CHANGES;
+  }
+
+  protected *deliver({ revision }: Published, groups: readonly Group[]): Generator<void> {
+    for (const { bytes, changes, subscribers } of groups) {
+      if (changes === null) continue;
+      const row: RevisionRow = [revision, ...changes];
       for (const subscriber of subscribers) {
-        if (subscriber.next <= revision && isTooLarge) subscriber.onTooLarge(revision);
-        else if (subscriber.next <= revision) subscriber.onChanges(changes as RevisionRow, bytes);
-        if (this.#isSliceOver()) yield;
+        if (subscriber.next <= revision) subscriber.onChanges(row, bytes);
+        if (this.budget.spend(1)) yield;
       }
     }
   }
 
-  /**
-   * Whether one revision's changes under a prefix exceed a reply, in bytes or in number. The `+ 1` is for the first element of
-   * `changes`, which is the revision. The array stops growing once it is over the limit.
-   */
-  #isTooLarge({ bytes, changes }: Group): boolean {
-    return bytes > this.#maxReplyBytes || (changes?.length ?? 0) > MAX_REVISION_CHANGES + 1;
+  protected onMissed(subscriber: Subscriber, revision: number): void {
+    subscriber.onTooLarge(revision);
   }
+}
+
+function rangeOf({ prefix }: Subscriber): Range {
+  const from = toByteString(prefix);
+  return { from, to: prefixEnd(from) || UNBOUNDED };
 }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { RangeTree, type Range } from "../../../etcd/watch/range-tree.js";
+import { RangeTree, type Range } from "../../../kvraft/store/range-tree.js";
 import { isFullSoak } from "../../harness/runner/soak.js";
 import { forSeeds } from "../../harness/sim/seeds.js";
 import { ALL, Client, deleteStep, nodeStory, put, putStep, txn, type Node } from "./harness.js";

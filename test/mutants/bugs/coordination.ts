@@ -38,9 +38,9 @@ const watchMutants: readonly Mutant[] = [
     "[changes[0] + 1, [changes.slice(0, 2) as never]]",
   ]),
   seen("watch-misses-the-whole-key", "a watch whose prefix is a whole key delivers nothing", 400, [
-    "kvraft/store/prefix-tree.ts",
-    "if (node.value !== undefined) visit(",
-    "if (node.value !== undefined && node.prefix !== key) visit(",
+    "kvraft/store/range-tree.ts",
+    "if (key < node.range.to) found.push(",
+    "if (key < node.range.to && key !== node.range.from) found.push(",
   ]),
   seen("progress-runs-ahead", "an idle watch reports progress up to a future revision", 400, [
     HOST,

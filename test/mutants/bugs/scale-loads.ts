@@ -59,10 +59,10 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "for (const subscriber of subscribers) {",
     "for (const subscriber of [...subscribers].slice(0, 1)) {",
   ]),
-  watched("prefix-tree-drops-a-branch", "a watch that ends takes the watches of longer prefixes with it", 100, [
-    "kvraft/store/prefix-tree.ts",
-    "if (only !== undefined) return adopt(parent, only);",
-    "",
+  watched("range-tree-drops-a-branch", "a watch that ends takes the watches of other prefixes with it", 100, [
+    "kvraft/store/range-tree.ts",
+    "return node.left ?? node.right;",
+    "return null;",
   ]),
   watched("indexed-changes-out-of-order", "a watch that is far behind gets its changes key by key", 100, [
     HISTORY,

@@ -1,0 +1,133 @@
+// Hands the changes of each revision to the watches of their keys, for the Clerk's watches and for etcd's.
+//
+// Watches of the same range form a group, and an interval tree finds the groups of a key, so a write costs nothing for watches of
+// other keys. Revisions wait in a backlog, and are dispatched in order and in slices: one deleteRange, or one put with 100,000
+// watches, must not block the event loop. A dispatch first collects the revision's changes per group, and then delivers each
+// group's changes to its subscribers. A subclass defines what a change is, how many a group may collect, and how they are delivered.
+
+import { Queue, type WorkBudget } from "../../runtime/index.js";
+import type { ByteString } from "../etcd-commands.js";
+import { RangeTree, type Range } from "./range-tree.js";
+
+/** The subscribers of one range. */
+export interface WatchGroup<S, C> extends Range {
+  readonly subscribers: Set<S>;
+  /** The number of the last dispatch that has touched the range. */
+  dispatch: number;
+  /** The changes that the running dispatch has collected. Null if they were too many. */
+  changes: C[] | null;
+  /** The bytes that the subclass has counted for `changes`. */
+  bytes: number;
+}
+
+/**
+ * `S` is a subscriber, whose `next` is the first revision that it needs. `C` is a change of one key, and `P` a revision in the
+ * backlog. Looking up one key costs one unit of the budget.
+ */
+export abstract class Dispatcher<S extends { readonly next: number }, C, P extends { readonly revision: number }> {
+  protected readonly budget: WorkBudget;
+  protected readonly groups = new RangeTree<WatchGroup<S, C>>();
+  protected readonly backlog = new Queue<P>();
+  /** The dispatch of the first revision in the backlog, if it has begun. */
+  #current: Generator<void> | undefined;
+  #dispatches = 0;
+
+  constructor(budget: WorkBudget) {
+    this.budget = budget;
+  }
+
+  /** Returns the changes of a revision, and undefined for each step that finds none. */
+  protected abstract changesOf(pending: P): Iterable<C | undefined>;
+
+  protected abstract keyOf(change: C): ByteString;
+
+  /** Returns the bytes that a change counts for in each of the `sharers` groups that watch its key. */
+  protected abstract bytesOf(change: C, sharers: number): number;
+
+  /** Accounts for the change that has just been added to a group. Returns false if the group must drop its changes instead. */
+  protected abstract account(pending: P, group: WatchGroup<S, C>, bytes: number): boolean;
+
+  /** Delivers the collected changes of the groups that have not dropped them, and yields whenever the budget is spent. */
+  protected abstract deliver(pending: P, groups: readonly WatchGroup<S, C>[]): Generator<void>;
+
+  /** Tells a subscriber that it will not get the changes of `revision`. */
+  protected abstract onMissed(subscriber: S, revision: number): void;
+
+  /** Called after a revision has left the backlog. */
+  protected onDispatched?(pending: P): void;
+
+  /** The first revision that has not been dispatched in full, or undefined if there is no backlog. */
+  get firstPending(): number | undefined {
+    return this.backlog.at(0)?.revision;
+  }
+
+  protected subscribe(range: Range, subscriber: S): void {
+    let group = this.groups.get(range);
+    if (group === undefined) {
+      group = { from: range.from, to: range.to, subscribers: new Set(), dispatch: 0, changes: null, bytes: 0 };
+      this.groups.add(group);
+    }
+    group.subscribers.add(subscriber);
+  }
+
+  /** Returns whether the subscriber was subscribed. */
+  protected unsubscribe(range: Range, subscriber: S): boolean {
+    const group = this.groups.get(range);
+    if (group?.subscribers.delete(subscriber) !== true) return false;
+    if (group.subscribers.size === 0) this.groups.delete(group);
+    return true;
+  }
+
+  /** Whether any key with this prefix is watched. */
+  protected overlaps(prefix: ByteString): boolean {
+    return this.groups.firstCovered(prefix)?.startsWith(prefix) === true;
+  }
+
+  /** Dispatches the backlog until the budget is spent. Returns whether more is left. */
+  protected drain(): boolean {
+    for (let first = this.backlog.at(0); first !== undefined; first = this.backlog.at(0)) {
+      if (this.budget.isSpent) return true;
+      this.#current ??= this.dispatch(first);
+      if (this.#current.next().done !== true) return true;
+      this.#current = undefined;
+      this.backlog.shift();
+      this.onDispatched?.(first);
+    }
+    return false;
+  }
+
+  protected *dispatch(pending: P): Generator<void> {
+    const { budget } = this;
+    const dispatch = ++this.#dispatches;
+    const touched: WatchGroup<S, C>[] = [];
+    for (const change of this.changesOf(pending)) {
+      const groups = change === undefined ? [] : this.groups.containing(this.keyOf(change));
+      const bytes = groups.length === 0 ? 0 : this.bytesOf(change as C, groups.length);
+      for (const group of groups) {
+        if (group.dispatch !== dispatch) {
+          group.dispatch = dispatch;
+          group.changes = [];
+          group.bytes = 0;
+          touched.push(group);
+        }
+        group.changes?.push(change as C);
+        if (!this.account(pending, group, bytes)) {
+          group.changes = null;
+          yield* this.reportMissed(group.subscribers, pending.revision, pending.revision);
+        }
+        if (budget.isSpent) yield;
+      }
+      if (budget.spend(1)) yield;
+    }
+    if (touched.length > 0) yield* this.deliver(pending, touched);
+    for (const group of touched) group.changes = null;
+  }
+
+  /** Tells the subscribers that need one of the revisions from `first` to `last` that they have missed it. */
+  protected *reportMissed(subscribers: ReadonlySet<S>, first: number, last: number): Generator<void> {
+    for (const subscriber of subscribers) {
+      if (subscriber.next <= last) this.onMissed(subscriber, Math.max(first, subscriber.next));
+      if (this.budget.spend(1)) yield;
+    }
+  }
+}
