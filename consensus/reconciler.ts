@@ -121,7 +121,7 @@ export class Reconciler {
     const now = this.#options.clock.now();
     const samples = this.#samples;
     samples.push({ at: now, index: commitIndex });
-    while (now - (samples[1]?.at ?? now) >= this.#timeoutMs) samples.shift();
+    while (now - (samples.at(1)?.at ?? now) >= this.#timeoutMs) samples.shift();
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;
     return { leader: id, followers, lastChangeIndex: this.#lastChangeIndex, caughtUpIndex };

@@ -42,8 +42,10 @@ export class RemovalPoll {
     let report: readonly [MemberList, number];
     try {
       const reply = await this.#ends.get(id)?.call(this.#method, []);
-      if (!Array.isArray(reply) || reply.length < 2 || !isCount(reply[0])) return;
-      report = [unpackMembers(reply[1]), reply[0]];
+      if (!Array.isArray(reply) || reply.length < 2) return;
+      const [commitIndex, members] = reply as unknown[];
+      if (!isCount(commitIndex)) return;
+      report = [unpackMembers(members), commitIndex];
     } catch {
       // A server of cluster version 1 lacks the method, and a malformed reply counts as a lost one.
       return;

@@ -4,13 +4,22 @@
 // step. So a node keeps only about one transaction's maximum of estimated work in flight. Cheap calls never wait.
 
 import { Queue } from "../runtime/index.js";
-import { boundsOfRange, MAX_TXN_RESULT_BYTES, MAX_TXN_WORK, PutFlag, StepKind } from "../kvraft/internal.js";
+import {
+  boundsOfRange,
+  MAX_TXN_RESULT_BYTES,
+  MAX_TXN_WORK,
+  PutFlag,
+  PutStepAt,
+  RangeStepAt,
+  StepKind,
+  TxnStepAt,
+} from "../kvraft/internal.js";
 import type { Branches, ByteString, EtcdStep, KvStore } from "../kvraft/internal.js";
 
 /** A weighted semaphore that admits in FIFO order. A weight above the capacity is admitted alone. */
 export class Semaphore {
   readonly #capacity: number;
-  readonly #waiting = new Queue<readonly [weight: number, admit: () => void]>();
+  readonly #waiting = new Queue<{ readonly weight: number; readonly admit: () => void }>();
   #held = 0;
 
   constructor(capacity: number) {
@@ -25,15 +34,15 @@ export class Semaphore {
 
   /** Waits in the queue. Call this only after `tryAcquire` has failed. */
   wait(weight: number): Promise<void> {
-    return new Promise((admit) => this.#waiting.push([weight, admit]));
+    return new Promise((admit) => this.#waiting.push({ weight, admit }));
   }
 
   release(weight: number): void {
     this.#held -= weight;
-    for (let next = this.#waiting.at(0); next !== undefined && this.#fits(next[0]); next = this.#waiting.at(0)) {
+    for (let next = this.#waiting.at(0); next !== undefined && this.#fits(next.weight); next = this.#waiting.at(0)) {
       this.#waiting.shift();
-      this.#held += next[0];
-      next[1]();
+      this.#held += next.weight;
+      next.admit();
     }
   }
 
@@ -66,12 +75,12 @@ export function estimateWork(store: KvStore, txn: Branches): number {
   const visit = (step: EtcdStep): void => {
     work += KEY_WORK;
     if (step[0] === StepKind.txn) {
-      for (const [key, rangeEnd] of step[1]) read(key, rangeEnd);
-      work += step[1].length;
-      step[2].forEach(visit);
-      step[3].forEach(visit);
-    } else if (step[0] !== StepKind.put) read(step[1], step[2]);
-    else if ((step[4] & (PutFlag.prevKv | PutFlag.ignoreValue)) !== 0) read(step[1], "");
+      for (const [key, rangeEnd] of step[TxnStepAt.compares]) read(key, rangeEnd);
+      work += step[TxnStepAt.compares].length;
+      step[TxnStepAt.success].forEach(visit);
+      step[TxnStepAt.failure].forEach(visit);
+    } else if (step[0] !== StepKind.put) read(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
+    else if ((step[PutStepAt.flags] & (PutFlag.prevKv | PutFlag.ignoreValue)) !== 0) read(step[PutStepAt.key], "");
   };
   visit([StepKind.txn, ...txn]);
   return Math.min(Math.ceil(work), MAX_TXN_WORK);

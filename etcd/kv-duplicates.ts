@@ -4,7 +4,15 @@
 // they never conflict. etcd's check has two gaps, which clients may rely on and the store handles: it misses a delete with the
 // range end "\0", and a delete in a nested transaction that follows the nested transaction with the put.
 
-import { StepKind, type ByteString, type DeleteStep, type EtcdStep } from "../kvraft/internal.js";
+import {
+  DeleteStepAt,
+  PutStepAt,
+  StepKind,
+  TxnStepAt,
+  type ByteString,
+  type DeleteStep,
+  type EtcdStep,
+} from "../kvraft/internal.js";
 import { etcdError } from "./errors.js";
 
 interface Writes {
@@ -23,18 +31,18 @@ export function checkDuplicates(steps: readonly EtcdStep[]): Writes {
   };
   const addDelete = (step: DeleteStep): void => {
     deletes.push(step);
-    deleted.add(step[1], step[2] || `${step[1]}\0`);
+    deleted.add(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd] || `${step[DeleteStepAt.key]}\0`);
   };
   for (const step of steps) if (step[0] === StepKind.delete) addDelete(step);
   for (const step of steps) {
     if (step[0] !== StepKind.txn) continue;
-    const success = checkDuplicates(step[2]);
-    const failure = checkDuplicates(step[3]);
+    const success = checkDuplicates(step[TxnStepAt.success]);
+    const failure = checkDuplicates(step[TxnStepAt.failure]);
     for (const key of success.puts) addPut(key);
     for (const key of failure.puts) if (!success.puts.has(key)) addPut(key);
     for (const nested of [...success.deletes, ...failure.deletes]) addDelete(nested);
   }
-  for (const step of steps) if (step[0] === StepKind.put) addPut(step[1]);
+  for (const step of steps) if (step[0] === StepKind.put) addPut(step[PutStepAt.key]);
   return { puts, deletes };
 }
 

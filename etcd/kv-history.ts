@@ -4,13 +4,22 @@
 // reads the range afterwards from its own history. By then the write has happened, so no error may say "compacted", which tells the
 // client that nothing was applied. A revision that is already missing here must therefore fail in `apply`, if its branch is chosen.
 
-import { isFailed, OpKind, readTxn, StepKind } from "../kvraft/internal.js";
+import {
+  BranchesAt,
+  EtcdTxnResultAt,
+  isFailed,
+  OpKind,
+  RangeStepAt,
+  readTxn,
+  StepKind,
+  TxnStepAt,
+} from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import type { Replica } from "./replica.js";
 
 export function atRevision(step: RangeStep, revision: number): RangeStep {
-  return step.with(4, revision) as unknown as RangeStep;
+  return step.with(RangeStepAt.revision, revision) as unknown as RangeStep;
 }
 
 /** Runs a transaction through the log, and then reads those of `oldRanges` that are in its chosen branches. @throws EtcdError */
@@ -20,7 +29,9 @@ export async function writeWithOldRanges(
   oldRanges: readonly RangeStep[],
 ): Promise<[result: EtcdTxnResult, oldRanges: Map<RangeStep, RangeResult>]> {
   const result = await submit(replica, txn, oldRanges);
-  const steps = chosenRanges(txn[1], txn[2], result).filter((step) => step[4] > 0);
+  const steps = chosenRanges(txn[BranchesAt.success], txn[BranchesAt.failure], result).filter(
+    (step) => step[RangeStepAt.revision] > 0,
+  );
   if (steps.length === 0) return [result, new Map()];
   do await replica.catchUp();
   while (replica.server.isRestoring);
@@ -29,33 +40,55 @@ export async function writeWithOldRanges(
   let next = slices.next();
   for (; next.done !== true; next = slices.next()) await replica.pause();
   if (isFailed(next.value)) {
-    const what = `the transaction was applied at revision ${result[0]}, but its ranges at earlier revisions have left the history`;
+    const what = `the transaction was applied at revision ${result[EtcdTxnResultAt.revision]}, but its ranges at earlier revisions have left the history`;
     throw new EtcdError(Status.unknown, `kvraft: ${what}; do not repeat it, and read such ranges before writing`);
   }
-  const results = next.value[2] as readonly RangeResult[];
+  const results = next.value[EtcdTxnResultAt.results] as readonly RangeResult[];
   return [result, new Map(steps.map((step, i) => [step, results[i] as RangeResult]))];
 }
 
 /** Submits the transaction with a future revision in place of each that only this replica lacks, which makes its branch fail. */
 async function submit(replica: Replica, txn: Branches, oldRanges: readonly RangeStep[]): Promise<EtcdTxnResult> {
   const { compacted, history } = replica.store.view;
-  const missing = new Set(oldRanges.filter((step) => step[4] >= compacted && step[4] < history.oldest - 1));
+  const missing = new Set(
+    oldRanges.filter(
+      (step) => step[RangeStepAt.revision] >= compacted && step[RangeStepAt.revision] < history.oldest - 1,
+    ),
+  );
   if (missing.size === 0) return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...txn]);
   const replaced = (step: EtcdStep): EtcdStep => {
-    if (step[0] === StepKind.txn) return [step[0], step[1], step[2].map(replaced), step[3].map(replaced)];
+    if (step[0] === StepKind.txn)
+      return [
+        step[0],
+        step[TxnStepAt.compares],
+        step[TxnStepAt.success].map(replaced),
+        step[TxnStepAt.failure].map(replaced),
+      ];
     return step[0] === StepKind.range && missing.has(step) ? atRevision(step, Number.MAX_SAFE_INTEGER) : step;
   };
   try {
-    return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, txn[0], txn[1].map(replaced), txn[2].map(replaced)]);
+    return await replica.write<EtcdTxnResult>([
+      OpKind.etcdTxn,
+      txn[BranchesAt.compares],
+      txn[BranchesAt.success].map(replaced),
+      txn[BranchesAt.failure].map(replaced),
+    ]);
   } catch (error) {
     const isFuture = isEtcdError(error, "futureRevision");
-    throw isFuture && oldRanges.every((step) => step[4] <= replica.store.revision) ? etcdError("compacted") : error;
+    throw isFuture && oldRanges.every((step) => step[RangeStepAt.revision] <= replica.store.revision)
+      ? etcdError("compacted")
+      : error;
   }
 }
 
 function chosenRanges(success: readonly EtcdStep[], failure: readonly EtcdStep[], result: EtcdTxnResult): RangeStep[] {
-  return (result[1] ? success : failure).flatMap((step, i) => {
-    if (step[0] === StepKind.txn) return chosenRanges(step[2], step[3], result[2][i] as EtcdTxnResult);
+  return (result[EtcdTxnResultAt.succeeded] ? success : failure).flatMap((step, i) => {
+    if (step[0] === StepKind.txn)
+      return chosenRanges(
+        step[TxnStepAt.success],
+        step[TxnStepAt.failure],
+        result[EtcdTxnResultAt.results][i] as EtcdTxnResult,
+      );
     return step[0] === StepKind.range ? [step] : [];
   });
 }

@@ -1,6 +1,6 @@
 // Converts the store's results to the responses of the KV service.
 
-import { StepKind } from "../kvraft/internal.js";
+import { branchesOf, EtcdRowAt, StepKind } from "../kvraft/internal.js";
 import type { Branches, DeleteResult, EtcdRow, EtcdStep, EtcdTxnResult } from "../kvraft/internal.js";
 import type { PutResult, RangeResult, RangeStep, StepResult } from "../kvraft/internal.js";
 import type * as M from "./messages.js";
@@ -10,7 +10,14 @@ import type { Replica } from "./replica.js";
 const SLICE_ROWS = 16_384;
 
 function keyValueOf(row: EtcdRow): M.KeyValue {
-  return { key: row[0], createRevision: row[2], modRevision: row[3], version: row[4], value: row[1], lease: row[5] };
+  return {
+    key: row[EtcdRowAt.key],
+    createRevision: row[EtcdRowAt.created],
+    modRevision: row[EtcdRowAt.modified],
+    version: row[EtcdRowAt.version],
+    value: row[EtcdRowAt.value],
+    lease: row[EtcdRowAt.lease],
+  };
 }
 
 export function putResponseOf(header: M.ResponseHeader, [, previous]: PutResult): M.PutResponse {
@@ -56,7 +63,9 @@ export class ResponseBuilder {
       case StepKind.delete:
         return { responseDeleteRange: this.deleteRange(header, result as DeleteResult) };
       case StepKind.txn:
-        return { responseTxn: this.txn({}, [step[1], step[2], step[3]], result as EtcdTxnResult) };
+        return {
+          responseTxn: this.txn({}, branchesOf(step), result as EtcdTxnResult),
+        };
     }
   }
 

@@ -2,7 +2,17 @@
 // any of its branches writes, and otherwise on this node's replica.
 
 import { getOrMake } from "../runtime/index.js";
-import { OpKind, PutFlag, RangeFlag, StepKind } from "../kvraft/internal.js";
+import {
+  DeleteStepAt,
+  OpKind,
+  PutFlag,
+  PutStepAt,
+  RangeFlag,
+  RangeResultAt,
+  RangeStepAt,
+  StepAt,
+  StepKind,
+} from "../kvraft/internal.js";
 import type { ByteString, DeleteResult, DeleteStep, EtcdTxnResult, Int64, PutResult } from "../kvraft/internal.js";
 import type { PutStep, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
@@ -22,7 +32,7 @@ export function kvService(replica: Replica): KvService {
   return {
     async range(request, { rights }) {
       const step = rangeStepOf(request);
-      rights.check("read", step[1], step[2]);
+      rights.check("read", step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
       await (request.serializable ? replica.catchUp() : replica.linearize());
       const [revision, , results] = await replica.read([[], [step], []]);
       const builder = new ResponseBuilder();
@@ -32,16 +42,17 @@ export function kvService(replica: Replica): KvService {
     async put(request, call) {
       const step = putStepOf(request);
       checkWrite(call.rights, step);
-      if (step[3] !== 0) await call.rights.checkLease("write", step[3], call, [step[1]]);
+      if (step[PutStepAt.lease] !== 0)
+        await call.rights.checkLease("write", step[PutStepAt.lease], call, [step[PutStepAt.key]]);
       try {
         const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
         return putResponseOf(replica.header(revision), results[0] as PutResult);
       } catch (error) {
-        if (step[3] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
+        if (step[PutStepAt.lease] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
         // If both are missing, etcd names the key in a transaction but the lease in a single put.
         do await replica.linearize();
         while (replica.server.isRestoring);
-        throw replica.store.leaseOf(step[3]) === undefined ? etcdError("leaseNotFound") : error;
+        throw replica.store.leaseOf(step[PutStepAt.lease]) === undefined ? etcdError("leaseNotFound") : error;
       }
     },
 
@@ -78,13 +89,14 @@ export function kvService(replica: Replica): KvService {
 
 function checkWrite(rights: Rights, step: PutStep | DeleteStep): void {
   const isPut = step[0] === StepKind.put;
-  const rangeEnd = isPut ? "" : step[2];
-  rights.check("write", step[1], rangeEnd);
-  if (isPut ? (step[4] & PutFlag.prevKv) !== 0 : step[3]) rights.check("read", step[1], rangeEnd);
+  const rangeEnd = isPut ? "" : step[DeleteStepAt.rangeEnd];
+  rights.check("write", step[StepAt.key], rangeEnd);
+  if (isPut ? (step[PutStepAt.flags] & PutFlag.prevKv) !== 0 : step[DeleteStepAt.prevKv])
+    rights.check("read", step[StepAt.key], rangeEnd);
 }
 
 function hasLease(step: PutStep | DeleteStep): step is PutStep {
-  return step[0] === StepKind.put && step[3] !== 0;
+  return step[0] === StepKind.put && step[PutStepAt.lease] !== 0;
 }
 
 /** Checks all leases at once, so that they share a read barrier. */
@@ -103,7 +115,7 @@ async function read(replica: Replica, txn: ParsedTxn): Promise<Outcome> {
 }
 
 async function write(replica: Replica, { branches, ranges }: ParsedTxn): Promise<Outcome> {
-  const oldRanges = ranges.filter((step) => step[4] > 0);
+  const oldRanges = ranges.filter((step) => step[RangeStepAt.revision] > 0);
   if (oldRanges.length === 0) return [await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...branches])];
   await replica.linearize();
   await checkRowCount(replica, oldRanges);
@@ -113,18 +125,20 @@ async function write(replica: Replica, { branches, ranges }: ParsedTxn): Promise
 /** Refuses local reads whose result could exhaust the heap: a small request can name the whole store thousands of times. */
 async function checkRowCount(replica: Replica, ranges: readonly RangeStep[]): Promise<void> {
   const { store } = replica;
-  const large = ranges.filter((step) => step[2] !== "" && (step[7] & RangeFlag.countOnly) === 0);
+  const large = ranges.filter(
+    (step) => step[RangeStepAt.rangeEnd] !== "" && (step[RangeStepAt.flags] & RangeFlag.countOnly) === 0,
+  );
   const rowsOf = (countOf: (i: number) => number): number =>
-    large.reduce((sum, step, i) => sum + Math.min(step[3] || Infinity, countOf(i)), 0);
+    large.reduce((sum, step, i) => sum + Math.min(step[RangeStepAt.limit] || Infinity, countOf(i)), 0);
   const maxRows = Math.max(MAX_TXN_ROWS, store.size);
   if (large.length < 2 || rowsOf(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows) return;
   const { compacted, history, revision } = store.view;
   const isReadable = (at: number): boolean => at >= Math.max(compacted, history.oldest - 1) && at <= revision;
   const counting = large
-    .map((step) => (isReadable(step[4]) ? step : atRevision(step, 0)))
-    .map((step) => step.with(7, RangeFlag.countOnly) as unknown as RangeStep);
+    .map((step) => (isReadable(step[RangeStepAt.revision]) ? step : atRevision(step, 0)))
+    .map((step) => step.with(RangeStepAt.flags, RangeFlag.countOnly) as unknown as RangeStep);
   const [, , results] = await replica.read([[], counting, []]);
-  const rows = rowsOf((i) => (results[i] as RangeResult)[3]);
+  const rows = rowsOf((i) => (results[i] as RangeResult)[RangeResultAt.count]);
   if (rows <= maxRows) return;
   const what = `the ranges of this transaction hold ${rows} keys (limit: ${maxRows})`;
   throw new EtcdError(Status.resourceExhausted, `kvraft: ${what}; give them limits, or read them in separate calls`);

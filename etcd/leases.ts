@@ -2,7 +2,7 @@
 // to live are queries to it. Lists of leases and of their keys come from this node's replica, in slices.
 
 import { Queue } from "../runtime/index.js";
-import { MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
+import { LeaseTtlResultAt, MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
 import { etcdError, isEtcdError } from "./errors.js";
 import type * as M from "./messages.js";
@@ -50,7 +50,13 @@ export function leaseService(replica: Replica): LeaseService {
       const keys = times !== null && wantsKeys ? await keysOf(replica, id, call) : [];
       const header = replica.header();
       if (times === null || keys === null) return { header, id, ttl: -1 };
-      return { header, id, ttl: Math.floor(times[0] / 1000), grantedTtl: secondsOf(times[1]), keys };
+      return {
+        header,
+        id,
+        ttl: Math.floor(times[LeaseTtlResultAt.remainingMs] / 1000),
+        grantedTtl: secondsOf(times[LeaseTtlResultAt.ttlMs]),
+        keys,
+      };
     },
 
     async leaseLeases(_request, { rights }) {

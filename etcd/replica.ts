@@ -7,10 +7,12 @@
 
 import { KvraftError, TimeSlicer, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
+  branchesOf,
   isFailed,
   MAX_TXN_WORK,
   OpKind,
   QueryKind,
+  RangeStepAt,
   readTxn,
   Refused,
   SLICE_WORK,
@@ -97,7 +99,7 @@ export class Replica {
 
   /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
   async write<T extends number | EtcdTxnResult>(op: EtcdOp): Promise<T> {
-    const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, [op[1], op[2], op[3]]) : 0;
+    const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
     const submitted = work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
@@ -258,7 +260,7 @@ export class Replica {
 /** Whether a transaction only gets one key at the latest revision, which takes constant time. */
 function isPointRead([compares, success]: Branches): boolean {
   const step = compares.length === 0 && success.length === 1 ? success[0] : undefined;
-  return step?.[0] === StepKind.range && step[2] === "" && step[4] === 0;
+  return step?.[0] === StepKind.range && step[RangeStepAt.rangeEnd] === "" && step[RangeStepAt.revision] === 0;
 }
 
 function rethrowAsEtcd(error: unknown): never {

@@ -1,14 +1,13 @@
-import { isCount } from "../runtime/index.js";
-import { isEtcdOp, isLeaseId } from "./etcd-checks.js";
 import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
-import { isText, isTtl, isValue, type Value } from "./values.js";
+import type { Value } from "./values.js";
 
 export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
-// The store's commands, queries and results, with their validation.
+// The store's commands, queries and results. command-checks.ts validates those that clients send.
 //
 // They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a few
 // thousand bytes. The numeric kinds are part of the log format and never change their meaning.
+// The constant beside each type, such as `PutAt`, names its positions: `op[PutAt.value]`.
 
 /** The kinds of writes. The kind is the first element of a write's tuple. */
 export const OpKind = {
@@ -51,14 +50,22 @@ export type SimpleOp =
   | readonly [kind: typeof OpKind.putIf, key: string, value: Value, version: number, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.deleteRange, ...Span];
 
+export const PutAt = { key: 1, value: 2, lease: 3, ttlMs: 4 } as const;
+export const DeleteAt = { key: 1 } as const;
+export const AppendAt = { key: 1, text: 2 } as const;
+export const PutIfAt = { key: 1, value: 2, version: 3, lease: 4, ttlMs: 5 } as const;
+export const DeleteRangeAt = { prefix: 1, from: 2, to: 3 } as const;
+
 /**
  * The keys that start with `prefix`, from `from` (inclusive) to `to` (exclusive; "" means unbounded). Keys are ordered by
  * their bytes from cluster version 2 on, and before that by UTF-16 code units, as JavaScript compares strings.
  */
 export type Span = readonly [prefix: string, from: string, to: string];
+export const SpanAt = { prefix: 0, from: 1, to: 2 } as const;
 
 /** One comparison of a transaction. The `then` branch runs if all of them hold. An absent key has version and revisions 0. */
 export type Condition = readonly [key: string, field: Field, relation: Relation, operand: number | Value | null];
+export const ConditionAt = { key: 0, field: 1, relation: 2, operand: 3 } as const;
 export const Field = { version: 0, created: 1, modified: 2, value: 3 } as const;
 export type Field = (typeof Field)[keyof typeof Field];
 /** Marks a `RangeCondition`, in the position of a condition's field. */
@@ -75,11 +82,13 @@ export type RangeCondition = readonly [
   from: string,
   to: string,
 ];
+export const RangeConditionAt = { prefix: 0, field: 1, count: 2, revision: 3, from: 4, to: 5 } as const;
 /** The comparison operator in a condition of a transaction. */
 export type Relation = "=" | "!=" | "<" | ">";
 
 /** One operation in a branch of a transaction: a write, or a read of one key. */
 export type TransactionOp = SimpleOp | readonly [kind: typeof OpKind.get, key: string];
+export const GetAt = { key: 1 } as const;
 
 /** A command of the key/value store, in the form in which it is sent and stored in the log. */
 export type WriteOp =
@@ -101,10 +110,21 @@ export type WriteOp =
   /** If `queue` is given, the result also counts the other keys in the wait queue with that prefix. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, queue?: string];
 
+/** Every write but a transaction and a lease operation begins with its key, or with the prefix of its keys. */
+export const OpAt = { key: 1 } as const;
+export const RevokeAt = { lease: 1 } as const;
+export const TransactionAt = { conditions: 1, then: 2, otherwise: 3 } as const;
+export const GrantAt = { lease: 1, ttlMs: 2, owner: 3 } as const;
+export const IncrementAt = { key: 1, by: 2 } as const;
+export const PutForAt = { key: 1, value: 2, lease: 3, ttlMs: 4, queue: 5 } as const;
+
 /** Writes that the leader proposes without a client request. `term` is that leader's term. */
 export type LeaderOp =
   | readonly [kind: typeof OpKind.expire, term: number, leases: readonly Int64[]]
   | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly Int64[]];
+
+export const ExpireAt = { term: 1, leases: 2 } as const;
+export const CheckpointAt = { term: 1, clockMs: 2, renewed: 3 } as const;
 
 /** The reasons why the store refuses a write. A refused write changes nothing. */
 export const Refused = {
@@ -137,6 +157,7 @@ export type TransactionResult = readonly [
   revision: number,
   results: readonly (number | KeyValue | null)[],
 ];
+export const TransactionResultAt = { isTrue: 0, revision: 1, results: 2 } as const;
 
 /**
  * The result of an operation within a transaction:
@@ -166,6 +187,7 @@ export type WriteResult =
 
 /** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
+export const KeyValueAt = { key: 0, value: 1, version: 2, created: 3, modified: 4 } as const;
 
 // ---- queries ----------------------------------------------------------------------------------------------------------------
 
@@ -201,14 +223,23 @@ export type Query =
   /** Returns the milliseconds that a lease has left and its full TTL, or null if it has ended. */
   | readonly [kind: typeof QueryKind.leaseTtl, lease: Int64];
 
+/** Every query of keys begins with its key, or with the prefix of its keys. */
+export const QueryAt = { key: 1 } as const;
+export const ListQueryAt = { prefix: 1, from: 2, to: 3, limit: 4, keysOnly: 5, at: 6 } as const;
+export const RenewLeaseQueryAt = { lease: 1 } as const;
+export const LeaseTtlQueryAt = { lease: 1 } as const;
+export const ChangesQueryAt = { prefix: 1, from: 2 } as const;
+export const EntryQueryAt = { key: 1, at: 2 } as const;
+
 /** Returns the revision at or from which a query reads, or 0 if it names none. */
 export function revisionOf(query: Query): number {
   if (typeof query === "string") return 0;
-  return query[0] === QueryKind.list ? query[6] : (query[2] ?? 0);
+  return query[0] === QueryKind.list ? query[ListQueryAt.at] : (query[EntryQueryAt.at] ?? 0);
 }
 
 /** The result of reading one key: its value and version, or null if the key does not exist. */
 export type ReadResult = readonly [value: Value, version: number] | null;
+export const ReadResultAt = { value: 0, version: 1 } as const;
 /** From cluster version 2 on, a key with a lease also has that lease's TTL, and its id unless it is dedicated to the key. */
 export type EntryResult = readonly [revision: number, row: KeyValue | null, ttlMs?: number, lease?: number];
 /**
@@ -223,18 +254,21 @@ export type ListResult = readonly [
   total?: number,
   isByteOrder?: true,
 ];
+export const ListResultAt = { revision: 0, rows: 1, hasMore: 2, total: 3, isByteOrder: 4 } as const;
 /** One change to a key. A tuple with only the key means that it was deleted. */
 export type ChangeRow = KeyValue | readonly [key: string];
 export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
 /** One page of changes. `next` is the revision to request next. */
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
+export const ChangesResultAt = { next: 0, changes: 1 } as const;
 /** The result if the requested revision has been compacted: the oldest available revision. */
 export type Compacted = readonly [oldest: number];
 export type LeaseTtlResult = readonly [remainingMs: number, ttlMs: number] | null;
+export const LeaseTtlResultAt = { remainingMs: 0, ttlMs: 1 } as const;
 /** The result of any query to the key/value store, in its wire form. */
 export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted | LeaseTtlResult;
 
-// ---- checks -------------------------------------------------------------------------------------------------------------------
+// ---- limits and properties ----------------------------------------------------------------------------------------------------
 
 export const MAX_TRANSACTION_OPS = 1024;
 /** Maximum range conditions in one transaction. Each costs a step per block of keys in its range. */
@@ -244,46 +278,18 @@ export const MAX_TRANSACTION_BYTES = 16 << 20;
 export const MAX_READ_BYTES = 1 << 20;
 /** The longest TTL of cluster version 1: about 24 days. */
 const MAX_V1_TTL_MS = 2 ** 31 - 1;
-const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
-
-/** Validates a write from a client. The store must be able to apply and snapshot every write that passes. */
-export function isWriteOp(op: unknown): boolean {
-  if (!Array.isArray(op)) return false;
-  switch (op[0]) {
-    case OpKind.transaction:
-      return (
-        op.length === 4 &&
-        isListOf(op[1], isCondition) &&
-        (op[1] as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES &&
-        isListOf(op[2], isTransactionOp) &&
-        isListOf(op[3], isTransactionOp)
-      );
-    case OpKind.grant:
-      return op.length === 3 && isPositive(op[1]) && isTtl(op[2]);
-    case OpKind.revoke:
-      return op.length === 2 && isPositive(op[1]);
-    case OpKind.increment:
-      return op.length === 3 && isText(op[1]) && Number.isSafeInteger(op[2]);
-    case OpKind.putFor:
-      return (
-        (op.length === 5 || (op.length === 6 && isText(op[5]))) &&
-        isText(op[1]) &&
-        isValue(op[2]) &&
-        isPositive(op[3]) &&
-        isTtl(op[4])
-      );
-    default:
-      return op[0] > OpKind.increment ? isEtcdOp(op) : isSimpleOp(op);
-  }
-}
 
 /** Returns the lowest cluster version in which every node accepts this write. */
 export function minClusterVersion(op: WriteOp | LeaderOp): number {
   if (op[0] === OpKind.expire || op[0] === OpKind.checkpoint) return 2;
   if (op[0] >= OpKind.increment || hasNewLeaseForm(op)) return 2;
   if (op[0] === OpKind.transaction)
-    return op[1].some(isRange) || op[2].some(hasNewLeaseForm) || op[3].some(hasNewLeaseForm) ? 2 : 1;
-  const ttlMs = op[0] === OpKind.grant ? op[2] : op[0] === OpKind.putFor ? op[4] : 0;
+    return op[TransactionAt.conditions].some(isRange) ||
+      op[TransactionAt.then].some(hasNewLeaseForm) ||
+      op[TransactionAt.otherwise].some(hasNewLeaseForm)
+      ? 2
+      : 1;
+  const ttlMs = op[0] === OpKind.grant ? op[GrantAt.ttlMs] : op[0] === OpKind.putFor ? op[PutForAt.ttlMs] : 0;
   return ttlMs > MAX_V1_TTL_MS ? 2 : 1;
 }
 
@@ -292,88 +298,21 @@ function hasNewLeaseForm(op: WriteOp | TransactionOp): boolean {
 }
 
 export function isRange(condition: Condition | RangeCondition): condition is RangeCondition {
-  return condition[1] === RANGE;
+  return condition[ConditionAt.field] === RANGE;
 }
 
 /** Returns the id of the lease that a put or putIf names, whether it exists or is new. */
 export function leaseOfPut(op: WriteOp | TransactionOp): number | undefined {
-  return op[0] === OpKind.put ? op[3] : op[0] === OpKind.putIf ? op[4] : undefined;
+  return op[0] === OpKind.put ? op[PutAt.lease] : op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
 }
 
 /** Returns the TTL of a put or putIf that grants a dedicated lease. */
 export function ttlOfPut(op: TransactionOp): number | undefined {
-  return op[0] === OpKind.put ? op[4] : op[0] === OpKind.putIf ? op[5] : undefined;
+  return op[0] === OpKind.put ? op[PutAt.ttlMs] : op[0] === OpKind.putIf ? op[PutIfAt.ttlMs] : undefined;
 }
 
 /** Lets a client hold back the writes that the cluster version does not allow yet. */
 export const VERSION_GATE = { minRules: minClusterVersion, followsClusterVersion: true } as const;
-
-function isSimpleOp(op: readonly unknown[]): boolean {
-  if (!isText(op[1])) return false;
-  switch (op[0]) {
-    case OpKind.delete:
-      return op.length === 2;
-    case OpKind.put:
-      return endsWithLease(op, 3) && isValue(op[2]);
-    case OpKind.append:
-      return op.length === 3 && isText(op[2]);
-    case OpKind.deleteRange:
-      return op.length === 4 && isText(op[2]) && isText(op[3]);
-    case OpKind.putIf:
-      return endsWithLease(op, 4) && isValue(op[2]) && isCount(op[3]);
-    default:
-      return false;
-  }
-}
-
-/** Whether a write ends at index `at`, or has only a lease and an optional TTL from there on. */
-function endsWithLease(op: readonly unknown[], at: number): boolean {
-  return (
-    op.length === at || (isPositive(op[at]) && (op.length === at + 1 || (op.length === at + 2 && isTtl(op[at + 1]))))
-  );
-}
-
-function isTransactionOp(op: unknown): boolean {
-  return Array.isArray(op) && (op[0] === OpKind.get ? op.length === 2 && isText(op[1]) : isSimpleOp(op));
-}
-
-function isCondition(condition: unknown): boolean {
-  if (!Array.isArray(condition)) return false;
-  if (condition[1] === RANGE) {
-    const [prefix, , count, revision, from, to] = condition as unknown[];
-    return condition.length === 6 && [prefix, from, to].every(isText) && isCount(count) && isCount(revision);
-  }
-  if (condition.length !== 4) return false;
-  const [key, field, relation, operand] = condition as unknown[];
-  if (!isText(key) || !RELATIONS.includes(relation)) return false;
-  if (field === Field.value) return isValue(operand) || operand === null;
-  return isCount(field) && field < Field.value && isCount(operand);
-}
-
-const isListOf = (list: unknown, isElement: (value: unknown) => boolean): boolean =>
-  Array.isArray(list) && list.length <= MAX_TRANSACTION_OPS && list.every(isElement);
-
-const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
-
-export function isQuery(query: unknown): boolean {
-  if (!Array.isArray(query)) return typeof query === "string";
-  const [kind, key, ...rest] = query as unknown[];
-  if (kind === QueryKind.readIndex) return query.length === 1;
-  if (kind === QueryKind.renewLease || kind === QueryKind.leaseTtl) return rest.length === 0 && isLeaseId(key);
-  if (typeof key !== "string") return false;
-  switch (kind) {
-    case QueryKind.entry:
-    case QueryKind.changes:
-      return rest.length === 1 && isCount(rest[0]);
-    case QueryKind.list: {
-      const [from, to, limit, keysOnly, at] = rest;
-      const isSpan = typeof from === "string" && typeof to === "string";
-      return rest.length === 5 && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
-    }
-    default:
-      return false;
-  }
-}
 
 /**
  * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease operations list
@@ -385,7 +324,7 @@ export interface Touched {
 }
 
 export function touchedByQuery(query: Query): Touched {
-  const key = typeof query === "string" ? query : query[1];
+  const key = typeof query === "string" ? query : query[QueryAt.key];
   return { read: typeof key === "string" ? [key] : [], write: [] };
 }
 
@@ -408,11 +347,13 @@ export function touchedByWrite(op: WriteOp): Touched {
       return { read: [...conditions.map(([key]) => key), ...keys(true)], write: keys(false) };
     }
     case OpKind.increment:
-      return { read: [op[1]], write: [op[1]] };
-    case OpKind.putFor:
-      return { read: op[5] === undefined ? [] : [op[5]], write: [op[1]] };
+      return { read: [op[IncrementAt.key]], write: [op[IncrementAt.key]] };
+    case OpKind.putFor: {
+      const queue = op[PutForAt.queue];
+      return { read: queue === undefined ? [] : [queue], write: [op[PutForAt.key]] };
+    }
     default:
-      return { read: [], write: [op[1]] };
+      return { read: [], write: [op[OpAt.key]] };
   }
 }
 

@@ -68,8 +68,6 @@ export type {
   TxnOp as Step,
 } from "./client/compare.js";
 export {
-  /** @deprecated Use `startKVServer`, which validates every operation. */
-  isWriteOp,
   /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
   touchedByWrite,
   /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
@@ -85,6 +83,10 @@ export {
   /** @deprecated Use `KeyValue`. */
   type KeyValue as Row,
 } from "./commands.js";
+export {
+  /** @deprecated Use `startKVServer`, which validates every operation. */
+  isWriteOp,
+} from "./command-checks.js";
 export {
   /** @deprecated Omit `historyBytes` to get the default. */
   DEFAULT_HISTORY_BYTES,

@@ -1,7 +1,18 @@
 // Validates the commands of etcd-commands.ts before they enter the log. `apply` must be able to run every command that passes.
 
 import { isCount } from "../runtime/index.js";
-import { CompareResult, CompareTarget, EtcdKind, MAX_TXN_DEPTH, MAX_TXN_STEPS } from "./etcd-commands.js";
+import {
+  CompareResult,
+  CompareTarget,
+  DeleteStepAt,
+  EtcdKind,
+  MAX_TXN_DEPTH,
+  MAX_TXN_STEPS,
+  PutStepAt,
+  RangeStepAt,
+  StepAt,
+  TxnStepAt,
+} from "./etcd-commands.js";
 import { SortOrder, SortTarget, StepKind } from "./etcd-commands.js";
 import { isText, isTtl, isValue } from "./values.js";
 
@@ -43,7 +54,12 @@ function isTxn(txn: readonly unknown[], depth: number, seen: { steps: number }):
     list.every((element) => Array.isArray(element) && isElement(element));
   const isStep = (step: readonly unknown[]): boolean =>
     step[0] === StepKind.txn ? depth < MAX_TXN_DEPTH && isTxn(step, depth + 1, seen) : isSimpleStep(step);
-  return txn.length === 4 && isListOf(txn[1], isCompare) && isListOf(txn[2], isStep) && isListOf(txn[3], isStep);
+  return (
+    txn.length === 4 &&
+    isListOf(txn[TxnStepAt.compares], isCompare) &&
+    isListOf(txn[TxnStepAt.success], isStep) &&
+    isListOf(txn[TxnStepAt.failure], isStep)
+  );
 }
 
 function isCompare(compare: readonly unknown[]): boolean {
@@ -55,17 +71,26 @@ function isCompare(compare: readonly unknown[]): boolean {
 }
 
 function isSimpleStep(step: readonly unknown[]): boolean {
-  if (!isBytes(step[1])) return false;
+  if (!isBytes(step[StepAt.key])) return false;
   switch (step[0]) {
     case StepKind.range: {
-      const isSorted = isUpTo(step[5], SortOrder.descend) && isUpTo(step[6], SortTarget.value);
-      const areCounts = step.slice(3).every(isCount) && isUpTo(step[7], MAX_RANGE_FLAGS);
-      return step.length === 12 && isBytes(step[2]) && isSorted && areCounts;
+      const isSorted =
+        isUpTo(step[RangeStepAt.sortOrder], SortOrder.descend) &&
+        isUpTo(step[RangeStepAt.sortTarget], SortTarget.value);
+      const areCounts = step.slice(3).every(isCount) && isUpTo(step[RangeStepAt.flags], MAX_RANGE_FLAGS);
+      return step.length === 12 && isBytes(step[RangeStepAt.rangeEnd]) && isSorted && areCounts;
     }
     case StepKind.put:
-      return step.length === 5 && isValue(step[2]) && isLeaseId(step[3]) && isUpTo(step[4], MAX_PUT_FLAGS);
+      return (
+        step.length === 5 &&
+        isValue(step[PutStepAt.value]) &&
+        isLeaseId(step[PutStepAt.lease]) &&
+        isUpTo(step[PutStepAt.flags], MAX_PUT_FLAGS)
+      );
     case StepKind.delete:
-      return step.length === 4 && isBytes(step[2]) && typeof step[3] === "boolean";
+      return (
+        step.length === 4 && isBytes(step[DeleteStepAt.rangeEnd]) && typeof step[DeleteStepAt.prevKv] === "boolean"
+      );
     default:
       return false;
   }

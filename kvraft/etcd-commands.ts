@@ -24,6 +24,7 @@ export type EtcdRow = readonly [
   version: number,
   lease: Int64,
 ];
+export const EtcdRowAt = { key: 0, value: 1, created: 2, modified: 3, version: 4, lease: 5 } as const;
 
 /** The enums have the numbers of etcd's wire format. */
 export const CompareResult = { equal: 0, greater: 1, less: 2, notEqual: 3 } as const;
@@ -61,20 +62,39 @@ export type RangeStep = readonly [
   minCreated: number,
   maxCreated: number,
 ];
+export const RangeStepAt = {
+  key: 1,
+  rangeEnd: 2,
+  limit: 3,
+  revision: 4,
+  sortOrder: 5,
+  sortTarget: 6,
+  flags: 7,
+  minModified: 8,
+  maxModified: 9,
+  minCreated: 10,
+  maxCreated: 11,
+} as const;
 export type PutStep = readonly [kind: typeof StepKind.put, key: ByteString, value: Value, lease: Int64, flags: number];
+export const PutStepAt = { key: 1, value: 2, lease: 3, flags: 4 } as const;
 export type DeleteStep = readonly [
   kind: typeof StepKind.delete,
   key: ByteString,
   rangeEnd: ByteString,
   prevKv: boolean,
 ];
+export const DeleteStepAt = { key: 1, rangeEnd: 2, prevKv: 3 } as const;
 export type TxnStep = readonly [kind: typeof StepKind.txn, ...Branches];
+export const TxnStepAt = { compares: 1, success: 2, failure: 3 } as const;
 export type EtcdStep = RangeStep | PutStep | DeleteStep | TxnStep;
+/** Every step but a nested transaction begins with its key. */
+export const StepAt = { key: 1 } as const;
 export type Branches = readonly [
   compares: readonly EtcdCompare[],
   success: readonly EtcdStep[],
   failure: readonly EtcdStep[],
 ];
+export const BranchesAt = { compares: 0, success: 1, failure: 2 } as const;
 
 export type EtcdOp =
   /** Returns an `EtcdTxnResult`. It also raises the revision of an empty store from 0 to 1. */
@@ -86,6 +106,16 @@ export type EtcdOp =
   /** Returns the store's revision. */
   | readonly [kind: typeof EtcdKind.etcdRevoke, lease: Int64];
 
+export const EtcdRevokeAt = { lease: 1 } as const;
+export const CompactAt = { revision: 1 } as const;
+export const EtcdTxnAt = { compares: 1, success: 2, failure: 3 } as const;
+export const EtcdGrantAt = { lease: 1, ttlMs: 2, owner: 3 } as const;
+
+/** Returns the comparisons and branches of a transaction, be it a command or a nested step. */
+export function branchesOf(txn: readonly [kind: number, ...Branches]): Branches {
+  return [txn[TxnStepAt.compares], txn[TxnStepAt.success], txn[TxnStepAt.failure]];
+}
+
 // Each step's result starts with the store's revision after that step.
 
 /**
@@ -93,9 +123,11 @@ export type EtcdOp =
  * never reads it, and the caller reads that range afterwards.
  */
 export type RangeResult = readonly [revision: number, rows: readonly EtcdRow[] | null, more: boolean, count: number];
+export const RangeResultAt = { revision: 0, rows: 1, more: 2, count: 3 } as const;
 export type PutResult = readonly [revision: number, previous: EtcdRow | null];
 export type DeleteResult = readonly [revision: number, deleted: number, previous: readonly EtcdRow[]];
 export type EtcdTxnResult = readonly [revision: number, succeeded: boolean, results: readonly StepResult[]];
+export const EtcdTxnResultAt = { revision: 0, succeeded: 1, results: 2 } as const;
 export type StepResult = RangeResult | PutResult | DeleteResult | EtcdTxnResult;
 
 /** The reasons why an etcd command or read fails. A failed command changes nothing. */

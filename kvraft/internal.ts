@@ -27,7 +27,8 @@ export type { StoreListener } from "./store/kv-store.js";
 export { sizeOf } from "./client/arguments.js";
 export { KV_SERVICE } from "./service-name.js";
 export { KVClerk } from "./client/clerk.js";
-export { isQuery, isWriteOp, leaseOfPut, LOCKS, RANGE, ttlOfPut } from "./commands.js";
+export { isQuery, isWriteOp } from "./command-checks.js";
+export { leaseOfPut, LOCKS, RANGE, ttlOfPut } from "./commands.js";
 export { show as showKey } from "./errors.js";
 export { withLeases, withOwners } from "./server/lease-guard.js";
 export { KVServer as KVServerBase, maxReplyBytesOf, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";
@@ -37,3 +38,44 @@ export { StreamHub, withStreams } from "./server/stream-hub.js";
 export type { WriteContext } from "./store/refusals.js";
 export { RestoredState } from "./store/store-snapshot.js";
 export { isStreamQuery, prefixOf, StreamKind, type StreamQuery } from "./stream-protocol.js";
+export {
+  BranchesAt,
+  branchesOf,
+  CompactAt,
+  DeleteStepAt,
+  EtcdGrantAt,
+  EtcdRevokeAt,
+  EtcdRowAt,
+  EtcdTxnAt,
+  EtcdTxnResultAt,
+  PutStepAt,
+  RangeResultAt,
+  RangeStepAt,
+  StepAt,
+  TxnStepAt,
+} from "./etcd-commands.js";
+export {
+  AppendAt,
+  ChangesQueryAt,
+  CheckpointAt,
+  DeleteAt,
+  DeleteRangeAt,
+  EntryQueryAt,
+  ExpireAt,
+  GetAt,
+  GrantAt,
+  IncrementAt,
+  LeaseTtlQueryAt,
+  LeaseTtlResultAt,
+  ListQueryAt,
+  OpAt,
+  PutAt,
+  PutForAt,
+  PutIfAt,
+  QueryAt,
+  ReadResultAt,
+  RenewLeaseQueryAt,
+  RevokeAt,
+  TransactionAt,
+} from "./commands.js";
+export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";

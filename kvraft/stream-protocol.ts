@@ -32,12 +32,21 @@ export type SubscribeQuery =
       isResumed: boolean,
     ];
 
+/** The positions that both kinds share: `key` is also a watch's prefix, and `revision` is its `from` or a waiter's `created`. */
+export const SubscribeQueryAt = { token: 1, id: 2, key: 3, revision: 4 } as const;
+export const WatchQueryAt = { token: 1, id: 2, prefix: 3, from: 4, isResumed: 5 } as const;
+export const AwaitPermitQueryAt = { token: 1, id: 2, key: 3, created: 4, permits: 5, isResumed: 6 } as const;
+
 export type StreamQuery =
   | SubscribeQuery
   /** The long poll. `received` acknowledges this many events. */
   | readonly [kind: typeof StreamKind.poll, token: string, epoch: number, received: number]
   /** Cancels subscriptions. An empty list closes the stream. */
   | readonly [kind: typeof StreamKind.unsubscribe, token: string, ids: readonly number[]];
+
+export const StreamQueryAt = { token: 1 } as const;
+export const PollQueryAt = { token: 1, epoch: 2, received: 3 } as const;
+export const UnsubscribeQueryAt = { token: 1, ids: 2 } as const;
 
 /** The reply to a subscription: the stream's epoch (a random id), or 0 and `maxWatches` if the server has too many watches. */
 export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
@@ -57,6 +66,14 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.denied, why: string]
   /** A lock waiter's wait is over. `isAdmitted` is true if it has a permit, and false if its key was deleted. */
   | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean];
+
+export const StreamEventAt = { id: 0 } as const;
+/** A plain constant, because TypeScript narrows a union by no other kind of named index. */
+export const EVENT_KIND_AT = 1;
+export const ChangesEventAt = { id: 0, kind: 1, changes: 2 } as const;
+export const LaggingEventAt = { id: 0, kind: 1, next: 2 } as const;
+export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3 } as const;
+export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
 /** A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it. */
 export const HAS_STREAMS = 1;

@@ -22,7 +22,8 @@ export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonl
   let lastIndex = 0;
   let lastTerm = 0;
   for (const row of rows as readonly Row[]) {
-    const { buffer, byteOffset, length } = row[2] as Uint8Array;
+    const [, , record] = row;
+    const { buffer, byteOffset, length } = record as Uint8Array;
     const data = Buffer.from(buffer, byteOffset, length);
     const kind = data[0];
     assert(kind !== undefined && kind <= Kind.filler, "the storage holds no votes; was it written by another engine?");

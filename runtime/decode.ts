@@ -56,7 +56,7 @@ export const valuesDecoded = (): number => valuesAllowed - valuesLeft;
 
 /** `encode` writes one extension, and only for a top-level undefined. */
 function isUndefined(bytes: Uint8Array): boolean {
-  return bytes.length === 3 && bytes[0] === 0xd4 && bytes[1] === 0 && bytes[2] === 0;
+  return bytes.length === 3 && bytes.every((byte, i) => byte === (i === 0 ? 0xd4 : 0));
 }
 
 /** Charges values to the budget before they are allocated. Otherwise nested arrays could each claim the rest of the message. */

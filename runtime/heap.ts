@@ -8,7 +8,8 @@ const MAX_YOUNG_BYTES = 192 * MIB;
  */
 export function oldGenerationBytes(limit: number, flags: string): number {
   if (/--max[-_]old[-_]space[-_]size[-_]percentage/.test(flags)) return Math.max(limit - MAX_YOUNG_BYTES, limit / 4);
-  const given = Number([...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1]) * MIB;
+  const [, mebibytes] = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1) ?? [];
+  const given = Number(mebibytes) * MIB;
   // Without a flag, V8 sizes the young generation in proportion to the heap.
   return given > 0 && given < limit ? given : limit - Math.min(MAX_YOUNG_BYTES, limit / 4);
 }

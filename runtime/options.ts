@@ -105,7 +105,7 @@ function describeNonOptions(value: unknown): string | undefined {
   if (Array.isArray(value)) return "an array";
   if (ArrayBuffer.isView(value)) return "a byte array";
   if (isSignal(value)) return "an AbortSignal";
-  const type = /^\[object (Promise|Map|Set|Date)\]$/.exec(Object.prototype.toString.call(value))?.[1];
+  const [, type] = /^\[object (Promise|Map|Set|Date)\]$/.exec(Object.prototype.toString.call(value)) ?? [];
   return type && `a ${type}`;
 }
 

@@ -26,7 +26,10 @@ const DURATION_UNITS: readonly (readonly [names: RegExp, ms: number])[] = [
 const DURATION: Quantity = {
   base: "ms",
   examples: "500ms, 10s, 5m, 2h or 30d",
-  factorOf: (unit) => DURATION_UNITS.find(([names]) => names.test(unit))?.[1],
+  factorOf: (unit) => {
+    const [, factor] = DURATION_UNITS.find(([names]) => names.test(unit)) ?? [];
+    return factor;
+  },
 };
 
 /** A duration whose bare number counts seconds. */

@@ -23,6 +23,7 @@ export type Batch<C> = readonly [
   firstSeq: number,
   slots: readonly Slot<C>[],
 ];
+export const BatchAt = { session: 1, token: 2, firstSeq: 3, slots: 4 } as const;
 
 /** A log entry of a replicated service: clients' commands of type `C`, or a change to its sessions, limits or versions. */
 export type Entry<C> =
@@ -46,6 +47,14 @@ export type Entry<C> =
   /** Sets the cluster version and the state machine version. This form is used from cluster version 2 on. */
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
+export const TaggedRulesEntryAt = { label: 1, clusterVersion: 2, rules: 3 } as const;
+export const SettingsEntryAt = { timeMs: 1, valueBytes: 2, stateBytes: 3, keys: 4, historyBytes: 5 } as const;
+export const RulesEntryAt = { rules: 1 } as const;
+export const EndEntryAt = { session: 1, token: 2 } as const;
+export const OpenEntryAt = { token: 1, maxSessions: 2 } as const;
+export const BundleEntryAt = { batches: 1 } as const;
+export const PlainEntryAt = { command: 1 } as const;
+
 /**
  * Precedes the state machine version in version entries and snapshots, from cluster version 2 on. A server of version 1 reads
  * `label` as an unknown state machine version, so it stops and quotes the label.
@@ -58,12 +67,13 @@ export function clusterTag(version: number): ClusterTag | readonly [] {
 
 /** Splits the fields of a version entry or a snapshot header into the cluster version and the rest. */
 export function splitClusterTag(fields: readonly unknown[]): [clusterVersion: number, rest: readonly unknown[]] {
-  return typeof fields[0] === "string" ? [fields[1] as number, fields.slice(2)] : [FIRST_CLUSTER_VERSION, fields];
+  const [label, clusterVersion, ...rest] = fields;
+  return typeof label === "string" ? [clusterVersion as number, rest] : [FIRST_CLUSTER_VERSION, fields];
 }
 
 /** Returns the requests of clients in an entry. */
 export function batchesIn<C>(entry: Entry<C>): readonly Batch<C>[] {
-  if (entry[0] === EntryKind.bundle) return entry[1];
+  if (entry[0] === EntryKind.bundle) return entry[BundleEntryAt.batches];
   return entry[0] === EntryKind.batch ? [entry] : [];
 }
 
@@ -78,6 +88,7 @@ export const MAX_COMMANDS = 1024;
 
 /** Arguments of the method "Request". */
 export type RequestArgs<C> = readonly [session: number, token: string, firstSeq: number, slots: readonly Slot<C>[]];
+export const RequestArgsAt = { session: 0, token: 1, firstSeq: 2, slots: 3 } as const;
 
 const TOKEN_BYTES = 16;
 const TOKEN_LENGTH = Math.ceil((TOKEN_BYTES * 4) / 3);

@@ -37,6 +37,7 @@ export const Status = {
  * `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by which the client can route.
  */
 export type Denial = readonly [index: number, why: string, isVersion?: boolean, code?: string, hasMap?: boolean];
+export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
 
 /**
  * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it needs
@@ -53,6 +54,13 @@ export type Reply =
   | readonly [status: typeof Status.refused, server: number, why: string]
   | readonly [status: typeof Status.denied, server: number, denials: readonly Denial[]]
   | readonly [status: typeof Status.stopped, server: number, why: string, servers: readonly number[]];
+
+export const ReplyAt = { server: 1 } as const;
+export const OkReplyAt = { server: 1, answers: 2, open: 3 } as const;
+export const NotLeaderReplyAt = { server: 1, leader: 2 } as const;
+export const RefusedReplyAt = { server: 1, why: 2 } as const;
+export const DeniedReplyAt = { server: 1, denials: 2 } as const;
+export const StoppedReplyAt = { server: 1, why: 2, servers: 3 } as const;
 
 /**
  * Sent as `open` in a reply to commands: other clients are waiting for a session, so the client should end its own and open

@@ -7,7 +7,7 @@
 import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../consensus/index.js";
-import { Status, type Reply } from "./messages.js";
+import { OkReplyAt, Status, type Reply } from "./messages.js";
 
 /** The cluster version of a log that has no version entry. */
 export const FIRST_CLUSTER_VERSION = 1;
@@ -129,7 +129,9 @@ export class Upgrader {
     if (peer === undefined) return null;
     const { clock, method, pollTimeoutMs: timeoutMs } = this.#options;
     const reply = await withDeadline(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
-    return reply?.[0] === Status.ok && isCount(reply[2][0]) ? (reply[2] as VersionReport) : null;
+    return reply?.[0] === Status.ok && isCount(reply[OkReplyAt.answers][0])
+      ? (reply[OkReplyAt.answers] as VersionReport)
+      : null;
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */

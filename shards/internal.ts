@@ -13,3 +13,4 @@ export { GroupStore } from "./server/group-store.js";
 export { highestNumberIn, SavedStore, type NewStore } from "./server/rebase.js";
 export { ShardServer as NodeShardServer } from "./server/server.js";
 export type { Slot } from "./server/slot.js";
+export { DropAt, EnrollAt, ExportQueryAt, FreezeAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";

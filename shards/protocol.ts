@@ -26,8 +26,10 @@ export const MAP_EPOCH = 1;
 
 /** The id of a sharded store, and a group's name in it. A group refuses the commands of any other store or name. */
 export type Member = readonly [store: string, name: string];
+export const ShardMemberAt = { store: 0, name: 1 } as const;
 
 export type Routed<T> = readonly [kind: typeof ShardKind.routed, shard: number, epoch: number, inner: T];
+export const RoutedAt = { shard: 1, epoch: 2, inner: 3 } as const;
 
 /**
  * One part of a shard's export, which `source` identifies. Exports of different leaders may differ in their history, so a target
@@ -44,6 +46,16 @@ export type Install = readonly [
   bytes: Uint8Array,
   isLast: boolean,
 ];
+export const InstallAt = {
+  member: 1,
+  shard: 2,
+  epoch: 3,
+  attempt: 4,
+  source: 5,
+  offset: 6,
+  bytes: 7,
+  isLast: 8,
+} as const;
 
 export type AdminCommand =
   /** Makes an empty key/value group the holder of a shard map. */
@@ -56,6 +68,12 @@ export type AdminCommand =
   /** Deletes a frozen shard. The group keeps the epoch forever. */
   | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
 
+/** Every command but `enroll` names a shard after the member. */
+export const AdminCommandAt = { member: 1, shard: 2 } as const;
+export const FreezeAt = { member: 1, shard: 2, epoch: 3 } as const;
+export const DropAt = { member: 1, shard: 2, epoch: 3 } as const;
+export const EnrollAt = { member: 1, count: 2, mapAddress: 3 } as const;
+
 export type ShardCommand = Routed<WriteOp> | AdminCommand;
 
 export type ShardQuery =
@@ -64,6 +82,7 @@ export type ShardQuery =
   | readonly [kind: typeof ShardKind.report]
   /** Returns an `ExportPart` of a frozen shard. */
   | readonly [kind: typeof ShardKind.export, shard: number, epoch: number, offset: number, maxBytes: number];
+export const ExportQueryAt = { shard: 1, epoch: 2, offset: 3, maxBytes: 4 } as const;
 
 /** The results that are strings. No result of a plain store is one. */
 export const Outcome = {
@@ -165,13 +184,13 @@ function hasFields(what: unknown, kinds: Fields): boolean {
 /** Checks all but the inner call. Routed calls bypass the tables, whose indirect calls would take longer than the checks. */
 function isRouted(what: unknown): what is Routed<unknown> {
   if (!Array.isArray(what) || what[0] !== ShardKind.routed || what.length !== 4) return false;
-  return (isShard(what[1]) || what[1] === MAP_SHARD) && isEpoch(what[2]);
+  return (isShard(what[RoutedAt.shard]) || what[RoutedAt.shard] === MAP_SHARD) && isEpoch(what[RoutedAt.epoch]);
 }
 
 export function isShardCommand(command: unknown): boolean {
-  return isRouted(command) ? isInnerCommand(command[3]) : hasFields(command, COMMAND_FIELDS);
+  return isRouted(command) ? isInnerCommand(command[RoutedAt.inner]) : hasFields(command, COMMAND_FIELDS);
 }
 
 export function isShardQuery(query: unknown): boolean {
-  return isRouted(query) ? isInnerQuery(query[3]) : hasFields(query, QUERY_FIELDS);
+  return isRouted(query) ? isInnerQuery(query[RoutedAt.inner]) : hasFields(query, QUERY_FIELDS);
 }

@@ -1,4 +1,4 @@
-import type { HistoryList, HistoryStep, HistoryValue } from "./history.js";
+import { HistoryValueAt, type HistoryList, type HistoryStep, type HistoryValue } from "./history.js";
 
 /** Quotes a string. If it is longer than `longest`, only its start and its end, which shows appends, are kept. */
 export function quote(text: string | null, longest: number): string {
@@ -15,7 +15,8 @@ export function describeValue(value: HistoryValue | undefined, longest: number):
   if (typeof value === "boolean") return value ? "existed" : "did not exist";
   if (typeof value === "number") return `${value} keys`;
   if (isSteps(value)) return describeSteps(value, longest);
-  if (isCas(value)) return `${quote(value[0], longest)} → ${quote(value[1], longest)}`;
+  if (isCas(value))
+    return `${quote(value[HistoryValueAt.expected], longest)} → ${quote(value[HistoryValueAt.value], longest)}`;
   if ("entries" in value) return describeList(value, longest);
   if ("ttlMs" in value) return `${quote(value.value, longest)} for ${value.ttlMs} ms`;
   if ("ok" in value) return `${value.ok ? "ok" : "refused"}, version ${value.version}`;

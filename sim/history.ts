@@ -35,6 +35,7 @@ export type HistoryValue =
   | HistoryRange
   | HistoryList
   | readonly HistoryStep[];
+export const HistoryValueAt = { expected: 0, value: 1 } as const;
 
 /** A range of the keys with a prefix. `after` and `before` are exclusive bounds, and `from` is inclusive. */
 export interface HistoryRange {
@@ -53,6 +54,7 @@ export interface HistoryList {
 
 /** One step of a transaction, in Jepsen's notation: "r" read the value and "w" writes it. Null means that the key is absent. */
 export type HistoryStep = readonly ["r" | "w", key: string, value: string | null];
+export const HistoryStepAt = { key: 1, value: 2 } as const;
 
 /**
  * One line of a history, in the shape of Jepsen's.

@@ -18,3 +18,4 @@ export {
   findIllegal,
   pageWith,
 } from "./record/index.js";
+export { HistoryStepAt } from "./history.js";

@@ -1,5 +1,7 @@
 const float = new Float64Array(1);
 const words = new Uint32Array(float.buffer);
+const FIRST_WORD = 0;
+const SECOND_WORD = 1;
 
 /** A running hash of everything that happened in a simulation. Two runs with the same hash behaved identically. */
 export class Trace {
@@ -18,8 +20,8 @@ export class Trace {
 
   #fold(value: number, tag: number): void {
     float[0] = value;
-    let a = Math.imul(this.#a ^ (words[0] as number), 0x85ebca6b);
-    let b = Math.imul(this.#b ^ (words[1] as number), 0xc2b2ae35);
+    let a = Math.imul(this.#a ^ (words[FIRST_WORD] as number), 0x85ebca6b);
+    let b = Math.imul(this.#b ^ (words[SECOND_WORD] as number), 0xc2b2ae35);
     a ^= (b >>> 15) ^ tag;
     b ^= a >>> 13;
     this.#a = Math.imul(a, 0x27d4eb2f) + b;

@@ -40,9 +40,9 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
       if (isPipe) await fs.writeFile(`${path}/${name}`, "");
       else await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
       for (const other of await fs.readdir(path)) {
-        const match = NAME.exec(other);
-        if (match === null || other === name) continue;
-        if (await isAlive(prefix + other, isPipe)) throw new DirectoryLockedError(directory, Number(match[1]));
+        const [, pid] = NAME.exec(other) ?? [];
+        if (pid === undefined || other === name) continue;
+        if (await isAlive(prefix + other, isPipe)) throw new DirectoryLockedError(directory, Number(pid));
         await removeName(`${path}/${other}`);
       }
     } catch (error) {
@@ -132,7 +132,7 @@ export async function checkUnlocked(directory: string): Promise<void> {
   const { prefix, close } = isPipe ? PIPES : await shortPathTo(path);
   try {
     for (const name of await fs.readdir(path)) {
-      const pid = NAME.exec(name)?.[1];
+      const [, pid] = NAME.exec(name) ?? [];
       if (pid !== undefined && (await isAlive(prefix + name, isPipe))) {
         throw new DirectoryLockedError(directory, Number(pid));
       }

@@ -117,7 +117,7 @@ export class Wal {
    * @throws DiskFullError if some remain; retry later.
    */
   async dropCovered(index: number): Promise<void> {
-    while (this.segments.length > 1 && (this.segments[1] as Segment).start <= index) {
+    while (this.segments.length > 1 && (this.segments.at(1) as Segment).start <= index) {
       await this.#directory.remove([segmentName((this.segments[0] as Segment).sequence)]);
       this.segments.shift();
     }

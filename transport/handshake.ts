@@ -96,6 +96,22 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
   return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }
 
+const CLAIM_FIELDS = 4;
+/** The positions in a hello. From `extra` on come a user's key, or a node's claim and instance. */
+const HelloAt = {
+  minVersion: 1,
+  clusterId: 2,
+  role: 3,
+  name: 4,
+  expectNodeId: 5,
+  proving: 6,
+  maxFrameBytes: 7,
+  nonce: 8,
+  engine: 9,
+  maxVersion: 10,
+  extra: 11,
+} as const;
+
 export function encodeHello(hello: Hello): Uint8Array {
   const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
   const names = [clusterId, client === undefined ? role : FORWARDER, own, expectNodeId, proving];
@@ -111,28 +127,29 @@ export function encodeHello(hello: Hello): Uint8Array {
 export function decodeHello(body: Uint8Array): Hello {
   const fields = tuple("hello", body);
   if (fields[0] !== MAGIC) throw new FrameError("the caller does not speak this protocol");
-  const protocol = negotiate(fields[1], fields[10], "the caller");
-  const isForwarder = fields[3] === FORWARDER;
-  const role = isForwarder ? "peer" : fields[3];
+  const protocol = negotiate(fields[HelloAt.minVersion], fields[HelloAt.maxVersion], "the caller");
+  const isForwarder = fields[HelloAt.role] === FORWARDER;
+  const role = isForwarder ? "peer" : fields[HelloAt.role];
   if (role !== "peer" && role !== "client") {
     throw new RefusedError(
       "role",
       `the role must be "peer" or "client", not ${describeValue(role, MAX_QUOTED_LENGTH)}`,
     );
   }
+  const nodesKey = fields[HelloAt.extra];
   return {
-    clusterId: name(fields, 2),
+    clusterId: name(fields, HelloAt.clusterId),
     role,
-    name: name(fields, 4),
-    expectNodeId: name(fields, 5),
-    proving: provingAt(fields, 6),
-    maxFrameBytes: size(fields, 7),
-    nonce: nonceAt(fields, 8),
-    engine: fields.length > 9 ? name(fields, 9) : FIRST_ENGINE,
-    ...(fields[11] instanceof Uint8Array && { nodesKey: fields[11] }),
+    name: name(fields, HelloAt.name),
+    expectNodeId: name(fields, HelloAt.expectNodeId),
+    proving: provingAt(fields, HelloAt.proving),
+    maxFrameBytes: size(fields, HelloAt.maxFrameBytes),
+    nonce: nonceAt(fields, HelloAt.nonce),
+    engine: fields.length > HelloAt.engine ? name(fields, HelloAt.engine) : FIRST_ENGINE,
+    ...(nodesKey instanceof Uint8Array && { nodesKey }),
     protocol,
-    ...(isForwarder && { onBehalfOf: claimAt(fields, 11) }),
-    ...(role === "peer" && peerAt(fields, isForwarder ? 15 : 11)),
+    ...(isForwarder && { onBehalfOf: claimAt(fields, HelloAt.extra) }),
+    ...(role === "peer" && peerAt(fields, HelloAt.extra + (isForwarder ? CLAIM_FIELDS : 0))),
   };
 }
 
@@ -149,6 +166,16 @@ function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
   return { role, name: name(fields, at + 1), address: name(fields, at + 2), verifier };
 }
 
+const ChallengeAt = {
+  minVersion: 1,
+  clusterId: 2,
+  nodeId: 3,
+  proving: 4,
+  nonce: 5,
+  maxVersion: 6,
+  instanceId: 7,
+} as const;
+
 export function encodeChallenge({ clusterId, nodeId, proving, nonce, instanceId = null }: Challenge): Uint8Array {
   const instance = instanceId === null ? [] : [instanceId];
   return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION, ...instance]);
@@ -159,12 +186,12 @@ export function decodeChallenge(body: Uint8Array): Challenge {
   const fields = tuple("challenge", body);
   if (fields[0] !== MAGIC) throw new FrameError("the server does not speak this protocol");
   return {
-    protocol: negotiate(fields[1], fields[6], "the server"),
-    clusterId: name(fields, 2),
-    nodeId: name(fields, 3),
-    proving: provingAt(fields, 4),
-    nonce: nonceAt(fields, 5),
-    ...(fields.length > 7 && { instanceId: name(fields, 7) }),
+    protocol: negotiate(fields[ChallengeAt.minVersion], fields[ChallengeAt.maxVersion], "the server"),
+    clusterId: name(fields, ChallengeAt.clusterId),
+    nodeId: name(fields, ChallengeAt.nodeId),
+    proving: provingAt(fields, ChallengeAt.proving),
+    nonce: nonceAt(fields, ChallengeAt.nonce),
+    ...(fields.length > ChallengeAt.instanceId && { instanceId: name(fields, ChallengeAt.instanceId) }),
   };
 }
 

@@ -23,3 +23,4 @@ export { Window, type InflightRequest } from "./window.js";
 export { chunkAt, IncomingSnapshot, type Chunk } from "./snapshots.js";
 export { ServerState } from "./server-state.js";
 export * from "./types.js";
+export { HeadAt } from "./server-state.js";

@@ -93,12 +93,13 @@ export function packMembers(list: MemberList): PackedMembers {
 
 /** @throws BadMessageError if `value` is not a valid member list. */
 export function unpackMembers(value: unknown): MemberList {
-  if (!Array.isArray(value) || !Array.isArray(value[1])) return firstMemberList(checkMembers(value));
-  const members = value[1].map((packed: unknown): Member => {
+  const [generation, packedMembers] = (Array.isArray(value) ? value : []) as unknown[];
+  if (!Array.isArray(packedMembers)) return firstMemberList(checkMembers(value));
+  const members = packedMembers.map((packed: unknown): Member => {
     const [id, incarnation, address, isVoter] = (Array.isArray(packed) ? packed : []) as unknown as PackedMember;
     return { id, incarnation, address, isVoter };
   });
-  const list = { generation: value[0] as number, members };
+  const list = { generation: generation as number, members };
   const fault = faultOf(list);
   if (fault !== null) throw new BadMessageError(fault);
   return list;

@@ -13,6 +13,9 @@ import { compactionLimit, IncomingSnapshot } from "./snapshots.js";
 import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
 import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 
+/** The positions in a log's stored head. With Paxos they are the promised ballot, its owner and the last chosen instance. */
+export const HeadAt = { term: 0, votedFor: 1, chosen: 2 } as const;
+
 const NO_ENTRIES: readonly Row[] = [];
 
 /**

@@ -83,6 +83,7 @@ const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
 /** Returns the error for a method that is not in `METHODS`. */
 export function unimplemented(fullPath: string): EtcdError {
   const path = fullPath.slice(0, 100);
-  const advice = ALTERNATIVES.find(([pattern]) => pattern.test(path))?.[1] ?? "`kvraft --help` lists kvraft's commands";
+  const [, advice = "`kvraft --help` lists kvraft's commands"] =
+    ALTERNATIVES.find(([pattern]) => pattern.test(path)) ?? [];
   return new EtcdError(Status.unimplemented, `kvraft: ${path} is not implemented; ${advice}`);
 }

@@ -12,6 +12,8 @@ const FRAME_HEADER_BYTES = 9;
 const EMPTY_SETTINGS = Buffer.from("000000040000000000", "hex");
 const SETTINGS_ACK = Buffer.from("000000040100000000", "hex");
 const HEADERS_TYPE = 1;
+/** The offset of the type in a frame's header. */
+const TYPE_OFFSET = 3;
 /** Go's gRPC client sends exactly this, and then waits. */
 const GO_OPENING = Buffer.concat([PREFACE, EMPTY_SETTINGS]);
 /** In HPACK, this byte starts a new value of `:authority`, and the next one is the value's length. */
@@ -53,7 +55,7 @@ export function readPreface(socket: Socket, listener: PrefaceListener): void {
         listener.onAcknowledged();
         continue;
       }
-      if (frame[3] === HEADERS_TYPE) repairAuthority(frame);
+      if (frame[TYPE_OFFSET] === HEADERS_TYPE) repairAuthority(frame);
       next += frame.length;
     }
     if (isAcknowledged && next > GO_OPENING.length) finish(true);

@@ -2,7 +2,7 @@
 
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import type { Client, ServiceCallOptions, Span } from "../../service/internal.js";
-import type { Query, QueryResult, Value, WriteOp, WriteResult } from "../commands.js";
+import { OpAt, type Query, type QueryResult, type Value, type WriteOp, type WriteResult } from "../commands.js";
 import { NotTextError } from "../errors.js";
 import { isContentionKey } from "./contention.js";
 
@@ -39,7 +39,7 @@ export function remainingOf(clock: Clock, beganAt: number, { signal, timeoutMs }
 export function onlyKeyOf(
   ops: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[],
 ): string | undefined {
-  return ops.length === 1 ? ops[0]?.[1] : undefined;
+  return ops.length === 1 ? ops[0]?.[OpAt.key] : undefined;
 }
 
 export function textOf(name: string, key: string, value: Value): string {

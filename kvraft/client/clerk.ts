@@ -14,7 +14,7 @@ import {
   type ClientOptions,
   type ServiceCallOptions,
 } from "../../service/internal.js";
-import { JOBS, LOCKS, OpKind, QueryKind, VERSION_GATE } from "../commands.js";
+import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt, VERSION_GATE } from "../commands.js";
 import type { EntryResult, ReadResult, Refusal, Value, WriteOp } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
 import { CompactedError, errorOfRefusal } from "../errors.js";
@@ -71,12 +71,12 @@ export class KVClerk implements Clerk {
 
   async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {
     const item = await this.#read("get", key, optionsAfter("get", key, options, Known.key, surplus));
-    return item === null ? "" : textOf("get", key, item[0]);
+    return item === null ? "" : textOf("get", key, item[ReadResultAt.value]);
   }
 
   async getJSON<T>(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<T | null> {
     const item = await this.#read("getJSON", key, optionsAfter("getJSON", key, options, Known.key, surplus));
-    return item && (fromJson(key, item[0]) as T);
+    return item && (fromJson(key, item[ReadResultAt.value]) as T);
   }
 
   async put(key: string, value: Value, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
@@ -90,8 +90,10 @@ export class KVClerk implements Clerk {
   #put(name: string, key: string, value: Value, options: PutOptions | undefined, surplus: unknown[]): Promise<unknown> {
     checkArguments(name, options, Known.put, surplus);
     const op = putOf(key, value, options, this.#newLease);
+    const ttlMs = op[PutAt.ttlMs];
+    if (ttlMs === undefined) return this.#write(name, op, options);
     // Every cluster version knows this form of a put with a TTL.
-    return this.#write(name, op[4] === undefined ? op : [OpKind.putFor, key, op[2], op[3] as number, op[4]], options);
+    return this.#write(name, [OpKind.putFor, key, op[PutAt.value], op[PutAt.lease] as number, ttlMs], options);
   }
 
   async append(key: string, value: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<void> {
@@ -106,7 +108,8 @@ export class KVClerk implements Clerk {
     const { clock } = this.#runtime;
     const beganAt = clock.now();
     try {
-      return (await this.#write(name, [OpKind.increment, key, by], options))[1];
+      const [, sum] = await this.#write(name, [OpKind.increment, key, by], options);
+      return sum;
     } catch (error) {
       if (!(error instanceof VersionError) || error.maybeApplied) throw error;
     }
@@ -126,7 +129,7 @@ export class KVClerk implements Clerk {
     ...surplus: unknown[]
   ): Promise<{ value: string; version: number } | null> {
     const item = await this.#read("read", key, optionsAfter("read", key, options, Known.key, surplus));
-    return item && { value: textOf("read", key, item[0]), version: item[1] };
+    return item && { value: textOf("read", key, item[ReadResultAt.value]), version: item[ReadResultAt.version] };
   }
 
   async putIf(

@@ -14,7 +14,14 @@ import {
 } from "../../service/internal.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
 import { TooManyWatchesError } from "../errors.js";
-import { EventKind, MAX_UNSUBSCRIBE_IDS, StreamKind } from "../stream-protocol.js";
+import {
+  DeniedEventAt,
+  EVENT_KIND_AT,
+  EventKind,
+  MAX_UNSUBSCRIBE_IDS,
+  StreamEventAt,
+  StreamKind,
+} from "../stream-protocol.js";
 import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
 
 /** A watch or a lock waiter. */
@@ -247,10 +254,11 @@ export class ClientStream {
   }
 
   #deliver(session: Session, event: StreamEvent): void {
-    const listener = this.#listeners.get(event[0]);
+    const listener = this.#listeners.get(event[StreamEventAt.id]);
     // The leader has a subscription that this client has cancelled: a delayed duplicate of the request may have recreated it.
-    if (listener === undefined) this.#cancel(session, event[0]);
-    else if (event[1] === EventKind.denied) this.#fail(event[0], new NotPermittedError(event[2]));
+    if (listener === undefined) this.#cancel(session, event[StreamEventAt.id]);
+    else if (event[EVENT_KIND_AT] === EventKind.denied)
+      this.#fail(event[StreamEventAt.id], new NotPermittedError(event[DeniedEventAt.why]));
     else listener.onEvent(event);
   }
 

@@ -2,7 +2,8 @@
 
 import { InvalidArgumentError } from "../../runtime/index.js";
 import type { Span } from "../../service/internal.js";
-import { Field, isWriteOp, OpKind } from "../commands.js";
+import { isWriteOp } from "../command-checks.js";
+import { Field, OpKind } from "../commands.js";
 import type {
   Condition,
   KeyValue,
@@ -41,6 +42,12 @@ export type TxnOp =
   | readonly [kind: "deleteRange", prefix: string, options?: { readonly from?: string; readonly before?: string }]
   /** The `get` operations of one call may read 1 MiB in total. */
   | readonly [kind: "get", key: string];
+
+const TxnDeleteAt = { key: 1 } as const;
+const TxnGetAt = { key: 1 } as const;
+const TxnPutAt = { key: 1, value: 2, options: 3 } as const;
+const TxnAppendAt = { key: 1, text: 2 } as const;
+const TxnDeleteRangeAt = { prefix: 1, options: 2 } as const;
 
 /** The result of `Clerk.compare`. */
 export interface TxnResult {
@@ -82,29 +89,30 @@ export async function compare(
 
 function conditionOf(comparison: Comparison): Condition {
   checkSurplus("a comparison of compare", comparison.slice(4));
-  return [comparison[0], Field[comparison[1]], comparison[2], ownOf(comparison[3])];
+  const [key, field, relation, operand] = comparison;
+  return [key, Field[field], relation, ownOf(operand)];
 }
 
 function operationOf(op: TxnOp, newLease: () => number): TransactionOp {
   const call = `the ${op[0]} step of compare`;
   switch (op[0]) {
     case "put":
-      checkArguments(call, op[3] ?? undefined, Known.putStep, op.slice(4));
-      return putOf(op[1], op[2], op[3] ?? undefined, newLease);
+      checkArguments(call, op[TxnPutAt.options] ?? undefined, Known.putStep, op.slice(4));
+      return putOf(op[TxnPutAt.key], op[TxnPutAt.value], op[TxnPutAt.options] ?? undefined, newLease);
     case "append":
       checkSurplus(call, op.slice(3));
-      return [OpKind.append, op[1], op[2]];
+      return [OpKind.append, op[TxnAppendAt.key], op[TxnAppendAt.text]];
     case "delete":
       checkSurplus(call, op.slice(2));
-      return [OpKind.delete, op[1]];
+      return [OpKind.delete, op[TxnDeleteAt.key]];
     case "deleteRange": {
-      checkArguments(call, op[2], Known.deleteRangeStep, op.slice(3));
-      const { from = "", before = "" } = op[2] ?? {};
-      return [OpKind.deleteRange, op[1], from, before];
+      checkArguments(call, op[TxnDeleteRangeAt.options], Known.deleteRangeStep, op.slice(3));
+      const { from = "", before = "" } = op[TxnDeleteRangeAt.options] ?? {};
+      return [OpKind.deleteRange, op[TxnDeleteRangeAt.prefix], from, before];
     }
     case "get":
       checkSurplus(call, op.slice(2));
-      return [OpKind.get, op[1]];
+      return [OpKind.get, op[TxnGetAt.key]];
   }
 }
 

@@ -6,7 +6,15 @@
 
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
-import { QueryKind, type Compacted, type KeyValue, type ListResult, type Span } from "../commands.js";
+import {
+  ListResultAt,
+  QueryKind,
+  SpanAt,
+  type Compacted,
+  type KeyValue,
+  type ListResult,
+  type Span,
+} from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CompactedError } from "../errors.js";
 import { dependsOnOrder } from "../keys.js";
@@ -34,7 +42,11 @@ export function keyAfter(key: string): string {
  * `from` and `to` are the second page's bounds.
  */
 export function hasOrderChanged(previous: ListResult | undefined, page: ListResult, from: string, to: string): boolean {
-  return previous !== undefined && previous[4] !== page[4] && (dependsOnOrder(from) || dependsOnOrder(to));
+  return (
+    previous !== undefined &&
+    previous[ListResultAt.isByteOrder] !== page[ListResultAt.isByteOrder] &&
+    (dependsOnOrder(from) || dependsOnOrder(to))
+  );
 }
 
 /** @throws InvalidArgumentError */
@@ -66,7 +78,7 @@ export class PageReader {
     this.#client = client;
     this.#name = name;
     this.#range = rangeOf(prefix, options);
-    this.#from = this.#range.span[1];
+    this.#from = this.#range.span[SpanAt.from];
     this.#at = options.at;
     this.revision = options.at === undefined ? 0 : options.at;
     checkCount("at", this.revision);
@@ -80,7 +92,15 @@ export class PageReader {
   async next(call: ServiceCallOptions): Promise<readonly KeyValue[]> {
     const { span, limit, keysOnly } = this.#range;
     const at = this.#compacted === undefined ? this.revision : 0;
-    const query = [QueryKind.list, span[0], this.#from, span[2], limit && limit - this.#count, keysOnly, at] as const;
+    const query = [
+      QueryKind.list,
+      span[SpanAt.prefix],
+      this.#from,
+      span[SpanAt.to],
+      limit && limit - this.#count,
+      keysOnly,
+      at,
+    ] as const;
     const result = (await this.#client.query(query, call)) as ListResult | Compacted;
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#name, at, result[0]);
@@ -93,7 +113,7 @@ export class PageReader {
       throw new InvalidArgumentError(
         `${this.#name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
-    if (hasOrderChanged(this.#previous, result, this.#from, span[2]))
+    if (hasOrderChanged(this.#previous, result, this.#from, span[SpanAt.to]))
       throw new CompactedError(this.#name, this.revision, this.revision + 1);
     this.#previous = result;
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.

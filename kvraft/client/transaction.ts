@@ -1,5 +1,15 @@
 import { InvalidArgumentError, onAbort } from "../../runtime/index.js";
-import { Field, MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES, OpKind, RANGE } from "../commands.js";
+import {
+  Field,
+  KeyValueAt,
+  ListResultAt,
+  MAX_TRANSACTION_OPS,
+  MAX_TRANSACTION_RANGES,
+  OpAt,
+  OpKind,
+  PutAt,
+  RANGE,
+} from "../commands.js";
 import type {
   Compacted,
   Condition,
@@ -131,7 +141,7 @@ class Attempt implements Transaction {
     const written = this.#writes.get(key);
     if (written === undefined) return this.#textOf(key, (await this.entry(key))?.value);
     this.#check(key);
-    return this.#textOf(key, written[0] === OpKind.put ? written[2] : undefined);
+    return this.#textOf(key, written[0] === OpKind.put ? written[PutAt.value] : undefined);
   }
 
   #textOf(key: string, value: Value | undefined): string {
@@ -146,7 +156,7 @@ class Attempt implements Transaction {
     const [, row] = found;
     this.#readSet.set(key, unchanged(key, row));
     if (written === undefined) return entryWithLease(found);
-    return written[0] === OpKind.put ? afterPut(key, written[2], entryOf(row)) : null;
+    return written[0] === OpKind.put ? afterPut(key, written[PutAt.value], entryOf(row)) : null;
   }
 
   async list(
@@ -163,10 +173,11 @@ class Attempt implements Transaction {
     const written = [...this.#writes.values()].filter(([, key]) => isInSpan(toByteString(key)));
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
     const stored = await this.#readRange(span, limit && limit + written.length + 1, keysOnly);
-    const byKey = new Map(stored.map((row) => [toByteString(row[0]), entryOf(row)]));
+    const byKey = new Map(stored.map((row) => [toByteString(row[KeyValueAt.key]), entryOf(row)]));
     for (const op of written) {
-      const bytes = toByteString(op[1]);
-      if (op[0] === OpKind.put) byKey.set(bytes, afterPut(op[1], keysOnly ? "" : op[2], byKey.get(bytes)));
+      const bytes = toByteString(op[OpAt.key]);
+      if (op[0] === OpKind.put)
+        byKey.set(bytes, afterPut(op[PutAt.key], keysOnly ? "" : op[PutAt.value], byKey.get(bytes)));
       else byKey.delete(bytes);
     }
     const keys = written.length === 0 ? [...byKey.keys()] : [...byKey.keys()].sort();
@@ -187,11 +198,11 @@ class Attempt implements Transaction {
       const page = await this.#read(prefix, (at) => this.#host.list(span, limit && limit - rows.length, keysOnly, at));
       if (hasOrderChanged(previous, page, next, to)) throw this.#conflict("the order of keys has changed");
       previous = page;
-      for (const row of page[1]) rows.push(row);
-      more = page[2];
+      for (const row of page[ListResultAt.rows]) rows.push(row);
+      more = page[ListResultAt.hasMore];
       const bounds = [next, to];
-      if (more) bounds.push((next = keyAfter((rows.at(-1) as KeyValue)[0])));
-      if (page[4] !== true && bounds.some(dependsOnOrder)) isByteOrder = false;
+      if (more) bounds.push((next = keyAfter((rows.at(-1) as KeyValue)[KeyValueAt.key])));
+      if (page[ListResultAt.isByteOrder] !== true && bounds.some(dependsOnOrder)) isByteOrder = false;
     }
     const end = more ? next : to;
     // The commit checks the bounds in byte order. If they were read in another, an impossible count makes the transaction run again.
@@ -262,7 +273,9 @@ class Attempt implements Transaction {
 }
 
 function checkOnlyKey(call: string, key: string, surplus: readonly unknown[]): void {
-  if (surplus.length > 0 && !isArrayCallback(key, surplus[0], surplus[1])) checkSurplus(call, surplus);
+  if (surplus.length === 0) return;
+  const [index, array] = surplus;
+  if (!isArrayCallback(key, index, array)) checkSurplus(call, surplus);
 }
 
 /** Returns a key's entry after a buffered put. Its version and revisions are still the stored ones. */
@@ -275,5 +288,7 @@ function afterPut(key: string, value: Value, stored: Entry | null | undefined): 
  * `modified` 0, like an absent key, so its version is compared instead.
  */
 function unchanged(key: string, row: KeyValue | null): Condition {
-  return row?.[4] === 0 ? [key, Field.version, "=", row[2]] : [key, Field.modified, "=", row?.[4] ?? 0];
+  return row?.[KeyValueAt.modified] === 0
+    ? [key, Field.version, "=", row[KeyValueAt.version]]
+    : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];
 }

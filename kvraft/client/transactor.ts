@@ -2,7 +2,14 @@
 
 import { within, type CallOptions } from "../../runtime/index.js";
 import type { ServiceCallOptions, Span } from "../../service/internal.js";
-import { OpKind, QueryKind, type Refusal, type TransactionResult, type WriteOp } from "../commands.js";
+import {
+  OpKind,
+  QueryKind,
+  TransactionResultAt,
+  type Refusal,
+  type TransactionResult,
+  type WriteOp,
+} from "../commands.js";
 import { errorOfRefusal } from "../errors.js";
 import { checkBytes } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
@@ -63,8 +70,8 @@ export function runTransaction<T>(
         contender.onCommitSent();
         const result = (await sent) as TransactionResult | Refusal;
         if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
-        if (result[0]) options.onRevision?.(result[1]);
-        return result[0];
+        if (result[TransactionResultAt.isTrue]) options.onRevision?.(result[TransactionResultAt.revision]);
+        return result[TransactionResultAt.isTrue];
       },
       onReadOnly: (revision) => options.onRevision?.(revision),
       beforeRetry: () => {

@@ -7,10 +7,27 @@ import { AbortError, InvalidArgumentError, onAbort, Queue } from "../../runtime/
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import type { ClientStreams } from "./client-streams.js";
-import { QueryKind, type ChangesResult, type Compacted, type Query, type RevisionRow } from "../commands.js";
+import {
+  KeyValueAt,
+  QueryKind,
+  type ChangesResult,
+  type Compacted,
+  type Query,
+  type RevisionRow,
+} from "../commands.js";
 import { changesOf, type Changes } from "../entry.js";
 import { CompactedError } from "../errors.js";
-import { EventKind, HAS_STREAMS, StreamKind, type StreamEvent, type SubscribeQuery } from "../stream-protocol.js";
+import {
+  ChangesEventAt,
+  CompactedEventAt,
+  EVENT_KIND_AT,
+  EventKind,
+  HAS_STREAMS,
+  LaggingEventAt,
+  StreamKind,
+  type StreamEvent,
+  type SubscribeQuery,
+} from "../stream-protocol.js";
 
 /** Options of `Clerk.watch`. */
 export interface WatchOptions {
@@ -258,21 +275,23 @@ class Watch implements StreamListener {
   }
 
   onEvent(event: StreamEvent): void {
-    switch (event[1]) {
+    switch (event[EVENT_KIND_AT]) {
       case EventKind.changes:
-        this.#next = event[2][0];
+        this.#next = event[ChangesEventAt.changes][0];
         if (this.#isFull) return this.#unsubscribe();
         this.#next++;
-        return this.#put(event[2]);
+        return this.#put(event[ChangesEventAt.changes]);
       case EventKind.synced:
         this.#isSynced = true;
         return;
       case EventKind.lagging:
         this.#isSynced = false;
-        this.#next = event[2];
+        this.#next = event[LaggingEventAt.next];
         return;
       case EventKind.compacted:
-        return this.onError(new CompactedError(this.name, event[2], event[3]));
+        return this.onError(
+          new CompactedError(this.name, event[CompactedEventAt.wanted], event[CompactedEventAt.oldest]),
+        );
       default:
     }
   }
@@ -321,6 +340,6 @@ class Watch implements StreamListener {
 function bytesOf(changes: RevisionRow): number {
   let bytes = 0;
   for (const row of changes)
-    bytes += CHANGE_BYTES + (typeof row === "number" ? 0 : row[0].length + (row[1]?.length ?? 0));
+    bytes += CHANGE_BYTES + (typeof row === "number" ? 0 : row[0].length + (row[KeyValueAt.value]?.length ?? 0));
   return bytes;
 }

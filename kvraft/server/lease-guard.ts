@@ -8,7 +8,19 @@
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
-import { leaseOfPut, OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
+import {
+  GrantAt,
+  leaseOfPut,
+  OpAt,
+  OpKind,
+  QueryKind,
+  RenewLeaseQueryAt,
+  RevokeAt,
+  TransactionAt,
+  type Query,
+  type TransactionOp,
+  type WriteOp,
+} from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -62,11 +74,13 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
   const ofAttachment = (caller: Caller, op: WriteOp): string | null => {
     if (guard.writablePrefix === undefined || !usesLease(op)) return null;
     const checked = new Set<number>();
-    for (const put of op[0] === OpKind.transaction ? [...op[2], ...op[3]] : [op]) {
+    for (const put of op[0] === OpKind.transaction
+      ? [...op[TransactionAt.then], ...op[TransactionAt.otherwise]]
+      : [op]) {
       const id = leaseOfPut(put);
       if (id === undefined) continue;
       const isShared = store.leases.get(id)?.isOwn !== true;
-      const why = isShared ? ofOwner(id, put[1] as string) : checked.has(id) ? null : ofLease(caller, id);
+      const why = isShared ? ofOwner(id, put[OpAt.key] as string) : checked.has(id) ? null : ofLease(caller, id);
       if (why !== null) return why;
       checked.add(id);
     }
@@ -79,9 +93,13 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       (guard.canJudge?.(caller, ops, queries) ?? true) &&
       (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
     command: (caller, op) =>
-      op[0] === OpKind.revoke ? ofLease(caller, op[1]) : (guard.command(caller, op) ?? ofAttachment(caller, op)),
+      op[0] === OpKind.revoke
+        ? ofLease(caller, op[RevokeAt.lease])
+        : (guard.command(caller, op) ?? ofAttachment(caller, op)),
     question: (caller, query) =>
-      query[0] === QueryKind.renewLease ? ofLease(caller, query[1]) : guard.question(caller, query),
+      query[0] === QueryKind.renewLease
+        ? ofLease(caller, query[RenewLeaseQueryAt.lease])
+        : guard.question(caller, query),
   };
 }
 
@@ -90,13 +108,16 @@ export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): re
   const user = userOf(caller);
   const isOwned = (op: WriteOp | null): op is Grant =>
     op?.[0] === OpKind.grant || (op?.[0] === OpKind.etcdGrant && user !== "");
-  return ops.some(isOwned) ? ops.map((op) => (isOwned(op) ? ([op[0], op[1], op[2], user] as Grant) : op)) : ops;
+  return ops.some(isOwned)
+    ? ops.map((op) => (isOwned(op) ? ([op[0], op[GrantAt.lease], op[GrantAt.ttlMs], user] as Grant) : op))
+    : ops;
 }
 
 type Grant = Extract<WriteOp, readonly [typeof OpKind.grant | typeof OpKind.etcdGrant, ...unknown[]]>;
 
 function usesLease(op: WriteOp | TransactionOp | null): boolean {
-  if (op?.[0] === OpKind.transaction) return op[2].some(usesLease) || op[3].some(usesLease);
+  if (op?.[0] === OpKind.transaction)
+    return op[TransactionAt.then].some(usesLease) || op[TransactionAt.otherwise].some(usesLease);
   return op !== null && (op[0] === OpKind.revoke || leaseOfPut(op) !== undefined);
 }
 

@@ -4,7 +4,7 @@
 // the highest creation revision, so insertion order is queue order.
 
 import { getOrMake } from "../../runtime/index.js";
-import { isInQueue, type RevisionRow } from "../commands.js";
+import { isInQueue, KeyValueAt, type RevisionRow } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { Item } from "../store/items.js";
@@ -49,7 +49,7 @@ class QueueIndex implements Subscriber {
 
   onChanges([revision, ...rows]: RevisionRow): void {
     for (const row of rows) {
-      const isCreated = row.length > 1 && row[3] === revision;
+      const isCreated = row.length > 1 && row[KeyValueAt.created] === revision;
       if (!isInQueue(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
       const wasThere = this.#holding.delete(row[0]) || this.#cancel(row[0]);
       if (wasThere) this.#notify(row[0], false);

@@ -5,7 +5,7 @@
 // a quiet one on the same stream out of the history.
 
 import { Queue } from "../../runtime/index.js";
-import type { RevisionRow } from "../commands.js";
+import { ChangesResultAt, type RevisionRow } from "../commands.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, changesFrom } from "../store/reads.js";
@@ -213,8 +213,9 @@ export class StreamWatch implements Subscription, Subscriber {
     stream.lagging.delete(this);
     if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
     else {
-      for (const changes of page[1]) stream.push(this, [this.id, EventKind.changes, changes], bytesOfRevision(changes));
-      this.next = page[0];
+      for (const changes of page[ChangesResultAt.changes])
+        stream.push(this, [this.id, EventKind.changes, changes], bytesOfRevision(changes));
+      this.next = page[ChangesResultAt.next];
       if (this.next <= revision) stream.lagging.add(this);
       else {
         fanout.add(this);

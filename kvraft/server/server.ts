@@ -2,7 +2,8 @@ import { checkOptions } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
-import { isQuery, isWriteOp, QueryKind } from "../commands.js";
+import { isQuery, isWriteOp } from "../command-checks.js";
+import { QueryKind } from "../commands.js";
 import type { QueryResult, Query, WriteOp, WriteResult } from "../commands.js";
 import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 import { KvStore } from "../store/kv-store.js";
@@ -231,7 +232,8 @@ export function maxReplyBytesOf({ config }: KVServerOptions): number {
  */
 export function startKVServer(options: KVServerOptions): KVServer;
 export function startKVServer(options: KVServerOptions, ...surplus: unknown[]): KVServer {
-  if (!isArrayCallback(options, surplus[0], surplus[1])) checkSurplus("startKVServer", surplus);
+  const [index, array] = surplus;
+  if (!isArrayCallback(options, index, array)) checkSurplus("startKVServer", surplus);
   checkOptions("startKVServer", options, OPTION_NAMES);
   return new KVServer(options);
 }

@@ -3,7 +3,15 @@
 
 import { TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { QueryKind, revisionOf } from "../commands.js";
+import {
+  ChangesQueryAt,
+  LeaseTtlQueryAt,
+  ListQueryAt,
+  ListResultAt,
+  QueryKind,
+  RenewLeaseQueryAt,
+  revisionOf,
+} from "../commands.js";
 import type { ChangesResult, Compacted, LeaseTtlResult, ListResult, Query, QueryResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
@@ -73,10 +81,11 @@ export class StoreHost {
   answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") return this.store.query(query);
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[1]);
+    if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
     const result = this.store.query(query);
     if (this.#log.clusterVersion() < 2) return result;
-    if (query[0] === QueryKind.list) return withOrder(result as ListResult | Compacted, query[2], query[3]);
+    if (query[0] === QueryKind.list)
+      return withOrder(result as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
     return isProbe(query) ? ([...(result as ChangesResult), HAS_STREAMS] as never) : result;
   }
 
@@ -100,7 +109,7 @@ export class StoreHost {
     const leases: Int64[] = [];
     for (const query of queries) {
       if (typeof query === "string" || isForStream(query)) continue;
-      if (query[0] === QueryKind.renewLease) leases.push(query[1]);
+      if (query[0] === QueryKind.renewLease) leases.push(query[RenewLeaseQueryAt.lease]);
       else oldest = Math.min(oldest, revisionOf(query) || Infinity);
     }
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
@@ -136,11 +145,17 @@ export class StoreHost {
 
 /** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
 function withOrder(page: ListResult | Compacted, from: string, to: string): ListResult | Compacted {
-  if (page.length === 1 || ![from, to, page[1].at(-1)?.[0] ?? ""].some(dependsOnOrder)) return page;
-  return [page[0], page[1], page[2], page[3] ?? 0, true];
+  if (page.length === 1 || ![from, to, page[ListResultAt.rows].at(-1)?.[0] ?? ""].some(dependsOnOrder)) return page;
+  return [
+    page[ListResultAt.revision],
+    page[ListResultAt.rows],
+    page[ListResultAt.hasMore],
+    page[ListResultAt.total] ?? 0,
+    true,
+  ];
 }
 
 /** Whether a query asks for the revision at which a watch begins. */
 export function isProbe(query: Query): boolean {
-  return query[0] === QueryKind.changes && query[2] === 0;
+  return query[0] === QueryKind.changes && query[ChangesQueryAt.from] === 0;
 }

@@ -21,7 +21,17 @@ import type { KvStore } from "../store/kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";
 import { pageBytesOf } from "../store/reads.js";
 import { ServerStream, STEP_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
-import { isForStream, prefixOf, StreamKind } from "../stream-protocol.js";
+import {
+  AwaitPermitQueryAt,
+  isForStream,
+  PollQueryAt,
+  prefixOf,
+  StreamKind,
+  StreamQueryAt,
+  SubscribeQueryAt,
+  UnsubscribeQueryAt,
+  WatchQueryAt,
+} from "../stream-protocol.js";
 import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
 
 const DEFAULT_MAX_WATCHES = 250_000;
@@ -115,19 +125,21 @@ export class StreamHub implements StreamHost {
    * barrier until its key is applied, or the key would be reported as deleted.
    */
   isHistorical(query: StreamQuery): boolean {
-    return query[0] !== StreamKind.awaitPermit || query[4] <= this.store.revision;
+    return query[0] !== StreamKind.awaitPermit || query[AwaitPermitQueryAt.created] <= this.store.revision;
   }
 
   query(query: StreamQuery, caller: Caller | undefined): SubscribeResult | PollResult | Promise<PollResult> {
     // One user cannot reach another's stream, even with its token.
-    const key = `${caller?.name ?? ""} ${query[1]}`;
+    const key = `${caller?.name ?? ""} ${query[StreamQueryAt.token]}`;
     const stream = this.#streams.get(key);
     if (stream !== undefined) stream.usedAt = this.#runtime.clock.now();
     switch (query[0]) {
       case StreamKind.poll:
-        return stream?.epoch === query[2] ? this.#poll(stream, query[3], caller) : null;
+        return stream?.epoch === query[PollQueryAt.epoch]
+          ? this.#poll(stream, query[PollQueryAt.received], caller)
+          : null;
       case StreamKind.unsubscribe:
-        if (stream !== undefined) this.#unsubscribe(stream, query[2]);
+        if (stream !== undefined) this.#unsubscribe(stream, query[UnsubscribeQueryAt.ids]);
         return null;
       default:
         return this.#subscribe(key, stream, query);
@@ -165,14 +177,21 @@ export class StreamHub implements StreamHost {
   }
 
   #subscribe(key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
-    const id = query[2];
+    const id = query[SubscribeQueryAt.id];
     if (known?.subscriptions.has(id) === true) return [known.epoch];
     if (known === undefined && this.#streams.size >= MAX_STREAMS) return [0, MAX_STREAMS];
     const stream = known ?? new ServerStream(this, key, this.#newEpoch());
     const subscription =
       query[0] === StreamKind.watch
-        ? new StreamWatch(stream, id, query[3], query[4])
-        : new LockWaiter(stream, this.#queues, id, prefixOf(query), query[3], query[5]);
+        ? new StreamWatch(stream, id, query[WatchQueryAt.prefix], query[WatchQueryAt.from])
+        : new LockWaiter(
+            stream,
+            this.#queues,
+            id,
+            prefixOf(query),
+            query[AwaitPermitQueryAt.key],
+            query[AwaitPermitQueryAt.permits],
+          );
     // A resumed subscription may exceed `maxWatches`, because new subscriptions may have used up the limit during a failover.
     const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
     if (this.#totals.watches + subscription.weight > limit) return [0, this.#maxWatches];
@@ -297,7 +316,7 @@ export function withStreams(guard: KvGuard): KvGuard {
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>
     query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe
       ? null
-      : guard.question(caller, [QueryKind.changes, prefixOf(query), query[4]]);
+      : guard.question(caller, [QueryKind.changes, prefixOf(query), query[SubscribeQueryAt.revision]]);
   return {
     ...guard,
     question: (caller, query: Query | StreamQuery) =>

@@ -4,7 +4,15 @@
 // they enter, and their results as they leave.
 
 import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
-import { minClusterVersion, QueryKind, revisionOf } from "../commands.js";
+import {
+  ChangesQueryAt,
+  ChangesResultAt,
+  EntryQueryAt,
+  minClusterVersion,
+  QueryKind,
+  RenewLeaseQueryAt,
+  revisionOf,
+} from "../commands.js";
 import type { QueryResult, Query, ReadResult, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
@@ -150,19 +158,21 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
     switch (query[0]) {
       case QueryKind.entry:
-        return entryAt(this.view, query[1], query[2]);
+        return entryAt(this.view, query[EntryQueryAt.key], query[EntryQueryAt.at]);
       case QueryKind.list: {
         const [, prefix, from, to, limit, keysOnly, at] = query;
         return list(this.view, [prefix, from, to], limit, keysOnly, at);
       }
       case QueryKind.changes:
-        return this.#changes(query[1], query[2]);
+        return this.#changes(query[ChangesQueryAt.prefix], query[ChangesQueryAt.from]);
       case QueryKind.readIndex:
       case QueryKind.leaseTtl:
         // Only a server knows its log position and its leases' deadlines.
         return null;
       case QueryKind.renewLease:
-        return this.#keys.leaseOf(query[1]) === undefined ? 0 : this.leases.keep(query[1]);
+        return this.#keys.leaseOf(query[RenewLeaseQueryAt.lease]) === undefined
+          ? 0
+          : this.leases.keep(query[RenewLeaseQueryAt.lease]);
     }
   }
 
@@ -192,7 +202,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.watchers.wait(prefix, from);
     const page = changesFrom(this.view, prefix, from);
-    return page[1]?.length === 0 ? this.watchers.wait(prefix, page[0]) : page;
+    return page[ChangesResultAt.changes]?.length === 0 ? this.watchers.wait(prefix, page[0]) : page;
   }
 
   // ---- commands -----------------------------------------------------------------------------------------------------------

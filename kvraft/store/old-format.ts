@@ -11,6 +11,10 @@ type OldEntry =
   | readonly [request: 2, session: number, firstSeq: number, slots: readonly (WriteOp | readonly [read: 0] | null)[]]
   | readonly [read: 3];
 
+const OldRegisterAt = { maxSessions: 1 } as const;
+const OldEndAt = { session: 1 } as const;
+const OldRequestAt = { session: 1, firstSeq: 2, slots: 3 } as const;
+
 /** Release 0.1 had no session tokens. No request can carry this token, so the converted sessions accept no new writes. */
 const NO_TOKEN = "";
 
@@ -20,12 +24,14 @@ export const oldFormat: OldFormat<WriteOp> = {
     const entry = written as OldEntry;
     switch (entry[0]) {
       case 0:
-        return [EntryKind.open, NO_TOKEN, entry[1]];
+        return [EntryKind.open, NO_TOKEN, entry[OldRegisterAt.maxSessions]];
       case 1:
-        return [EntryKind.end, entry[1], NO_TOKEN];
+        return [EntryKind.end, entry[OldEndAt.session], NO_TOKEN];
       case 2: {
-        const writes = entry[3].filter((slot): slot is WriteOp | null => slot === null || slot[0] !== 0);
-        return [EntryKind.batch, entry[1], NO_TOKEN, entry[2], writes];
+        const writes = entry[OldRequestAt.slots].filter(
+          (slot): slot is WriteOp | null => slot === null || slot[0] !== 0,
+        );
+        return [EntryKind.batch, entry[OldRequestAt.session], NO_TOKEN, entry[OldRequestAt.firstSeq], writes];
       }
       case 3:
         return [EntryKind.pass];

@@ -1,5 +1,5 @@
 import { utf8Length } from "../../runtime/index.js";
-import { QueryKind, type Query } from "../commands.js";
+import { KeyValueAt, ListQueryAt, QueryKind, type Query } from "../commands.js";
 import type { QueryResult, ChangeRow, ChangesResult, Compacted, RevisionRow, KeyValue, Span } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { History, Lookup } from "./history.js";
@@ -79,7 +79,11 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 /** Whether this is a list whose range holds many keys of revoked leases that are not purged yet. */
 export function isSlowToList(view: StoreView, query: Query): boolean {
   if (typeof query === "string" || query[0] !== QueryKind.list) return false;
-  return view.items.hiddenIn(...storedBounds(view, [query[1], query[2], query[3]])) > MAX_SKIPPED_KEYS;
+  return (
+    view.items.hiddenIn(
+      ...storedBounds(view, [query[ListQueryAt.prefix], query[ListQueryAt.from], query[ListQueryAt.to]]),
+    ) > MAX_SKIPPED_KEYS
+  );
 }
 
 function storedBounds({ encodeKey }: StoreView, [prefix, from, to]: Span): [from: string, to: string] {
@@ -103,12 +107,16 @@ export function list(
   const bounds = storedBounds(view, span);
   for (const item of itemsAt(view, revision, ...bounds)) {
     const row = rowOf(item, view.unknown);
-    const rowBytes = ITEM_BYTES + utf8Length(row[0]) + (keysOnly ? 0 : item.bytes);
+    const rowBytes = ITEM_BYTES + utf8Length(row[KeyValueAt.key]) + (keysOnly ? 0 : item.bytes);
     const isFull = bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     if (isFull && revision === view.revision && view.clusterVersion >= 2)
       return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
-    rows.push(keysOnly ? [row[0], null, row[2], row[3], row[4]] : row);
+    rows.push(
+      keysOnly
+        ? [row[KeyValueAt.key], null, row[KeyValueAt.version], row[KeyValueAt.created], row[KeyValueAt.modified]]
+        : row,
+    );
     bytes += rowBytes;
   }
   return [revision, rows, false];

@@ -50,6 +50,9 @@ const CHUNK_BYTES = 256 << 10;
 
 /** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
 const SLICE_LEASES = 4096;
+/** The position of the value in an item's cells, and in those of a past, which begin with its revision. */
+const ITEM_VALUE_AT = 1;
+const PAST_VALUE_AT = 2;
 
 type Cell = Value | number | bigint | boolean | null;
 const ITEM_CELLS = 6;
@@ -114,12 +117,12 @@ export function* encodeChunks(
 function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
   if (before === null) return [revision, cellOfKey(key), "", 0, 0, 0, 0];
   const cells = [revision, ...cellsOf(before)];
-  return appendedAt < 0 ? cells : cells.with(2, appendedAt);
+  return appendedAt < 0 ? cells : cells.with(PAST_VALUE_AT, appendedAt);
 }
 
 function pastIn([revision, ...cells]: readonly Cell[]): Past {
   const [key, value, version] = cells as [string, Cell, number];
-  if (typeof value === "number") return pastOf(revision as number, key, itemOf(cells.with(1, "")), value);
+  if (typeof value === "number") return pastOf(revision as number, key, itemOf(cells.with(ITEM_VALUE_AT, "")), value);
   return pastOf(revision as number, key, version === 0 ? null : itemOf(cells));
 }
 

@@ -1,6 +1,6 @@
 // Converts the keys, prefixes and bounds of the Clerk's commands from text to the form in which the store keeps them.
 
-import { isRange, OpKind } from "../commands.js";
+import { isRange, OpKind, PutForAt, TransactionAt } from "../commands.js";
 import type { Condition, LeaderOp, RangeCondition, TransactionOp, WriteOp } from "../commands.js";
 
 export type KeyEncoder = (text: string) => string;
@@ -10,7 +10,12 @@ export function storedCommand(op: WriteOp | LeaderOp, encode: KeyEncoder): Write
   switch (op[0]) {
     case OpKind.transaction: {
       const step = (each: TransactionOp): TransactionOp => storedStep(each, encode);
-      return [op[0], op[1].map((each) => storedCondition(each, encode)), op[2].map(step), op[3].map(step)];
+      return [
+        op[0],
+        op[TransactionAt.conditions].map((each) => storedCondition(each, encode)),
+        op[TransactionAt.then].map(step),
+        op[TransactionAt.otherwise].map(step),
+      ];
     }
     case OpKind.put:
     case OpKind.append:
@@ -21,7 +26,7 @@ export function storedCommand(op: WriteOp | LeaderOp, encode: KeyEncoder): Write
     case OpKind.increment:
       return encodeAt(op, 1, encode);
     case OpKind.putFor:
-      return encodeAt(op[5] === undefined ? op : encodeAt(op, 5, encode), 1, encode);
+      return encodeAt(op[PutForAt.queue] === undefined ? op : encodeAt(op, 5, encode), 1, encode);
     default:
       return op;
   }

@@ -1,6 +1,15 @@
 // Applies a transaction: evaluates its conditions, runs one branch, and rolls that branch back if the store refuses a step.
 
-import { isRange, leaseOfPut, MAX_READ_BYTES, OpKind, Refused, ttlOfPut } from "../commands.js";
+import {
+  GetAt,
+  isRange,
+  leaseOfPut,
+  MAX_READ_BYTES,
+  OpKind,
+  RangeConditionAt,
+  Refused,
+  ttlOfPut,
+} from "../commands.js";
 import type { Condition, KeyValue, RangeCondition, Refusal, SimpleOp } from "../commands.js";
 import type { TransactionOp, TransactionResult, WriteOp } from "../commands.js";
 import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
@@ -39,7 +48,7 @@ function isMet(condition: Condition | RangeCondition, { keys, unknown }: Transac
   if (!isRange(condition)) return holds(condition, items.get(condition[0]), unknown);
   const [prefix, , count, revision] = condition;
   if (revision < keys.floor) return false;
-  const [from, to] = boundsOf([prefix, condition[4], condition[5]]);
+  const [from, to] = boundsOf([prefix, condition[RangeConditionAt.from], condition[RangeConditionAt.to]]);
   return items.countIn(from, to) === count && !items.isModifiedAfter(revision, from, to);
 }
 
@@ -65,7 +74,7 @@ function run(
   let readBytes = 0;
   let refusal: Refusal | undefined;
   for (const op of ops) {
-    if (op[0] === OpKind.get) readBytes += items.get(op[1])?.bytes ?? 0;
+    if (op[0] === OpKind.get) readBytes += items.get(op[GetAt.key])?.bytes ?? 0;
     const exceedsReadLimit = readBytes > MAX_READ_BYTES;
     const result = exceedsReadLimit
       ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const)
@@ -83,6 +92,6 @@ function run(
 
 function step(store: TransactionTarget, op: TransactionOp, context: WriteContext): number | Refusal | KeyValue | null {
   if (op[0] !== OpKind.get) return store.write(op, context);
-  const item = store.keys.items.get(op[1]);
+  const item = store.keys.items.get(op[GetAt.key]);
   return item === undefined ? null : rowOf(item, store.unknown);
 }

@@ -5,7 +5,21 @@
 // servers may differ.
 
 import { utf8Length } from "../../runtime/index.js";
-import { leaseOfPut, OpKind, Refused, ttlOfPut } from "../commands.js";
+import {
+  AppendAt,
+  CheckpointAt,
+  ExpireAt,
+  GrantAt,
+  IncrementAt,
+  leaseOfPut,
+  OpAt,
+  OpKind,
+  PutAt,
+  PutIfAt,
+  Refused,
+  RevokeAt,
+  ttlOfPut,
+} from "../commands.js";
 import type { LeaderOp, Refusal, SimpleOp, Span, Value, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { removalOf, type Step } from "./changeset.js";
@@ -82,18 +96,18 @@ export class Writer {
         this.#revision ||= 1;
         return applyEtcd(op, context, this.#etcdTarget);
       case OpKind.grant:
-        return this.#grant(op[1], op[2], op[3], context);
+        return this.#grant(op[GrantAt.lease], op[GrantAt.ttlMs], op[GrantAt.owner], context);
       case OpKind.revoke:
-        return this.#revoke(op[1], context);
+        return this.#revoke(op[RevokeAt.lease], context);
       case OpKind.expire:
         // Ignore an expiry from an earlier term: Paxos can choose it after a later leader has renewed these leases.
-        for (const lease of op[1] < leases.term ? [] : op[2]) {
+        for (const lease of op[ExpireAt.term] < leases.term ? [] : op[ExpireAt.leases]) {
           this.#revoke(lease, context);
           this.#commit(context);
         }
         return this.#revision;
       case OpKind.checkpoint:
-        leases.checkpoint(op[1], op[2], op[3]);
+        leases.checkpoint(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
@@ -104,10 +118,10 @@ export class Writer {
         return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
       }
       case OpKind.increment: {
-        const item = keys.items.get(op[1]);
-        const sum = sumOf(item?.value, op[2]);
+        const item = keys.items.get(op[IncrementAt.key]);
+        const sum = sumOf(item?.value, op[IncrementAt.by]);
         if (typeof sum !== "number") return sum;
-        const result = this.#put(op[1], item, String(sum), context, item?.lease);
+        const result = this.#put(op[IncrementAt.key], item, String(sum), context, item?.lease);
         return typeof result === "number" ? [this.#revision, sum] : result;
       }
       default: {
@@ -118,16 +132,21 @@ export class Writer {
   }
 
   #write(op: SimpleOp, context: WriteContext): number | Refusal {
-    if (op[0] === OpKind.deleteRange) return this.#deleteRange([op[1], op[2], op[3]], context);
-    const item = this.#keys.items.get(op[1]);
+    if (op[0] === OpKind.deleteRange) {
+      const [, ...span] = op;
+      return this.#deleteRange(span, context);
+    }
+    const item = this.#keys.items.get(op[OpAt.key]);
     switch (op[0]) {
       case OpKind.put:
         return this.#putWithLease(op, item, context);
       case OpKind.append:
-        return item === undefined ? this.#put(op[1], item, op[2], context) : this.#append(item, op[2], context);
+        return item === undefined
+          ? this.#put(op[AppendAt.key], item, op[AppendAt.text], context)
+          : this.#append(item, op[AppendAt.text], context);
       case OpKind.putIf: {
         const stored = item?.version ?? 0;
-        return stored === op[3] ? this.#putWithLease(op, item, context) : 0 - stored;
+        return stored === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : 0 - stored;
       }
       case OpKind.delete:
         if (item === undefined) return 0;
@@ -220,9 +239,9 @@ export class Writer {
 
   #putWithLease(op: Put, item: Item | undefined, context: WriteContext): number | Refusal {
     const lease = leaseOfPut(op);
-    if (lease === undefined) return this.#put(op[1], item, op[2], context);
-    const key = op[1];
-    const value = op[2];
+    if (lease === undefined) return this.#put(op[OpAt.key], item, op[PutAt.value], context);
+    const key = op[OpAt.key];
+    const value = op[PutAt.value];
     const ttlMs = ttlOfPut(op);
     if (ttlMs !== undefined) return this.#putFor(key, value, { lease, ttlMs, isRenewed: false }, context);
     if (this.#keys.leaseOf(lease) === undefined) return [Refused.lease, 0, 0];

@@ -78,6 +78,17 @@ export interface Accept {
   readonly leader?: Member;
 }
 
+const AcceptAt = {
+  ballot: 0,
+  sender: 1,
+  seq: 2,
+  first: 3,
+  commitIndex: 4,
+  readContext: 5,
+  entries: 6,
+  leader: 7,
+} as const;
+
 /** Accept messages are most of the traffic, so their codec is specialized for speed. */
 const accept: MessageKind<Accept> = {
   type: "accept",
@@ -89,22 +100,24 @@ const accept: MessageKind<Accept> = {
   },
   decode(wire) {
     const w = list(wire, "accept");
-    const ballot = positive(w[0], "ballot");
-    const flat = list(w[6], "entries");
+    const ballot = positive(w[AcceptAt.ballot], "ballot");
+    const flat = list(w[AcceptAt.entries], "entries");
     const entries: Entry[] = [];
     // A value's author ballot is never higher than the ballot in which it is proposed.
     for (let i = 0; i < flat.length; i += 3) entries.push(entryAt(flat, i, 1, ballot));
     const decoded: Accept = {
       type: "accept",
       ballot,
-      sender: count(w[1], "sender"),
-      seq: count(w[2], "seq"),
-      first: positive(w[3], "first"),
-      commitIndex: count(w[4], "commitIndex"),
-      readContext: count(w[5], "readContext"),
+      sender: count(w[AcceptAt.sender], "sender"),
+      seq: count(w[AcceptAt.seq], "seq"),
+      first: positive(w[AcceptAt.first], "first"),
+      commitIndex: count(w[AcceptAt.commitIndex], "commitIndex"),
+      readContext: count(w[AcceptAt.readContext], "readContext"),
       entries,
     };
-    return w[7] === undefined ? decoded : { ...decoded, leader: unpackMembers(w[7]).members[0] as Member };
+    return w[AcceptAt.leader] === undefined
+      ? decoded
+      : { ...decoded, leader: unpackMembers(w[AcceptAt.leader]).members[0] as Member };
   },
 };
 
@@ -126,6 +139,8 @@ export interface AcceptReply {
   readonly wholeTo: number;
 }
 
+const AcceptReplyAt = { ballot: 0, seq: 1, readContext: 2, first: 3, count: 4, commitIndex: 5, wholeTo: 6 } as const;
+
 const acceptReply: MessageKind<AcceptReply> = {
   type: "acceptReply",
   encode: (m) => [m.ballot, m.seq, m.readContext, m.first, m.count, m.commitIndex, m.wholeTo],
@@ -133,13 +148,13 @@ const acceptReply: MessageKind<AcceptReply> = {
     const w = list(wire, "acceptReply");
     return {
       type: "acceptReply",
-      ballot: count(w[0], "ballot"),
-      seq: count(w[1], "seq"),
-      readContext: count(w[2], "readContext"),
-      first: count(w[3], "first"),
-      count: count(w[4], "count"),
-      commitIndex: count(w[5], "commitIndex"),
-      wholeTo: count(w[6], "wholeTo"),
+      ballot: count(w[AcceptReplyAt.ballot], "ballot"),
+      seq: count(w[AcceptReplyAt.seq], "seq"),
+      readContext: count(w[AcceptReplyAt.readContext], "readContext"),
+      first: count(w[AcceptReplyAt.first], "first"),
+      count: count(w[AcceptReplyAt.count], "count"),
+      commitIndex: count(w[AcceptReplyAt.commitIndex], "commitIndex"),
+      wholeTo: count(w[AcceptReplyAt.wholeTo], "wholeTo"),
     };
   },
 };

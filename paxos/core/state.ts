@@ -1,5 +1,6 @@
 import { assert } from "../../runtime/index.js";
 import {
+  HeadAt,
   ServerState,
   Window,
   type CoreOptions,
@@ -93,7 +94,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
       }
       return log;
     });
-    const chosen = (head?.[2] as number | undefined) ?? 0;
+    const chosen = (head?.[HeadAt.chosen] as number | undefined) ?? 0;
     for (let instance = this.commitIndex + 1; instance <= chosen; instance++) this.log.entryAt(instance);
     if (chosen > this.commitIndex) this.commitIndex = chosen;
     this.updateMembers();

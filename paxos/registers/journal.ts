@@ -22,6 +22,8 @@ const PROMISE = 0;
 const VOTE = 1;
 const TRIM = 2;
 const LENGTHS = [5, 8, 3];
+/** The position of the key in every record. */
+const KEY_AT = 1;
 type StoredRegister = [version: number, number, number, number, number, value: Uint8Array, number, number];
 type StoredRecord = [
   kind: number,
@@ -47,9 +49,10 @@ export function encodeRow(record: JournalRecord): Row {
  * @throws InvariantError if the storage does not belong to an acceptor.
  */
 export function decodeRow(row: Row): JournalRecord {
-  const old = row[2];
+  const [, , old] = row;
   const tuple = old instanceof Uint8Array ? decode(old) : row;
-  const isOurs = Array.isArray(tuple) && LENGTHS[tuple[0] as number] === tuple.length && typeof tuple[1] === "string";
+  const isOurs =
+    Array.isArray(tuple) && LENGTHS[tuple[0] as number] === tuple.length && typeof tuple[KEY_AT] === "string";
   assert(isOurs, "this storage holds no acceptor's journal; give each acceptor its own storage");
   const [kind, key, version, n, proposerId, value, authorN, authorId] = tuple as StoredRecord;
   if (kind === TRIM) return { kind: "trim", key, below: version };

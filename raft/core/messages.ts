@@ -35,24 +35,35 @@ export interface AppendEntries {
   readonly entries: readonly Entry[];
 }
 
+const AppendEntriesAt = {
+  term: 0,
+  leader: 1,
+  seq: 2,
+  prevLogIndex: 3,
+  prevLogTerm: 4,
+  leaderCommit: 5,
+  readContext: 6,
+  entries: 7,
+} as const;
+
 const appendEntries: MessageKind<AppendEntries> = {
   type: "appendEntries",
   // prettier-ignore
   encode: (m) => [m.term, m.leader, m.seq, m.prevLogIndex, m.prevLogTerm, m.leaderCommit, m.readContext, flatten(m.entries)],
   decode(wire) {
     const w = list(wire, "appendEntries");
-    const term = count(w[0], "term");
-    const prevLogTerm = countUpTo(w[4], "prevLogTerm", term);
+    const term = count(w[AppendEntriesAt.term], "term");
+    const prevLogTerm = countUpTo(w[AppendEntriesAt.prevLogTerm], "prevLogTerm", term);
     return {
       type: "appendEntries",
       term,
-      leader: count(w[1], "leader"),
-      seq: count(w[2], "seq"),
-      prevLogIndex: count(w[3], "prevLogIndex"),
+      leader: count(w[AppendEntriesAt.leader], "leader"),
+      seq: count(w[AppendEntriesAt.seq], "seq"),
+      prevLogIndex: count(w[AppendEntriesAt.prevLogIndex], "prevLogIndex"),
       prevLogTerm,
-      leaderCommit: count(w[5], "leaderCommit"),
-      readContext: count(w[6], "readContext"),
-      entries: readEntries(list(w[7], "entries"), prevLogTerm, term),
+      leaderCommit: count(w[AppendEntriesAt.leaderCommit], "leaderCommit"),
+      readContext: count(w[AppendEntriesAt.readContext], "readContext"),
+      entries: readEntries(list(w[AppendEntriesAt.entries], "entries"), prevLogTerm, term),
     };
   },
 };
@@ -82,6 +93,8 @@ export interface AppendEntriesReply {
   readonly hintTerm: number;
 }
 
+const AppendReplyAt = { term: 0, seq: 1, readContext: 2, index: 3, hintIndex: 4, hintTerm: 5 } as const;
+
 const appendEntriesReply: MessageKind<AppendEntriesReply> = {
   type: "appendEntriesReply",
   // A successful reply omits the hints.
@@ -94,13 +107,13 @@ const appendEntriesReply: MessageKind<AppendEntriesReply> = {
     const success = w.length === 4;
     return {
       type: "appendEntriesReply",
-      term: count(w[0], "term"),
-      seq: count(w[1], "seq"),
-      readContext: count(w[2], "readContext"),
+      term: count(w[AppendReplyAt.term], "term"),
+      seq: count(w[AppendReplyAt.seq], "seq"),
+      readContext: count(w[AppendReplyAt.readContext], "readContext"),
       success,
-      index: count(w[3], "index"),
-      hintIndex: success ? 0 : count(w[4], "hintIndex"),
-      hintTerm: success ? 0 : count(w[5], "hintTerm"),
+      index: count(w[AppendReplyAt.index], "index"),
+      hintIndex: success ? 0 : count(w[AppendReplyAt.hintIndex], "hintIndex"),
+      hintTerm: success ? 0 : count(w[AppendReplyAt.hintTerm], "hintTerm"),
     };
   },
 };

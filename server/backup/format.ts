@@ -204,7 +204,9 @@ function isGroup(value: unknown): value is GroupHeader {
 }
 
 function isEntry(value: unknown): value is BackupEntry {
-  return Array.isArray(value) && isCount(value[0]) && isCount(value[1]) && value[2] instanceof Uint8Array;
+  if (!Array.isArray(value)) return false;
+  const [term, type, data] = value as unknown[];
+  return isCount(term) && isCount(type) && data instanceof Uint8Array;
 }
 
 /** Checks that the parts follow the grammar, and that the groups are those of the header. */

@@ -8,7 +8,7 @@ import {
   withDeadline,
   type CallOptions,
 } from "../../runtime/index.js";
-import { MAP_SHARD } from "../../shards/internal.js";
+import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
 import {
   chunksOf,
   readBackup,
@@ -124,5 +124,8 @@ function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: Ba
   const kept = replayed.sharded?.shardsOf(found.store) ?? [];
   const held = [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving");
   const shards = (isCovered ? kept : held).map(([shard]) => shard).sort((a, b) => a - b);
-  return { ...inspected, sharding: { name: enrollment?.member[1] ?? null, hasMap: Boolean(mapOf), isCovered, shards } };
+  return {
+    ...inspected,
+    sharding: { name: enrollment?.member[ShardMemberAt.name] ?? null, hasMap: Boolean(mapOf), isCovered, shards },
+  };
 }

@@ -13,7 +13,7 @@ import {
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import type { ShardController, ShardGroup } from "../../shards/internal.js";
+import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { BackupError } from "./errors.js";
 import { writeBackup, type BackupPart } from "./format.js";
@@ -125,7 +125,8 @@ class Download {
   }
 
   async #plan(): Promise<Plan> {
-    return (await this.#find<Plan>("Plan", [], "no node has answered"))[1];
+    const [, plan] = await this.#find<Plan>("Plan", [], "no node has answered");
+    return plan;
   }
 
   /** Yields the map's cluster, and then each cluster with a group that the backup still lacks. */
@@ -148,7 +149,7 @@ class Download {
     const { controller } = this.#open(shards.openMap(map.name));
     const store = this.#open(new PausedStore(controller, this.#cancelled.signal, this.#requestTimeoutMs));
     await store.begin().finally(() => this.#check());
-    const local = new Set(plan.groups.map(({ role }) => role?.member?.[1]));
+    const local = new Set(plan.groups.map(({ role }) => role?.member?.[ShardMemberAt.name]));
     for (const { group, bytes } of store.groups) if (!local.has(group.name)) this.#totalBytes += bytes;
     // A restore takes the first map in the file for that of the store.
     yield* this.#cluster({ ...plan, groups: [map, ...plan.groups.filter((each) => each !== map)] }, store, true);
@@ -305,7 +306,7 @@ function unlessOnlyShards(plan: Plan): Plan {
   const groups = plan.groups.filter(({ kind }) => kind !== "system");
   const { member, mapAddress } = groups[0]?.role ?? {};
   if (!member || groups.some(({ role }) => role === undefined)) return plan;
-  const what = `this cluster is group ${JSON.stringify(member[1])} of a sharded store, and cannot be restored alone`;
+  const what = `this cluster is group ${JSON.stringify(member[ShardMemberAt.name])} of a sharded store, and cannot be restored alone`;
   const advice = `back up the whole store from the cluster with the shard map${mapAddress ? ` (${mapAddress})` : ""}`;
   throw new BackupError("BACKUP_UNSUPPORTED", `${what}; ${advice}`);
 }

@@ -1,7 +1,7 @@
 // Loads all clusters of a backup, and relates their key/value groups to a sharded store. Restore and inspection share this.
 
 import type { KvStore } from "../../kvraft/internal.js";
-import { SavedStore } from "../../shards/internal.js";
+import { SavedStore, ShardMemberAt } from "../../shards/internal.js";
 import type { Backup, BackupCluster } from "./format.js";
 import { jobsOf, replayStore, replaySystem, type FirstState, type Job, type ReplayedStore } from "./restore-groups.js";
 
@@ -81,7 +81,7 @@ export class Replayed {
     const foreign = first.stores.filter((each) => this.isForeign(each));
     const hasMore = first.groups.filter(({ kind }) => kind !== "system").length > foreign.length;
     if (this.sharded === null && foreign.length > 0 && (!hasMore || others.length > 0)) {
-      const name = JSON.stringify(foreign[0]?.store.enrollment?.member[1]);
+      const name = JSON.stringify(foreign[0]?.store.enrollment?.member[ShardMemberAt.name]);
       const why = "its shards may have moved since, and would then have two owners";
       return `the backup has group ${name} of a sharded store without its map, and a group cannot be restored alone: ${why}; ${advice}`;
     }

@@ -77,7 +77,8 @@ export class BackupSender {
           return { ok: true, value: await act(list, caller) };
         } catch (error) {
           if (!(error instanceof KvraftError)) throw error;
-          const leader = options.groups.get(list[1] as string)?.leader ?? null;
+          const [, group] = list;
+          const leader = options.groups.get(group as string)?.leader ?? null;
           return { ok: false, code: error.code, message: error.message, leader };
         }
       };
@@ -143,7 +144,8 @@ export class BackupSender {
 
   #makeRoom(): void {
     if (this.#transfers.size < MAX_CAPTURES) return;
-    const [key, oldest] = [...this.#transfers].reduce((a, b) => (b[1].usedAtMs < a[1].usedAtMs ? b : a));
+    const usedAtMs = ([, transfer]: [unknown, { usedAtMs: number }]): number => transfer.usedAtMs;
+    const [key, oldest] = [...this.#transfers].reduce((a, b) => (usedAtMs(b) < usedAtMs(a) ? b : a));
     if (this.#options.clock.now() - oldest.usedAtMs < EVICTABLE_MS) {
       throw new BusyError(`this node is already sending ${MAX_CAPTURES} backups; try again when one has finished`);
     }

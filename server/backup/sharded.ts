@@ -4,7 +4,7 @@
 // the first capture, each capture is compared with the map, and the file gets its end mark only if no shard has moved by the end.
 
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
-import { MoveBlockedError } from "../../shards/internal.js";
+import { MoveBlockedError, ShardMemberAt } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { BackupError } from "./errors.js";
@@ -76,7 +76,7 @@ export class PausedStore {
   has(group: ShardGroup): boolean {
     return this.#captured.some(({ name, role: { member, serving } }) => {
       if (name !== (group.group ?? DEFAULT_GROUP)) return false;
-      if (member?.[0] !== this.#state.store.id || member[1] !== group.name) return false;
+      if (member?.[0] !== this.#state.store.id || member[ShardMemberAt.name] !== group.name) return false;
       const epochs = new Map(serving);
       return this.#placementsOf(group).every(({ shard, epoch }) => epochs.get(shard) === epoch);
     });

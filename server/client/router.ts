@@ -3,7 +3,7 @@
 
 import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";
-import { Method, Status, type ChangingServers, type Reply } from "../../service/internal.js";
+import { Method, NotLeaderReplyAt, Status, type ChangingServers, type Reply } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP } from "../config/settings.js";
 import type { Discovery } from "./discovery.js";
@@ -75,7 +75,8 @@ export class Router {
     const routes = new Map<string, string>();
     const check = (reply: Reply | null): Reply | null => {
       if (reply !== null && reply[0] !== Status.notLeader) return reply;
-      if (reply === null || !discovery.members.some(({ id }) => id === reply[2])) discovery.refresh();
+      if (reply === null || !discovery.members.some(({ id }) => id === reply[NotLeaderReplyAt.leader]))
+        discovery.refresh();
       const error = reply === null ? fatalError() : null;
       if (error !== null) throw error;
       return reply;

@@ -66,7 +66,7 @@ export const nodeId = integer(0, MAX_SERVER_ID);
 /** As text, a node's own id may also be the host name of a StatefulSet's pod, which ends in the pod's ordinal. */
 const ownId: Check<number> = Object.assign((value: unknown, field: string): number => nodeId(value, field), nodeId, {
   fromText: (text: string): unknown =>
-    nodeId.fromText!(/^[a-z][a-z0-9-]*-(\d+)(?:\.[a-z][a-z0-9.-]*)?$/i.exec(text.trim())?.[1] ?? text),
+    nodeId.fromText!(/^[a-z][a-z0-9-]*-(?<id>\d+)(?:\.[a-z][a-z0-9.-]*)?$/i.exec(text.trim())?.groups?.id ?? text),
 });
 const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: portNumber });
 const addressList = listOf(address, "{id, host, port}");

@@ -1,5 +1,5 @@
 import type { KVServer, KVServerStatus } from "../../kvraft/internal.js";
-import type { NodeShardServer } from "../../shards/internal.js";
+import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
 import type { GroupStatus, ShardingStatus } from "../protocol/status.js";
 
@@ -50,8 +50,8 @@ export function shardingStatus(server: NodeShardServer): ShardingStatus {
   const { enrollment, mapOf } = server.group;
   const held = server.shards().filter(({ state }) => state !== "gone");
   return {
-    store: enrollment?.member[0] ?? mapOf ?? "",
-    name: enrollment?.member[1] ?? null,
+    store: enrollment?.member[ShardMemberAt.store] ?? mapOf ?? "",
+    name: enrollment?.member[ShardMemberAt.name] ?? null,
     hasMap: mapOf !== null,
     shards: held.map(({ shard, epoch, state, keys, bytes, revision }) => ({
       shard,

@@ -65,6 +65,7 @@ const Proof = { listed: 1, joined: 2 } as const;
  * message has a `proof` only once the members have changed, so release 0.1.0 never sees one.
  */
 type Envelope = readonly [from: string | null, to: string | null, args: unknown, proof?: number];
+const EnvelopeAt = { from: 0, to: 1, args: 2, proof: 3 } as const;
 
 /**
  * Passes consensus messages only between admitted nodes, and only to the incarnation that they are meant for. In a bootstrapped
@@ -119,7 +120,7 @@ export class AdmissionFilter {
         const isFromLeader = LEADER_METHODS.includes(method);
         const filtered = (envelope: unknown, caller?: Caller): unknown => {
           const args = this.#unwrap(envelope, caller);
-          if (isFenced() && (envelope as Envelope)[3] !== Proof.listed) {
+          if (isFenced() && (envelope as Envelope)[EnvelopeAt.proof] !== Proof.listed) {
             throw new KvraftError(
               "NOT_ADMITTED",
               "this group was added later, and does not begin with the first members",

@@ -125,7 +125,7 @@ export async function oldestLogs(directory: string, disk: Disk): Promise<Record<
   const found: Record<string, number> = {};
   for (const group of await namesIn(directory, disk)) {
     const names = await namesIn(join(directory, group), disk);
-    const numbers = names.flatMap((name) => Number(/^wal-(\d+)/.exec(name)?.[1] ?? []));
+    const numbers = names.flatMap((name) => Number(/^wal-(?<number>\d+)/.exec(name)?.groups?.number ?? []));
     if (numbers.length === 0) continue;
     // Sync the directory, because the previous run may have crashed before the log file's name was durable.
     await disk.syncDirectory(join(directory, group)).catch((error: unknown) => {

@@ -15,6 +15,7 @@ const SET_TARGET = 3;
 
 /** Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not change. */
 export type TargetCommand = readonly [kind: typeof SET_TARGET, target: Target];
+const TargetCommandAt = { target: 1 } as const;
 
 export const setTarget = (target: Target): TargetCommand => [SET_TARGET, target];
 
@@ -22,6 +23,7 @@ const BEGIN_GROUPS = 4;
 
 /** Records the first members of those groups that have none yet. Only cluster version 2 has this command. */
 export type BeginCommand = readonly [kind: typeof BEGIN_GROUPS, groups: readonly string[]];
+const BeginCommandAt = { groups: 1 } as const;
 
 export const beginGroups = (groups: readonly string[]): BeginCommand => [BEGIN_GROUPS, groups];
 
@@ -52,10 +54,10 @@ export class SystemState extends UserStore {
 
   /** A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was not set. */
   override apply(command: UserCommand | TargetCommand | BeginCommand): boolean {
-    if (command[0] === BEGIN_GROUPS) return this.#begin(command[1]);
+    if (command[0] === BEGIN_GROUPS) return this.#begin(command[BeginCommandAt.groups]);
     if (command[0] !== SET_TARGET) return super.apply(command);
-    if (command[1].generation !== (this.#target?.generation ?? 0) + 1) return false;
-    this.#target = command[1];
+    if (command[TargetCommandAt.target].generation !== (this.#target?.generation ?? 0) + 1) return false;
+    this.#target = command[TargetCommandAt.target];
     this.onTarget();
     return true;
   }

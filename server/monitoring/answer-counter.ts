@@ -1,5 +1,5 @@
 import type { Handler } from "../../labrpc/internal.js";
-import { Status, type Reply } from "../../service/internal.js";
+import { OkReplyAt, Status, type Reply } from "../../service/internal.js";
 import type { Answered } from "../protocol/status.js";
 import { LATENCY_STEPS_MS } from "./rates.js";
 
@@ -31,7 +31,7 @@ export function timedHandler(
   return async (args: unknown, caller) => {
     const begun = now();
     const reply = (await handler(args, caller)) as Reply;
-    answered(reply[0] === Status.ok ? reply[2].length : 0, now() - begun);
+    answered(reply[0] === Status.ok ? reply[OkReplyAt.answers].length : 0, now() - begun);
     return reply;
   };
 }

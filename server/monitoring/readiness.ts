@@ -30,7 +30,8 @@ export async function checkReadiness(sample: () => Promise<Sample[]>, clock: Clo
   let samples = await sample();
   const targets = commitIndexes(samples);
   const isBehind = ([name, group]: [string, GroupStatus]): boolean => group.appliedIndex < (targets.get(name) ?? 0);
-  const isCaughtUp = (entry: [string, GroupStatus]): boolean => entry[1].isCaughtUp !== false && !isBehind(entry);
+  const isCaughtUp = ([name, group]: [string, GroupStatus]): boolean =>
+    group.isCaughtUp !== false && !isBehind([name, group]);
   const lags = ({ status }: Sample): boolean =>
     Object.entries(status?.groups ?? {}).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
   if (samples.some(lags)) {

@@ -130,6 +130,11 @@ type OldEntry =
   | readonly [open: 0, token: number]
   | readonly [batch: 1, session: number, token: number, seq: number, items: readonly Uint8Array[]]
   | readonly [end: 2, session: number, token: number];
+
+const OldOpenEntryAt = { token: 1 } as const;
+const OldBatchEntryAt = { session: 1, token: 2, seq: 3, items: 4 } as const;
+const OldEndEntryAt = { session: 1, token: 2 } as const;
+
 type OldRow = readonly [id: number, token: number, last: number, ...answers: Uint8Array[]];
 
 const OLD_MAX_SESSIONS = 10_000;
@@ -142,11 +147,17 @@ export const oldFormat: OldFormat<Command> = {
     const entry = written as OldEntry;
     switch (entry[0]) {
       case 0:
-        return [EntryKind.open, tokenOf(entry[1]), OLD_MAX_SESSIONS];
+        return [EntryKind.open, tokenOf(entry[OldOpenEntryAt.token]), OLD_MAX_SESSIONS];
       case 1:
-        return [EntryKind.batch, entry[1], tokenOf(entry[2]), entry[3], [entry[4]]];
+        return [
+          EntryKind.batch,
+          entry[OldBatchEntryAt.session],
+          tokenOf(entry[OldBatchEntryAt.token]),
+          entry[OldBatchEntryAt.seq],
+          [entry[OldBatchEntryAt.items]],
+        ];
       case 2:
-        return [EntryKind.end, entry[1], tokenOf(entry[2])];
+        return [EntryKind.end, entry[OldEndEntryAt.session], tokenOf(entry[OldEndEntryAt.token])];
       default:
         throw new InvariantError("the log holds an entry that version 0.1 did not write");
     }

@@ -1,5 +1,5 @@
 import { makeService, type ClientEnd, type Handler, type Service } from "../../labrpc/internal.js";
-import { Status, type Reply } from "../../service/internal.js";
+import { NotLeaderReplyAt, Status, type Reply } from "../../service/internal.js";
 
 /**
  * Wraps a service for clients that can reach only one node. If this node is not the leader, it forwards the request to the leader
@@ -13,7 +13,8 @@ export function forwarding({ name, handlers }: Service, ends: Pick<ReadonlyMap<n
       const reply = (await handler(args, caller)) as Reply;
       // A request takes at most one hop.
       if (caller !== undefined && "isForwarded" in caller && caller.isForwarded === true) return reply;
-      const leader = reply[0] === Status.notLeader && reply[2] !== null ? ends.get(reply[2]) : undefined;
+      const leaderId = reply[0] === Status.notLeader ? reply[NotLeaderReplyAt.leader] : null;
+      const leader = leaderId === null ? undefined : ends.get(leaderId);
       return (await leader?.call<Reply>(`${name}.${method}`, args)) ?? reply;
     },
   ];

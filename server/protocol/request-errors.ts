@@ -22,7 +22,7 @@ export function reportingErrors(services: Services, report: (group: string, reas
   return {
     accept: (route) => {
       const handler = services.accept(route);
-      const group = READ_OR_WRITE.exec(route)?.[1];
+      const [, group] = READ_OR_WRITE.exec(route) ?? [];
       if (group === undefined || typeof handler !== "function") return handler;
       return async (args: unknown, caller) => {
         try {

@@ -28,6 +28,7 @@ export type UserCommand =
       verifier: Uint8Array | null,
     ]
   | readonly [kind: typeof OpKind.remove, name: string];
+const UserCommandAt = { name: 1 } as const;
 
 export const setUser = ({ name, role, read, write, verifier }: UserRecord): UserCommand => [
   OpKind.set,
@@ -73,7 +74,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
 
   /** Adds, updates or removes a user. Returns false if the user to remove is unknown, or if there would be too many users. */
   apply(command: UserCommand): boolean {
-    const name = command[1];
+    const name = command[UserCommandAt.name];
     const before = this.#users.get(name);
     if (command[0] === OpKind.remove) {
       if (before === undefined) return false;

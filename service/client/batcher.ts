@@ -15,7 +15,7 @@ import type { BatcherOptions } from "./batcher-options.js";
 import { Copy, type CopySender } from "./copy.js";
 import { MAX_COMMANDS } from "../entries.js";
 import { StateMachineError } from "../errors.js";
-import { Status, type Reply } from "../messages.js";
+import { DenialAt, DeniedReplyAt, NotLeaderReplyAt, ReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
 
 export type { BatcherOptions, VersionGate, Waiting } from "./batcher-options.js";
 
@@ -351,10 +351,15 @@ export abstract class Batcher implements CallQueue {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
     servers.lastReplies.onReply(target, reply);
-    if (reply?.[0] === Status.denied && reply[2][0]?.[4] === true && this.options.redirect(this)) return;
+    if (
+      reply?.[0] === Status.denied &&
+      reply[DeniedReplyAt.denials][0]?.[DenialAt.hasMap] === true &&
+      this.options.redirect(this)
+    )
+      return;
     if (reply !== null && servers.route.target === target) {
-      servers.route.learn(reply[1]);
-      if (reply[0] === Status.notLeader && reply[2] === null) servers.route.noteUndecided();
+      servers.route.learn(reply[ReplyAt.server]);
+      if (reply[0] === Status.notLeader && reply[NotLeaderReplyAt.leader] === null) servers.route.noteUndecided();
     }
     const isOk = reply?.[0] === Status.ok;
     if (isOk) this.#adaptTimeout(nowMs - copy.sentAt);
@@ -375,10 +380,12 @@ export abstract class Batcher implements CallQueue {
 
   /** Records a reply's leader hint or stopped state. Returns an error if the state machine has stopped on a majority. */
   #learn(reply: Reply): StateMachineError | null {
-    if (reply[0] === Status.notLeader) this.#hint = reply[2];
-    if (reply[0] !== Status.stopped) this.#stopped.delete(reply[1]);
-    else if (voteResult(reply[3], this.#stopped.set(reply[1], true)) === "won") {
-      return new StateMachineError(`the service has stopped on most servers: ${reply[2]}`);
+    if (reply[0] === Status.notLeader) this.#hint = reply[NotLeaderReplyAt.leader];
+    if (reply[0] !== Status.stopped) this.#stopped.delete(reply[ReplyAt.server]);
+    else if (
+      voteResult(reply[StoppedReplyAt.servers], this.#stopped.set(reply[StoppedReplyAt.server], true)) === "won"
+    ) {
+      return new StateMachineError(`the service has stopped on most servers: ${reply[StoppedReplyAt.why]}`);
     }
     return null;
   }

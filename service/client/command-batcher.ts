@@ -5,7 +5,16 @@ import { fail, settle, type Call } from "./call.js";
 import { randomToken } from "../entries.js";
 import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "../errors.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
-import { LEAVE, Status, type Denial, type Reply } from "../messages.js";
+import {
+  DeniedReplyAt,
+  LEAVE,
+  NotLeaderReplyAt,
+  OkReplyAt,
+  RefusedReplyAt,
+  Status,
+  type Denial,
+  type Reply,
+} from "../messages.js";
 import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
 
 /**
@@ -93,13 +102,13 @@ export class CommandBatcher extends Batcher {
     }
     // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a leader holds
     // every committed entry, and could not have received this one.
-    if (reply?.[0] === Status.refused) throw new EncodeError(reply[2]);
+    if (reply?.[0] === Status.refused) throw new EncodeError(reply[RefusedReplyAt.why]);
     if (reply?.[0] === Status.denied) {
-      deny(calls, reply[2], isCopy);
+      deny(calls, reply[DeniedReplyAt.denials], isCopy);
       return this.#request({ calls, firstSeq }, hasMore);
     }
     if (reply?.[0] !== Status.ok) return false;
-    const results = reply[2] as readonly Result[];
+    const results = reply[OkReplyAt.answers] as readonly Result[];
     this.#isAcknowledged = true;
     for (const [i, result] of results.entries()) {
       if (result === null) fail(calls[i] as Call, new LostAnswerError());
@@ -107,7 +116,7 @@ export class CommandBatcher extends Batcher {
     }
     // The reply may hold only the first results. The servers cache the rest until the next request.
     const rest = calls.slice(results.length);
-    this.#shouldRelease ||= reply[3]?.[0] === LEAVE[0];
+    this.#shouldRelease ||= reply[OkReplyAt.open]?.[0] === LEAVE[0];
     if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + results.length }, hasMore);
     if (this.#shouldRelease && !hasMore) await this.leave();
     return true;
@@ -131,7 +140,7 @@ export class CommandBatcher extends Batcher {
     if (reply?.[0] !== Status.ok) return false;
     // Member discovery may have replaced the list of servers during the request.
     const { gate, servers } = this.options;
-    const [, , , rules = FIRST_RULES] = reply[2] as VersionReport;
+    const [, , , rules = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
     servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
     for (const call of calls.filter(this.#isTooNew)) {
       const why = versionTooLow(this.#minVersion(call), servers.rules, gate?.followsClusterVersion === true);
@@ -161,7 +170,7 @@ export class CommandBatcher extends Batcher {
     this.#session = 0;
     for (const _ of this.options.servers.ends) {
       const reply = await this.send(this.options.methods.endSession, args);
-      if (reply?.[0] !== Status.notLeader || reply[2] === null) return;
+      if (reply?.[0] !== Status.notLeader || reply[NotLeaderReplyAt.leader] === null) return;
       this.tryNextServer(EMPTY_REQUEST);
     }
   }
@@ -170,7 +179,7 @@ export class CommandBatcher extends Batcher {
     const token = (this.#nextToken ||= randomToken(this.#runtime));
     const reply = await this.send(this.options.methods.register, [token], token);
     if (reply?.[0] !== Status.ok) return false;
-    [this.#session, this.#sessionIdleMs] = reply[2] as [number, number];
+    [this.#session, this.#sessionIdleMs] = reply[OkReplyAt.answers] as [number, number];
     this.#token = token;
     this.#nextToken = "";
     this.#nextSeq = 1;

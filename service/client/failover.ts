@@ -7,7 +7,7 @@ import { Queue, TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Linked } from "../server/lru-map.js";
 import { NO_SESSION } from "../entries.js";
-import { Status, type Method, type Reply } from "../messages.js";
+import { ReplyAt, Status, type Method, type Reply } from "../messages.js";
 import type { Route } from "./route.js";
 
 /** The other servers are probed once requests have waited this long without any success. */
@@ -164,7 +164,7 @@ export class Failover {
       const repliedAt = this.#clock.now();
       this.#noteAlive(end, repliedAt);
       if (reply[0] !== Status.expired) return;
-      this.#route.follow(end, reply[1]);
+      this.#route.follow(end, reply[ReplyAt.server]);
       this.#onLeader(end, repliedAt);
     };
     // Ignore a probe's error: the client's real calls report it if they reach that server.

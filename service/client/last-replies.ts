@@ -1,6 +1,6 @@
 import type { LastReply } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { Status, type Reply } from "../messages.js";
+import { NotLeaderReplyAt, Status, StoppedReplyAt, type Reply } from "../messages.js";
 
 /** A server counts as unresponsive after this time without a reply. */
 const LATE_MS = 1000;
@@ -48,6 +48,8 @@ export class LastReplies {
 
 function describeRefusal(reply: Reply): string {
   if (reply[0] === Status.notLeader)
-    return reply[2] === null ? "knows no leader" : `says that the leader is server ${reply[2]}`;
-  return reply[0] === Status.stopped ? `has stopped: ${reply[2]}` : "could not complete the request";
+    return reply[NotLeaderReplyAt.leader] === null
+      ? "knows no leader"
+      : `says that the leader is server ${reply[NotLeaderReplyAt.leader]}`;
+  return reply[0] === Status.stopped ? `has stopped: ${reply[StoppedReplyAt.why]}` : "could not complete the request";
 }

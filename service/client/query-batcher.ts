@@ -3,7 +3,7 @@ import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
-import { Status, type Reply } from "../messages.js";
+import { DeniedReplyAt, OkReplyAt, Status, type Reply } from "../messages.js";
 
 /** Batches queries, which change nothing and need no session. */
 export class QueryBatcher extends Batcher {
@@ -31,7 +31,7 @@ export class QueryBatcher extends Batcher {
       return true;
     }
     if (reply?.[0] === Status.denied) {
-      deny(request.calls, reply[2], false);
+      deny(request.calls, reply[DeniedReplyAt.denials], false);
       return hasEnded(request) || this.attempt(request);
     }
     if (reply?.[0] !== Status.ok) return false;
@@ -79,8 +79,8 @@ export class LongPoller extends Batcher {
   }
 
   readonly #onPollReply = (reply: Reply | null): boolean => {
-    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeResult(reply[2][0]));
-    else if (reply?.[0] === Status.denied) deny(this.#calls, reply[2], false);
+    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeResult(reply[OkReplyAt.answers][0]));
+    else if (reply?.[0] === Status.denied) deny(this.#calls, reply[DeniedReplyAt.denials], false);
     else return false;
     return true;
   };

@@ -11,11 +11,11 @@ import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.
 import { firstResults } from "../results.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
 import { needsUniqueIndexes } from "../deprecated-machine.js";
-import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "../entries.js";
+import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER, RequestArgsAt } from "../entries.js";
 import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
 import { OverloadedError } from "../errors.js";
-import { LEAVE, Method, Status, type Denial, type InFlightRequest, type Reply } from "../messages.js";
+import { LEAVE, Method, OkReplyAt, Status, type Denial, type InFlightRequest, type Reply } from "../messages.js";
 import { otherEnds } from "./member-ends.js";
 import { checkServiceOptions, maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { QueryHandler } from "./queries.js";
@@ -134,7 +134,7 @@ export class ReplicatedService<C, R, Q, A> {
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
         // Only the leader authorizes commands: a follower may not have applied the caller's latest permissions.
-        const refusal = this.#refuseUnlessLeader() ?? this.#authorize(request[3], caller, true);
+        const refusal = this.#refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
         if (refusal !== null) return refusal;
         const [session, token, firstSeq, sent] = request;
         const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
@@ -331,7 +331,7 @@ export class ReplicatedService<C, R, Q, A> {
   /** Marks a successful reply to ask the client to end its session, if other clients are waiting for one. */
   #withReleaseRequest(reply: Reply): Reply {
     if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;
-    return [reply[0], reply[1], reply[2], LEAVE];
+    return [reply[0], reply[OkReplyAt.server], reply[OkReplyAt.answers], LEAVE];
   }
 
   /**
@@ -415,7 +415,8 @@ export class ReplicatedService<C, R, Q, A> {
         const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
         // Wake the next waiting client too, because many sessions may have become idle together.
         if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
-        if (reply[0] === Status.ok) return [reply[0], reply[1], [reply[2][0], this.#idleMs]];
+        if (reply[0] === Status.ok)
+          return [reply[0], reply[OkReplyAt.server], [reply[OkReplyAt.answers][0], this.#idleMs]];
         // "expired" means that another client took the free session first, so queue again.
         if (reply[0] !== Status.expired) return reply;
       }

@@ -8,7 +8,20 @@ import { decode, encode, InvariantError } from "../../runtime/index.js";
 import { bytesOf, toCachedResult, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
 import { restoreInto, snapshotOf } from "../deprecated-machine.js";
-import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "../entries.js";
+import {
+  BatchAt,
+  BundleEntryAt,
+  clusterTag,
+  EndEntryAt,
+  EntryKind,
+  OpenEntryAt,
+  PlainEntryAt,
+  splitClusterTag,
+  type Batch,
+  type Entry,
+  type Proof,
+  type Slot,
+} from "../entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
 import type {
   ApplyContext,
@@ -159,15 +172,18 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.batch:
         return this.#applyBatch(entry, context);
       case EntryKind.bundle:
-        return entry[1].map((batch) => this.#applyBatch(batch, context));
+        return entry[BundleEntryAt.batches].map((batch) => this.#applyBatch(batch, context));
       case EntryKind.open:
-        return this.#open(index, entry[1], entry[2], isOld);
+        return this.#open(index, entry[OpenEntryAt.token], entry[OpenEntryAt.maxSessions], isOld);
       case EntryKind.end:
-        return this.#touch(entry[1], entry[2]) !== undefined && this.#drop(entry[1]) ? [] : null;
+        return this.#touch(entry[EndEntryAt.session], entry[EndEntryAt.token]) !== undefined &&
+          this.#drop(entry[EndEntryAt.session])
+          ? []
+          : null;
       case EntryKind.pass:
         return [];
       case EntryKind.plain:
-        this.#machine.apply(entry[1], context);
+        this.#machine.apply(entry[PlainEntryAt.command], context);
         return [];
       case EntryKind.settings: {
         const [, timeMs, ...limits] = entry;
@@ -205,8 +221,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   #applyBatch(batch: Batch<C>, context: ApplyContext): Results {
-    const session = this.#touch(batch[1], batch[2]);
-    return session === undefined ? null : this.#applyAll(session, batch[3], batch[4], context);
+    const session = this.#touch(batch[BatchAt.session], batch[BatchAt.token]);
+    return session === undefined
+      ? null
+      : this.#applyAll(session, batch[BatchAt.firstSeq], batch[BatchAt.slots], context);
   }
 
   /**

@@ -3,7 +3,22 @@
 
 import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
 import type { Call } from "../../service/internal.js";
-import { CrossFolderError, leaseOfPut, OpKind, QueryKind, RANGE, showKey } from "../../kvraft/internal.js";
+import {
+  CrossFolderError,
+  DeleteRangeAt,
+  EntryQueryAt,
+  GrantAt,
+  leaseOfPut,
+  OpAt,
+  OpKind,
+  QueryAt,
+  QueryKind,
+  RANGE,
+  RevokeAt,
+  showKey,
+  TransactionAt,
+  WatchQueryAt,
+} from "../../kvraft/internal.js";
 import { StreamKind, ttlOfPut } from "../../kvraft/internal.js";
 import type { Query, StreamQuery, TransactionOp, WriteOp } from "../../kvraft/internal.js";
 import { SHARDED } from "../errors.js";
@@ -19,7 +34,8 @@ export class CallFolders {
   /** Returns the folder of a call, or the number of its shard if the call names that. @throws KvraftError */
   of({ isCommand, what, options: { name = "the call", route } }: Call): string | number {
     if (typeof route === "number") {
-      if ((what as StreamQuery)[0] === StreamKind.watch) this.#checkPrefix(name, (what as StreamQuery)[3] as string);
+      if ((what as StreamQuery)[0] === StreamKind.watch)
+        this.#checkPrefix(name, (what as StreamQuery)[WatchQueryAt.prefix] as string);
       return route;
     }
     this.#name = name;
@@ -31,8 +47,8 @@ export class CallFolders {
 
   #query(query: Query | StreamQuery): void {
     if (typeof query === "string") this.#key(query);
-    else if (query[0] === QueryKind.entry) this.#key(query[1]);
-    else if (query[0] === QueryKind.list || query[0] === QueryKind.changes) this.#prefix(query[1]);
+    else if (query[0] === QueryKind.entry) this.#key(query[EntryQueryAt.key]);
+    else if (query[0] === QueryKind.list || query[0] === QueryKind.changes) this.#prefix(query[QueryAt.key]);
     else if (this.#folder === undefined)
       throw new KvraftError(
         SHARDED,
@@ -42,28 +58,28 @@ export class CallFolders {
 
   #command(op: WriteOp): void {
     if (op[0] === OpKind.transaction) {
-      for (const [key, field] of op[1]) {
+      for (const [key, field] of op[TransactionAt.conditions]) {
         if (field === RANGE) this.#prefix(key);
         else this.#key(key);
       }
-      for (const step of [...op[2], ...op[3]]) this.#step(step);
+      for (const step of [...op[TransactionAt.then], ...op[TransactionAt.otherwise]]) this.#step(step);
     } else if (op[0] === OpKind.grant || op[0] === OpKind.revoke) {
       if (this.#folder === undefined)
         throw new InvalidArgumentError(
           'a lease in a sharded store holds the keys of one folder; call lease({ folder: "…" })',
         );
-      if (op[0] === OpKind.grant) this.#leases.set(op[1], this.#folder);
-      else this.#leases.delete(op[1]);
+      if (op[0] === OpKind.grant) this.#leases.set(op[GrantAt.lease], this.#folder);
+      else this.#leases.delete(op[RevokeAt.lease]);
     } else this.#step(op as TransactionOp);
   }
 
   #step(op: TransactionOp): void {
-    if (op[0] === OpKind.deleteRange) return this.#prefix(op[1]);
-    this.#key(op[1]);
+    if (op[0] === OpKind.deleteRange) return this.#prefix(op[DeleteRangeAt.prefix]);
+    this.#key(op[OpAt.key]);
     const lease = leaseOfPut(op);
     const folder = lease === undefined || ttlOfPut(op) !== undefined ? undefined : this.#leases.get(lease);
     if (folder === undefined || folder === this.#folder) return;
-    const what = `the lease holds keys of the folder ${showKey(folder)}, not ${showKey(op[1])}`;
+    const what = `the lease holds keys of the folder ${showKey(folder)}, not ${showKey(op[OpAt.key])}`;
     throw new CrossFolderError(`${this.#name}: ${what}; open a lease for that key's folder`);
   }
 

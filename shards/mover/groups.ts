@@ -8,7 +8,14 @@ import { GroupLink, type LinkOptions } from "../client/group-link.js";
 import type { ShardGroup } from "../config.js";
 import { GroupInUseError } from "../errors.js";
 import type { ShardMapState } from "../map.js";
-import { Outcome, ShardKind, type AdminCommand, type GroupReport, type ShardQuery } from "../protocol.js";
+import {
+  Outcome,
+  ShardKind,
+  ShardMemberAt,
+  type AdminCommand,
+  type GroupReport,
+  type ShardQuery,
+} from "../protocol.js";
 
 export class Groups {
   readonly #options: LinkOptions;
@@ -96,7 +103,7 @@ export async function createMap(group: ShardGroup, options: LinkOptions, limits:
     throw new GroupInUseError(
       member === null
         ? "only an empty store can become sharded, and this one has keys or leases; use a new cluster, and copy the keys to it"
-        : `this group holds shards as "${member[1]}"; connect to the cluster with the shard map instead`,
+        : `this group holds shards as "${member[ShardMemberAt.name]}"; connect to the cluster with the shard map instead`,
     );
   } finally {
     await groups.close();

@@ -4,11 +4,21 @@
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved` then stays
 // in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
 
-import { highestNumberOf, KvStore, OpKind, Refused, touchedByWrite } from "../../kvraft/internal.js";
+import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite } from "../../kvraft/internal.js";
 import type { RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { STORE_KEY } from "../map.js";
-import { MAP_EPOCH, MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
+import {
+  AdminCommandAt,
+  DropAt,
+  EnrollAt,
+  FreezeAt,
+  MAP_EPOCH,
+  MAP_SHARD,
+  Outcome,
+  ShardKind,
+  ShardMemberAt,
+} from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
 import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
@@ -48,7 +58,8 @@ export class GroupStore extends KvStore {
     const map = this.#slots.get(MAP_SHARD)?.store;
     if (map === undefined) return null;
     // An operator can write any value to the key, and `apply` must not throw.
-    return /"id":"([^"]*)"/.exec(String(map.query(STORE_KEY)?.[0]))?.[1] ?? "";
+    const [, id = ""] = /"id":"([^"]*)"/.exec(String(map.query(STORE_KEY)?.[0])) ?? [];
+    return id;
   }
 
   get hasPlainData(): boolean {
@@ -87,22 +98,32 @@ export class GroupStore extends KvStore {
   }
 
   #belongs(op: WriteOp, shard: number): boolean {
-    if (op[0] !== OpKind.transaction) return typeof op[1] !== "string" || this.isInShard(op[1], shard);
+    const key = op[OpAt.key];
+    if (op[0] !== OpKind.transaction) return typeof key !== "string" || this.isInShard(key, shard);
     const { read, write } = touchedByWrite(op);
-    return [...read, ...write].every((key) => this.isInShard(key, shard));
+    return [...read, ...write].every((each) => this.isInShard(each, shard));
   }
 
   #applyAdmin(op: AdminCommand, context: WriteContext): InstallResult {
     if (op[0] === ShardKind.createMap) return this.#createMap();
-    if (op[0] === ShardKind.enroll) return this.#enroll({ member: op[1], count: op[2], mapAddress: op[3] });
-    if (!this.#isMember(op[1])) return Outcome.inUse;
-    if (op[2] >= (this.enrollment as Enrollment).count) return Outcome.conflict;
+    if (op[0] === ShardKind.enroll)
+      return this.#enroll({
+        member: op[EnrollAt.member],
+        count: op[EnrollAt.count],
+        mapAddress: op[EnrollAt.mapAddress],
+      });
+    if (!this.#isMember(op[AdminCommandAt.member])) return Outcome.inUse;
+    if (op[AdminCommandAt.shard] >= (this.enrollment as Enrollment).count) return Outcome.conflict;
     if (op[0] === ShardKind.install) return this.#install(op, context);
-    return op[0] === ShardKind.freeze ? this.#freeze(op[2], op[3]) : this.#drop(op[2], op[3]);
+    return op[0] === ShardKind.freeze
+      ? this.#freeze(op[FreezeAt.shard], op[FreezeAt.epoch])
+      : this.#drop(op[DropAt.shard], op[DropAt.epoch]);
   }
 
   #isMember([store, name]: Member): boolean {
-    return this.enrollment?.member[0] === store && this.enrollment.member[1] === name;
+    return (
+      this.enrollment?.member[ShardMemberAt.store] === store && this.enrollment.member[ShardMemberAt.name] === name
+    );
   }
 
   #createMap(): Outcome {

@@ -5,7 +5,7 @@ import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
 import { KvStore, OpKind, withLeases, withStreams } from "../../kvraft/internal.js";
 import type { KvGuard, Query, WriteOp } from "../../kvraft/internal.js";
-import { isShardCall, MAP_SHARD, ShardKind, type Routed } from "../protocol.js";
+import { isShardCall, MAP_SHARD, RoutedAt, ShardKind, type Routed } from "../protocol.js";
 import type { GroupStore } from "./group-store.js";
 
 type StoreGuard = Guard<WriteOp, Query>;
@@ -31,22 +31,24 @@ export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore,
     return caller.role === "node" ? null : users.command(caller, [OpKind.deleteRange, "", "", ""]);
   };
   const isRouted = <T>(what: unknown): what is Routed<T> =>
-    what !== null && isShardCall(what) && what[0] === ShardKind.routed && what[1] !== MAP_SHARD;
+    what !== null && isShardCall(what) && what[0] === ShardKind.routed && what[RoutedAt.shard] !== MAP_SHARD;
   return {
     canJudge: (caller, ops = [], queries = []) =>
       plain.canJudge?.(caller, ops, queries) !== false &&
-      (ops as unknown[]).every((op) => !isRouted<WriteOp>(op) || guardOf(op).canJudge?.(caller, [op[3]]) !== false) &&
+      (ops as unknown[]).every(
+        (op) => !isRouted<WriteOp>(op) || guardOf(op).canJudge?.(caller, [op[RoutedAt.inner]]) !== false,
+      ) &&
       (queries as unknown[]).every(
-        (query) => !isRouted<Query>(query) || guardOf(query).canJudge?.(caller, [], [query[3]]) !== false,
+        (query) => !isRouted<Query>(query) || guardOf(query).canJudge?.(caller, [], [query[RoutedAt.inner]]) !== false,
       ),
     command: (caller, op: unknown) => {
       if (!isShardCall(op)) return plain.command(caller, op as WriteOp);
-      return isRouted<WriteOp>(op) ? guardOf(op).command(caller, op[3]) : operator(caller);
+      return isRouted<WriteOp>(op) ? guardOf(op).command(caller, op[RoutedAt.inner]) : operator(caller);
     },
     question: (caller, query: unknown) => {
       if (!isShardCall(query)) return plain.question(caller, query as Query);
       if (query[0] === ShardKind.export) return operator(caller);
-      return isRouted<Query>(query) ? guardOf(query).question(caller, query[3]) : null;
+      return isRouted<Query>(query) ? guardOf(query).question(caller, query[RoutedAt.inner]) : null;
     },
   };
 }

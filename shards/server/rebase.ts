@@ -8,7 +8,7 @@ import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/
 import { leaveGroups, type ShardConfig, type ShardGroup } from "../config.js";
 import { CONFIG_KEY, CONFIGS, CURRENT_KEY, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
 import type { ShardMapState, StoreIdentity } from "../map.js";
-import { MAP_EPOCH, MAP_SHARD } from "../protocol.js";
+import { MAP_EPOCH, MAP_SHARD, ShardMemberAt } from "../protocol.js";
 import { groupSnapshot, type SavedSlot } from "./group-snapshot.js";
 import { MAP_LIMITS, type GroupStore } from "./group-store.js";
 import { emptySnapshot, SHARDS_VERSION } from "./transfer.js";
@@ -83,7 +83,7 @@ export class SavedStore {
 
   /** Returns a group's name in the store, or undefined if it has not joined. */
   nameOf(group: GroupStore): string | undefined {
-    const name = group.enrollment?.member[1];
+    const name = group.enrollment?.member[ShardMemberAt.name];
     return name !== undefined && this.members.get(name) === group ? name : undefined;
   }
 

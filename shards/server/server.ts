@@ -4,13 +4,31 @@
 import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { NO_LIMITS, randomToken, type Denial } from "../../service/internal.js";
-import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, OpKind, QueryKind } from "../../kvraft/internal.js";
+import {
+  KV_SERVER_OPTIONS,
+  KVServerBase,
+  ListQueryAt,
+  maxReplyBytesOf,
+  OpKind,
+  QueryAt,
+  QueryKind,
+  SubscribeQueryAt,
+} from "../../kvraft/internal.js";
 import { savedHistoryOf, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus, KvStore, Query, QueryResult } from "../../kvraft/internal.js";
 import type { StreamQuery, WriteOp } from "../../kvraft/internal.js";
 import { SHARDED } from "../errors.js";
 import { isWithinFolder, type ShardOf } from "../folders.js";
-import { isShardCall, isShardCommand, isShardQuery, MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
+import {
+  isShardCall,
+  isShardCommand,
+  isShardQuery,
+  MAP_SHARD,
+  Outcome,
+  RoutedAt,
+  ShardKind,
+  ShardMemberAt,
+} from "../protocol.js";
 import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery, ShardReport } from "../protocol.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
@@ -182,7 +200,7 @@ export class ShardServer extends KVServerBase {
     const hasMap = slots.has(MAP_SHARD);
     const why = hasMap
       ? "this store is sharded, and this client cannot route its calls; use connect() of a release with shards"
-      : `this group holds shards as "${enrollment?.member[1]}"; connect to the cluster with the shard map instead` +
+      : `this group holds shards as "${enrollment?.member[ShardMemberAt.name]}"; connect to the cluster with the shard map instead` +
         (enrollment?.mapAddress ? ` (${enrollment.mapAddress})` : "");
     return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
   }
@@ -191,7 +209,7 @@ export class ShardServer extends KVServerBase {
     const annotated = super.annotate(ops, caller) as readonly (WriteOp | ShardCommand | null)[];
     if (!this.hasOwners || !annotated.some(isRoutedGrant)) return annotated as readonly (WriteOp | null)[];
     return annotated.map((op) =>
-      isRoutedGrant(op) ? op.with(3, withOwners([op[3]], caller)[0] as WriteOp) : op,
+      isRoutedGrant(op) ? op.with(RoutedAt.inner, withOwners([op[RoutedAt.inner]], caller)[0] as WriteOp) : op,
     ) as never;
   }
 
@@ -202,8 +220,8 @@ export class ShardServer extends KVServerBase {
     if (queries.some(isPlain)) return Promise.resolve();
     const waits: Promise<unknown>[] = [];
     for (const query of queries as readonly ShardQuery[]) {
-      if (query[0] !== ShardKind.routed || typeof query[3] === "string") continue;
-      const wait = this.#hostedAt(query)?.host.prepare([query[3] as Query]) ?? null;
+      if (query[0] !== ShardKind.routed || typeof query[RoutedAt.inner] === "string") continue;
+      const wait = this.#hostedAt(query)?.host.prepare([query[RoutedAt.inner] as Query]) ?? null;
       if (wait !== null) waits.push(wait);
     }
     return waits.length === 0 ? null : Promise.all(waits);
@@ -211,27 +229,30 @@ export class ShardServer extends KVServerBase {
 
   protected override isHistoricalQuery(query: AnyQuery): boolean {
     if (!isShardCall(query)) return super.isHistoricalQuery(query);
-    return query[0] === ShardKind.routed && this.#hostedAt(query)?.host.isHistorical(query[3]) === true;
+    return query[0] === ShardKind.routed && this.#hostedAt(query)?.host.isHistorical(query[RoutedAt.inner]) === true;
   }
 
   protected override isUrgent(query: AnyQuery): boolean {
-    return super.isUrgent((query[0] === ShardKind.routed ? query[3] : query) as Query);
+    return super.isUrgent((query[0] === ShardKind.routed ? query[RoutedAt.inner] : query) as Query);
   }
 
   protected override answerQuery(query: AnyQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
     if (!isShardCall(query)) return super.answerQuery(query, caller);
     // The base class declares only the results of plain queries.
     if (query[0] === ShardKind.report) return this.#report() as never;
-    if (query[0] === ShardKind.export) return this.#export(query[1], query[2], query[3], query[4]) as never;
+    if (query[0] === ShardKind.export) {
+      const [, shard, epoch, offset, maxBytes] = query;
+      return this.#export(shard, epoch, offset, maxBytes) as never;
+    }
     const hosted = this.#hostedAt(query);
-    if (hosted === undefined) return this.group.absenceOf(query[1]) as never;
-    const key = keyOf(query[3]);
-    if (key !== undefined && !this.group.isInShard(key, query[1])) return Outcome.misplaced as never;
-    if (key !== undefined || query[3][0] === QueryKind.list) hosted.reads++;
+    if (hosted === undefined) return this.group.absenceOf(query[RoutedAt.shard]) as never;
+    const key = keyOf(query[RoutedAt.inner]);
+    if (key !== undefined && !this.group.isInShard(key, query[RoutedAt.shard])) return Outcome.misplaced as never;
+    if (key !== undefined || query[RoutedAt.inner][0] === QueryKind.list) hosted.reads++;
     const [, , , inner] = query;
-    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[1]))
+    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix]))
       return hosted.host.listPage(inner, SCAN_BYTES / (this.group.enrollment?.count ?? 1));
-    return hosted.host.answer(query[3], caller);
+    return hosted.host.answer(query[RoutedAt.inner], caller);
   }
 
   #report(): GroupReport {
@@ -274,14 +295,14 @@ function isPlain(what: unknown): boolean {
 }
 
 function isRoutedGrant(op: WriteOp | ShardCommand | null): op is Routed<WriteOp> {
-  return op?.[0] === ShardKind.routed && op[3][0] === OpKind.grant;
+  return op?.[0] === ShardKind.routed && op[RoutedAt.inner][0] === OpKind.grant;
 }
 
 /** Returns the key or the prefix that binds a query to one shard. A list has none, because a scan sends it to all shards. */
 function keyOf(query: Query | StreamQuery): string | undefined {
   if (typeof query === "string") return query;
-  if (query[0] === QueryKind.entry || query[0] === QueryKind.changes) return query[1];
-  return query[0] === StreamKind.watch || query[0] === StreamKind.awaitPermit ? query[3] : undefined;
+  if (query[0] === QueryKind.entry || query[0] === QueryKind.changes) return query[QueryAt.key];
+  return query[0] === StreamKind.watch || query[0] === StreamKind.awaitPermit ? query[SubscribeQueryAt.key] : undefined;
 }
 
 /**

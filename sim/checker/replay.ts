@@ -1,4 +1,4 @@
-import type { HistoryValue } from "../history.js";
+import { HistoryValueAt, type HistoryValue } from "../history.js";
 import type { Operation } from "./operations.js";
 import { differenceOf, StoreModel, stepsOf, type Difference, type Held } from "./store-model.js";
 import { ToldValues } from "./told.js";
@@ -256,7 +256,7 @@ export function roleOf(operation: Operation): "writer" | "maybe" | "reader" {
       return input === null ? "maybe" : "writer";
     case "cas":
       if (outcome === "fail") return "reader";
-      return (input as readonly unknown[])[1] === null ? "maybe" : "writer";
+      return (input as readonly unknown[])[HistoryValueAt.value] === null ? "maybe" : "writer";
     case "delete":
       return typeof output !== "boolean" ? "maybe" : output ? "writer" : "reader";
     case "putif":

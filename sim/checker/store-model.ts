@@ -1,4 +1,4 @@
-import type { HistoryList, HistoryRange, HistoryStep, HistoryValue } from "../history.js";
+import { HistoryStepAt, type HistoryList, type HistoryRange, type HistoryStep, type HistoryValue } from "../history.js";
 import type { Operation } from "./operations.js";
 
 /** What the model holds under a key. */
@@ -219,8 +219,10 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
       return differenceOfLists(output as HistoryList, answer as HistoryList);
     case "txn": {
       const told = output as readonly HistoryStep[];
-      const at = (answer as readonly HistoryStep[]).findIndex(([, , value], i) => told[i]?.[2] !== value);
-      return at < 0 ? undefined : { key: told[at]?.[1] };
+      const at = (answer as readonly HistoryStep[]).findIndex(
+        ([, , value], i) => told[i]?.[HistoryStepAt.value] !== value,
+      );
+      return at < 0 ? undefined : { key: told[at]?.[HistoryStepAt.key] };
     }
     default:
       return undefined;
@@ -232,9 +234,11 @@ function differenceOfLists(told: HistoryList, held: HistoryList): Difference | u
     const one = told.entries[i];
     const other = held.entries[i];
     if (one === undefined || other === undefined) return { key: (one ?? other)?.[0] };
-    if (one[0] !== other[0]) return { key: one[0] < other[0] ? one[0] : other[0] };
-    if (one[1] !== other[1]) return { key: one[0] };
-    if (one[2] !== other[2]) return { key: one[0], isVersion: true };
+    const [key, value, version] = one;
+    const [otherKey, otherValue, otherVersion] = other;
+    if (key !== otherKey) return { key: key < otherKey ? key : otherKey };
+    if (value !== otherValue) return { key };
+    if (version !== otherVersion) return { key, isVersion: true };
   }
   return told.more === held.more ? undefined : { key: undefined };
 }

@@ -87,7 +87,8 @@ export class SimDisk {
   constructor(runtime: Runtime, options: SimDiskOptions = {}) {
     checkOptions("SimDisk", options, ["latencyMs", "latency", "blockBytes", "bytesPerMs", "writesSynced", "gate"]);
     const { latencyMs = [0, 0], blockBytes = 4096 } = options;
-    if (!(latencyMs[0] >= 0 && latencyMs[1] >= latencyMs[0])) {
+    const [minMs, maxMs] = latencyMs;
+    if (!(minMs >= 0 && maxMs >= minMs)) {
       throw new InvalidArgumentError(`latencyMs must be a pair of milliseconds in order, not ${latencyMs.join(", ")}`);
     }
     if (!(blockBytes >= 1)) throw new InvalidArgumentError(`blockBytes must be at least 1, not ${blockBytes}`);

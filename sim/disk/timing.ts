@@ -45,7 +45,8 @@ export class DiskTiming {
     const { writeMs, syncMs, slowMs, slowRate } = this.#times;
     // Directory operations and reads are served from the cache.
     if (operation === "names" || operation === "read") return 0;
-    if (operation === "write" && writeMs[1] === 0) return 0;
+    const [, maxWriteMs] = writeMs;
+    if (operation === "write" && maxWriteMs === 0) return 0;
     const luck = this.#random.next();
     const place = this.#random.next();
     return within(operation === "write" ? writeMs : luck < slowRate && !this.isCalm ? slowMs : syncMs, place);

@@ -1,19 +1,54 @@
 import { decode } from "../../runtime/index.js";
 import {
+  AppendAt,
+  branchesOf,
+  ChangesQueryAt,
+  CheckpointAt,
+  CompactAt,
+  DeleteAt,
+  DeleteRangeAt,
+  DeleteStepAt,
+  EntryQueryAt,
+  EtcdGrantAt,
+  EtcdRevokeAt,
+  ExpireAt,
   fromByteString,
+  GrantAt,
+  IncrementAt,
   isFailed,
+  LeaseTtlQueryAt,
+  ListQueryAt,
   OpKind,
+  PutAt,
+  PutForAt,
+  PutIfAt,
+  PutStepAt,
   QueryKind,
+  RangeStepAt,
+  RenewLeaseQueryAt,
+  RevokeAt,
   StepKind,
   touchedByWrite,
   type Branches,
   type EtcdStep,
+  type LeaderOp,
   type Query,
   type Value,
-  type LeaderOp,
   type WriteOp,
 } from "../../kvraft/internal.js";
-import { EntryKind, type Result, type Entry, type Slot } from "../../service/internal.js";
+import {
+  BatchAt,
+  BundleEntryAt,
+  EndEntryAt,
+  EntryKind,
+  PlainEntryAt,
+  RulesEntryAt,
+  SettingsEntryAt,
+  TaggedRulesEntryAt,
+  type Entry,
+  type Result,
+  type Slot,
+} from "../../service/internal.js";
 import { isShardCall } from "../../shards/internal.js";
 import { quote } from "../describe.js";
 import { describeShardCall, describeShardResult } from "./shard-calls.js";
@@ -30,19 +65,21 @@ export function describeEntry(entry: KvEntry): string {
     case EntryKind.open:
       return "open a session";
     case EntryKind.end:
-      return `end session ${entry[1]}`;
+      return `end session ${entry[EndEntryAt.session]}`;
     case EntryKind.batch:
-      return describeRequest(entry[1], entry[3], entry[4]);
+      return describeRequest(entry[BatchAt.session], entry[BatchAt.firstSeq], entry[BatchAt.slots]);
     case EntryKind.bundle:
-      return entry[1].map(describeEntry).join("; ");
+      return entry[BundleEntryAt.batches].map(describeEntry).join("; ");
     case EntryKind.plain:
-      return describeSlot(entry[1]);
+      return describeSlot(entry[PlainEntryAt.command]);
     case EntryKind.pass:
       return "reads wait for this";
     case EntryKind.rules:
-      return entry.length === 2 ? `rules ${entry[1]} begin` : `cluster version ${entry[2]} begins`;
+      return entry.length === 2
+        ? `rules ${entry[RulesEntryAt.rules]} begin`
+        : `cluster version ${entry[TaggedRulesEntryAt.clusterVersion]} begins`;
     case EntryKind.settings:
-      return `time ${entry[1]} ms, limits ${entry.slice(2).join("/")}`;
+      return `time ${entry[SettingsEntryAt.timeMs]} ms, limits ${entry.slice(2).join("/")}`;
     default:
       return "a command that this version does not know";
   }
@@ -57,37 +94,37 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   if (isShardCall(slot)) return describeShardCall(slot, describeSlot);
   switch (slot[0]) {
     case OpKind.put:
-      return `put ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)}`;
+      return `put ${slot[PutAt.key]} ${quote(textOf(slot[PutAt.value]), LONGEST_VALUE)}`;
     case OpKind.append:
-      return `append ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)}`;
+      return `append ${slot[AppendAt.key]} ${quote(textOf(slot[AppendAt.text]), LONGEST_VALUE)}`;
     case OpKind.delete:
-      return `delete ${slot[1]}`;
+      return `delete ${slot[DeleteAt.key]}`;
     case OpKind.putIf:
-      return `put ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)} if version ${slot[3]}`;
+      return `put ${slot[PutIfAt.key]} ${quote(textOf(slot[PutIfAt.value]), LONGEST_VALUE)} if version ${slot[PutIfAt.version]}`;
     case OpKind.putFor:
-      return `put ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)} for ${slot[4]} ms`;
+      return `put ${slot[PutForAt.key]} ${quote(textOf(slot[PutForAt.value]), LONGEST_VALUE)} for ${slot[PutForAt.ttlMs]} ms`;
     case OpKind.increment:
-      return `increment ${slot[1]} by ${slot[2]}`;
+      return `increment ${slot[IncrementAt.key]} by ${slot[IncrementAt.by]}`;
     case OpKind.deleteRange:
-      return `delete all of ${slot[1]}*`;
+      return `delete all of ${slot[DeleteRangeAt.prefix]}*`;
     case OpKind.transaction:
       return `transaction on ${[...new Set(Object.values(touchedByWrite(slot)).flat())].join(", ")}`;
     case OpKind.grant:
-      return `lease ${slot[1]} for ${slot[2]} ms`;
+      return `lease ${slot[GrantAt.lease]} for ${slot[GrantAt.ttlMs]} ms`;
     case OpKind.revoke:
-      return `end lease ${slot[1]}`;
+      return `end lease ${slot[RevokeAt.lease]}`;
     case OpKind.etcdTxn:
-      return describeTxn([slot[1], slot[2], slot[3]]);
+      return describeTxn(branchesOf(slot));
     case OpKind.compact:
-      return `compact at revision ${slot[1]}`;
+      return `compact at revision ${slot[CompactAt.revision]}`;
     case OpKind.etcdGrant:
-      return `lease ${slot[1]} for ${slot[2]} ms`;
+      return `lease ${slot[EtcdGrantAt.lease]} for ${slot[EtcdGrantAt.ttlMs]} ms`;
     case OpKind.etcdRevoke:
-      return `end lease ${slot[1]}`;
+      return `end lease ${slot[EtcdRevokeAt.lease]}`;
     case OpKind.expire:
-      return `expire ${slot[2].map((lease) => `lease ${lease}`).join(", ")}`;
+      return `expire ${slot[ExpireAt.leases].map((lease) => `lease ${lease}`).join(", ")}`;
     case OpKind.checkpoint:
-      return `lease clock ${slot[2]} ms${slot[3].map((lease) => `, renew lease ${lease}`).join("")}`;
+      return `lease clock ${slot[CheckpointAt.clockMs]} ms${slot[CheckpointAt.renewed].map((lease) => `, renew lease ${lease}`).join("")}`;
   }
 }
 
@@ -101,13 +138,13 @@ function describeTxn([compares, success, failure]: Branches): string {
 function describeStep(step: EtcdStep): string {
   switch (step[0]) {
     case StepKind.range:
-      return `read ${describeRange(step[1], step[2])}${at(step[4])}`;
+      return `read ${describeRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd])}${at(step[RangeStepAt.revision])}`;
     case StepKind.put:
-      return `put ${fromByteString(step[1])} ${quote(textOf(step[2]), LONGEST_VALUE)}`;
+      return `put ${fromByteString(step[PutStepAt.key])} ${quote(textOf(step[PutStepAt.value]), LONGEST_VALUE)}`;
     case StepKind.delete:
-      return `delete ${describeRange(step[1], step[2])}`;
+      return `delete ${describeRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd])}`;
     case StepKind.txn:
-      return `(${describeTxn([step[1], step[2], step[3]])})`;
+      return `(${describeTxn(branchesOf(step))})`;
   }
 }
 
@@ -125,17 +162,17 @@ function describeQuery(query: Query): string {
   if (isShardCall(query)) return describeShardCall(query, describeQuery);
   switch (query[0]) {
     case QueryKind.entry:
-      return `read ${query[1]}${at(query[2])}`;
+      return `read ${query[EntryQueryAt.key]}${at(query[EntryQueryAt.at])}`;
     case QueryKind.list:
-      return `list ${query[1]}*${at(query[6])}`;
+      return `list ${query[ListQueryAt.prefix]}*${at(query[ListQueryAt.at])}`;
     case QueryKind.changes:
-      return `changes to ${query[1]}* from ${query[2] === 0 ? "now" : `revision ${query[2]}`} on`;
+      return `changes to ${query[ChangesQueryAt.prefix]}* from ${query[ChangesQueryAt.from] === 0 ? "now" : `revision ${query[ChangesQueryAt.from]}`} on`;
     case QueryKind.readIndex:
       return "read index";
     case QueryKind.leaseTtl:
-      return `time to live of lease ${query[1]}`;
+      return `time to live of lease ${query[LeaseTtlQueryAt.lease]}`;
     case QueryKind.renewLease:
-      return `keep lease ${query[1]}`;
+      return `keep lease ${query[RenewLeaseQueryAt.lease]}`;
   }
 }
 

@@ -1,24 +1,35 @@
-import { ShardKind, type ShardCommand, type ShardQuery } from "../../shards/internal.js";
+import {
+  DropAt,
+  EnrollAt,
+  ExportQueryAt,
+  FreezeAt,
+  InstallAt,
+  RoutedAt,
+  ShardKind,
+  ShardMemberAt,
+  type ShardCommand,
+  type ShardQuery,
+} from "../../shards/internal.js";
 
 /** Describes a command or query of a sharded store. `describeInner` describes the ordinary call that a routed one wraps. */
 export function describeShardCall(call: ShardCommand | ShardQuery, describeInner: (inner: never) => string): string {
   switch (call[0]) {
     case ShardKind.routed:
-      return `${describeInner(call[3] as never)} · shard ${call[1]} epoch ${call[2]}`;
+      return `${describeInner(call[RoutedAt.inner] as never)} · shard ${call[RoutedAt.shard]} epoch ${call[RoutedAt.epoch]}`;
     case ShardKind.createMap:
       return "create the shard map";
     case ShardKind.enroll:
-      return `enroll as group ${call[1][1]}`;
+      return `enroll as group ${call[EnrollAt.member][ShardMemberAt.name]}`;
     case ShardKind.freeze:
-      return `freeze shard ${call[2]} epoch ${call[3]}`;
+      return `freeze shard ${call[FreezeAt.shard]} epoch ${call[FreezeAt.epoch]}`;
     case ShardKind.install:
-      return `install shard ${call[2]} epoch ${call[3]}, ${call[7].length} bytes at offset ${call[6]}`;
+      return `install shard ${call[InstallAt.shard]} epoch ${call[InstallAt.epoch]}, ${call[InstallAt.bytes].length} bytes at offset ${call[InstallAt.offset]}`;
     case ShardKind.drop:
-      return `drop shard ${call[2]} epoch ${call[3]}`;
+      return `drop shard ${call[DropAt.shard]} epoch ${call[DropAt.epoch]}`;
     case ShardKind.report:
       return "report the group's shards";
     case ShardKind.export:
-      return `export shard ${call[1]} epoch ${call[2]} from offset ${call[3]}`;
+      return `export shard ${call[ExportQueryAt.shard]} epoch ${call[ExportQueryAt.epoch]} from offset ${call[ExportQueryAt.offset]}`;
   }
 }
 
@@ -27,7 +38,6 @@ export function describeShardResult(result: unknown): string | null {
   if (typeof result === "string") return result;
   if (typeof result !== "object" || result === null) return null;
   if ("shards" in result) return "the group's report";
-  return Array.isArray(result) && result[1] instanceof Uint8Array && typeof result[2] === "boolean"
-    ? `${result[1].length} bytes of the shard`
-    : null;
+  const [, bytes, isLast] = (Array.isArray(result) ? result : []) as unknown[];
+  return bytes instanceof Uint8Array && typeof isLast === "boolean" ? `${bytes.length} bytes of the shard` : null;
 }

@@ -1,15 +1,24 @@
 import { SnapshotBlob } from "../../runtime/index.js";
 import {
+  DeleteRangeAt,
+  DeleteStepAt,
+  EtcdTxnAt,
+  ExpireAt,
   fromByteString,
   OpKind,
+  ReadResultAt,
+  RevokeAt,
+  StepAt,
   StepKind,
   touchedByWrite,
+  TransactionAt,
+  TxnStepAt,
   type EtcdStep,
   type LeaderOp,
   type ReadResult,
   type WriteOp,
 } from "../../kvraft/internal.js";
-import { batchesIn, EntryKind, Sessions, SnapshotChunks } from "../../service/internal.js";
+import { BatchAt, batchesIn, EntryKind, PlainEntryAt, Sessions, SnapshotChunks } from "../../service/internal.js";
 import { GroupStore, isShardCall, PLACEMENTS, type Placement } from "../../shards/internal.js";
 import type { ShardFigures, StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
@@ -35,7 +44,10 @@ export class StoreReplica {
   }
 
   apply(entry: KvEntry, index: number, term: number): StoreChange[] {
-    const slots = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn(entry).flatMap((batch) => batch[4]);
+    const slots =
+      entry[0] === EntryKind.plain
+        ? [entry[PlainEntryAt.command]]
+        : batchesIn(entry).flatMap((batch) => batch[BatchAt.slots]);
     const ops = slots.filter((slot) => slot !== null);
     // A whole shard may come or go with one entry, so all keys are compared.
     const keys = ops.some(isShardCall) ? null : ops.flatMap((op) => [...this.#keysOf(op)]);
@@ -46,7 +58,13 @@ export class StoreReplica {
     for (const key of new Set([...before.keys(), ...after.keys()])) {
       const old = before.get(key) ?? null;
       const now = after.get(key) ?? null;
-      if (now === null ? old === null : old?.[1] === now[1] && old[0] === now[0]) continue;
+      if (
+        now === null
+          ? old === null
+          : old?.[ReadResultAt.version] === now[ReadResultAt.version] &&
+            old[ReadResultAt.value] === now[ReadResultAt.value]
+      )
+        continue;
       changes.push(this.#change(key, old, now));
     }
     return changes;
@@ -88,23 +106,24 @@ export class StoreReplica {
     switch (op[0]) {
       case OpKind.revoke:
       case OpKind.etcdRevoke:
-        yield* this.#store.leases.get(op[1])?.keys ?? [];
+        yield* this.#store.leases.get(op[RevokeAt.lease])?.keys ?? [];
         return;
       case OpKind.expire:
-        for (const lease of op[2]) yield* this.#keysOf([OpKind.etcdRevoke, lease]);
+        for (const lease of op[ExpireAt.leases]) yield* this.#keysOf([OpKind.etcdRevoke, lease]);
         return;
       case OpKind.checkpoint:
       case OpKind.compact:
       case OpKind.etcdGrant:
         return;
       case OpKind.etcdTxn:
-        yield* this.#keysOfSteps([...op[2], ...op[3]]);
+        yield* this.#keysOfSteps([...op[EtcdTxnAt.success], ...op[EtcdTxnAt.failure]]);
         return;
       case OpKind.deleteRange:
-        yield* this.#keysWith(op[1]);
+        yield* this.#keysWith(op[DeleteRangeAt.prefix]);
         return;
       case OpKind.transaction:
-        for (const step of [...op[2], ...op[3]]) if (step[0] !== OpKind.get) yield* this.#keysOf(step);
+        for (const step of [...op[TransactionAt.then], ...op[TransactionAt.otherwise]])
+          if (step[0] !== OpKind.get) yield* this.#keysOf(step);
         return;
       default:
         yield* touchedByWrite(op).write;
@@ -113,9 +132,9 @@ export class StoreReplica {
 
   *#keysOfSteps(steps: readonly EtcdStep[]): Iterable<string> {
     for (const step of steps) {
-      if (step[0] === StepKind.txn) yield* this.#keysOfSteps([...step[2], ...step[3]]);
-      else if (step[0] === StepKind.delete && step[2] !== "") yield* this.#keysWith("");
-      else if (step[0] !== StepKind.range) yield fromByteString(step[1]);
+      if (step[0] === StepKind.txn) yield* this.#keysOfSteps([...step[TxnStepAt.success], ...step[TxnStepAt.failure]]);
+      else if (step[0] === StepKind.delete && step[DeleteStepAt.rangeEnd] !== "") yield* this.#keysWith("");
+      else if (step[0] !== StepKind.range) yield fromByteString(step[StepAt.key]);
     }
   }
 
@@ -127,8 +146,8 @@ export class StoreReplica {
   #change(key: string, before: ReadResult, now: ReadResult): StoreChange {
     const id = (words: string): number => this.#interner.text(words);
     if (now === null) return [2, id(key), id(""), 0];
-    const old = before === null ? "" : textOf(before[0]);
-    const value = textOf(now[0]);
+    const old = before === null ? "" : textOf(before[ReadResultAt.value]);
+    const value = textOf(now[ReadResultAt.value]);
     const [, version] = now;
     // Record only the appended suffix, or a growing value would be stored again and again.
     const grew = old !== "" && value.startsWith(old);

@@ -1,5 +1,5 @@
 import type { Query, WriteOp } from "../../kvraft/internal.js";
-import type { Result, Slot } from "../../service/internal.js";
+import { RequestArgsAt, type Result, type Slot } from "../../service/internal.js";
 import { assert } from "../../runtime/index.js";
 import { EntryType, makeEntry, unpackMembers, type Entry } from "../../raft/internal.js";
 import { MESSAGE_FIELDS, MESSAGE_KINDS, type MessageKind } from "./format.js";
@@ -29,8 +29,9 @@ export function messageContent(kind: number, method: string, payload: unknown, i
     return [interner.text(describeData(payload, LONGEST_VALUE)), interner.text(method)];
   }
   // A snapshot chunk is a nested array in the reply.
+  const chunkAt = 3;
   const parts: readonly unknown[] =
-    name === "Learn reply" ? payload.toSpliced(3, 1, ...((payload[3] as unknown[]) ?? [])) : payload;
+    name === "Learn reply" ? payload.toSpliced(chunkAt, 1, ...((payload[chunkAt] as unknown[]) ?? [])) : payload;
   // The page shows only some fields of the service's own messages.
   const isWhole = fields[0] === "status" || name === "Ask" || parts.length <= fields.length;
   assert(isWhole, () => `${name} has ${parts.length} parts; name all in MESSAGE_FIELDS`);
@@ -47,11 +48,19 @@ export function messageContent(kind: number, method: string, payload: unknown, i
         return (part as Uint8Array).length;
       case "operations":
         if (name === "Ask") return interner.text(describeQueries(part as readonly Query[]));
-        return interner.text(describeRequest(payload[0] as number, payload[2] as number, part as Slot<WriteOp>[]));
+        return interner.text(
+          describeRequest(
+            payload[RequestArgsAt.session] as number,
+            payload[RequestArgsAt.firstSeq] as number,
+            part as Slot<WriteOp>[],
+          ),
+        );
       case "results":
         // The only result of a new session is its number.
-        if (name === "Rules reply" && Array.isArray(part))
-          return interner.text(`up to cluster version ${String(part[1])}`);
+        if (name === "Rules reply" && Array.isArray(part)) {
+          const [, clusterVersion] = part as unknown[];
+          return interner.text(`up to cluster version ${String(clusterVersion)}`);
+        }
         if (name === "Register reply" && Array.isArray(part)) return interner.text(`session ${String(part[0])}`);
         return interner.text(describeBody(part));
       default:

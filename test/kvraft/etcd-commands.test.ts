@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 
-import { isWriteOp } from "../../kvraft/commands.js";
+import { isWriteOp } from "../../kvraft/command-checks.js";
 import { CompareResult, CompareTarget, Failure, isFailed, KvStore, OpKind, PutFlag } from "../../kvraft/internal.js";
 import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortOrder, SortTarget } from "../../kvraft/internal.js";
 import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";

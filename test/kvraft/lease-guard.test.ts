@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 
-import { isWriteOp, touchedByWrite } from "../../kvraft/commands.js";
+import { isWriteOp } from "../../kvraft/command-checks.js";
+import { touchedByWrite } from "../../kvraft/commands.js";
 import { KvStore, OpKind, QueryKind, type WriteOp } from "../../kvraft/index.js";
 import { withLeases, withOwners } from "../../kvraft/server/lease-guard.js";
 import type { Caller } from "../../labrpc/index.js";

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 
-import { isWriteOp, MAX_TRANSACTION_RANGES, RANGE, touchedByWrite } from "../../kvraft/commands.js";
+import { isWriteOp } from "../../kvraft/command-checks.js";
+import { MAX_TRANSACTION_RANGES, RANGE, touchedByWrite } from "../../kvraft/commands.js";
 import { KvStore, OpKind, type RangeCondition, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
 import { SortedList } from "../../kvraft/store/ordered-map.js";
 import { NO_LIMITS } from "../../service/index.js";

@@ -74,7 +74,8 @@ async function runProgram(argv: readonly string[]): Promise<void> {
   if (outside.hasBacklog()) setTimeout(() => process.exit(), FLUSH_MS).unref();
 }
 
-if (process.argv[1] !== undefined && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+const [, script] = process.argv;
+if (script !== undefined && realpathSync(script) === fileURLToPath(import.meta.url)) {
   runProgram(process.argv.slice(2)).catch((error: unknown) => {
     console.error(error);
     process.exit(Exit.bug);

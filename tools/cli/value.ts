@@ -61,7 +61,8 @@ export async function readValue(given: string | undefined, texts: Texts, outside
   const source = file ?? "standard input";
   const contents = file === undefined ? await outside.input() : readBytes(file);
   const value = valueOf(contents, texts, source);
-  if (value === contents && !bytes && contents[0] === 0xff && contents[1] === 0xfe) {
+  const hasUtf16Mark = [0xff, 0xfe].every((byte, i) => contents[i] === byte);
+  if (value === contents && !bytes && hasUtf16Mark) {
     warn(outside, `${source} looks like UTF-16, so it counts as bytes; save it as UTF-8 for text, or pass --bytes`);
   }
   return value;

@@ -81,7 +81,8 @@ const QUIET: Plan["raft"] = {
 
 const scriptEvent: Check<ScriptEvent> = (value, field) => {
   if (!Array.isArray(value) || value.length !== 2) throw mustBe(field, 'a pair like [500, "S0 times out"]', value);
-  return [integer(0, MOST_MS, "ms")(value[0], `${field}[0]`), nonEmpty(value[1], `${field}[1]`)];
+  const [atMs, text] = value as unknown[];
+  return [integer(0, MOST_MS, "ms")(atMs, `${field}[0]`), nonEmpty(text, `${field}[1]`)];
 };
 
 const distances: Check<Readonly<Record<string, number>>> = (value, field) => {

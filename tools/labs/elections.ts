@@ -165,7 +165,8 @@ function readVote(reply: unknown): Pick<Ballot, "isGranted" | "isCertain"> {
   const named = flags.filter(([name]) => /^(is_?)?(vote_?)?granted$/i.test(name));
   const [only, ...others] = named.length > 0 ? named : flags;
   if (only === undefined || others.length > 0) return { isGranted: null, isCertain: false };
-  return { isGranted: only[1], isCertain: named.length > 0 };
+  const [, isGranted] = only;
+  return { isGranted, isCertain: named.length > 0 };
 }
 
 function flagsOf(value: unknown, name: string): [string, boolean][] {

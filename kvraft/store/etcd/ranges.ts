@@ -4,7 +4,17 @@
 // slices (etcd-reads.ts), and `apply` to refuse a transaction that would block the thread (etcd-writes.ts). The work must therefore
 // depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it has collected.
 
-import { CompareResult, CompareTarget, RangeFlag, SortOrder, SortTarget, StepKind } from "../../etcd-commands.js";
+import {
+  branchesOf,
+  CompareResult,
+  CompareTarget,
+  EtcdRowAt,
+  RangeFlag,
+  RangeStepAt,
+  SortOrder,
+  SortTarget,
+  StepKind,
+} from "../../etcd-commands.js";
 import type { Branches, ByteString, EtcdCompare, EtcdRow, RangeStep } from "../../etcd-commands.js";
 import { dependsOnOrder } from "../../keys.js";
 import type { Value } from "../../values.js";
@@ -66,7 +76,7 @@ export function* choosePath(keys: Keys, [compares, success, failure]: Branches, 
   for (const compare of compares) succeeded &&= yield* holds(keys, compare);
   path.push(succeeded);
   for (const step of succeeded ? success : failure) {
-    if (step[0] === StepKind.txn) yield* choosePath(keys, [step[1], step[2], step[3]], path);
+    if (step[0] === StepKind.txn) yield* choosePath(keys, branchesOf(step), path);
   }
 }
 
@@ -124,14 +134,20 @@ export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], 
   const more = limit > 0 && rows.length > limit;
   if (needsSort) rows = yield* sortRows(rows, target, isDescending ? -1 : 1, limit || Infinity);
   if (more) rows.length = limit;
-  return [keysOnly && needsSort ? rows.map((row) => row.with(1, "") as unknown as EtcdRow) : rows, more, count];
+  return [
+    keysOnly && needsSort ? rows.map((row) => row.with(EtcdRowAt.value, "") as unknown as EtcdRow) : rows,
+    more,
+    count,
+  ];
 }
 
 function passes(item: Item, step: RangeStep): boolean {
   const modified = item.modified || 1;
   const created = item.created || 1;
-  const isTooLate = (step[9] > 0 && modified > step[9]) || (step[11] > 0 && created > step[11]);
-  return !isTooLate && modified >= step[8] && created >= step[10];
+  const isTooLate =
+    (step[RangeStepAt.maxModified] > 0 && modified > step[RangeStepAt.maxModified]) ||
+    (step[RangeStepAt.maxCreated] > 0 && created > step[RangeStepAt.maxCreated]);
+  return !isTooLate && modified >= step[RangeStepAt.minModified] && created >= step[RangeStepAt.minCreated];
 }
 
 /** The cell of an `EtcdRow` that each `SortTarget` sorts by. */
@@ -147,8 +163,16 @@ function* sortRows(rows: EtcdRow[], target: number, sign: number, limit: number)
   let work = 0;
   const compare = (a: EtcdRow, b: EtcdRow): number => {
     // A comparison takes about a quarter of the time of a visit.
-    work += target === SortTarget.value ? 1 + (a[1].length + b[1].length) / BYTES_PER_WORK : 1 / 4;
-    return sign * (target === SortTarget.value ? compareValues(a[1], b[1]) : compareOrdered(a[cell], b[cell]));
+    work +=
+      target === SortTarget.value
+        ? 1 + (a[EtcdRowAt.value].length + b[EtcdRowAt.value].length) / BYTES_PER_WORK
+        : 1 / 4;
+    return (
+      sign *
+      (target === SortTarget.value
+        ? compareValues(a[EtcdRowAt.value], b[EtcdRowAt.value])
+        : compareOrdered(a[cell], b[cell]))
+    );
   };
   let runs = rows.map((row) => [row]);
   while (runs.length > 1) {

@@ -4,7 +4,7 @@
 // sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
 
 import { type WorkBudget } from "../../../runtime/index.js";
-import { Failure, StepKind } from "../../etcd-commands.js";
+import { BranchesAt, branchesOf, Failure, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
 import type {
   Branches,
   ByteString,
@@ -48,8 +48,11 @@ export function* readTxn(
 ): Generator<void, EtcdTxnResult | Failed, void> {
   const { compacted, history, items, revision } = view;
   const oldest = Math.max(compacted, history.oldest - 1);
-  const first = rangesIn([...txn[1], ...txn[2]]).reduce(
-    (min, step) => (step[4] >= oldest && step[4] > 0 ? Math.min(min, step[4]) : min),
+  const first = rangesIn([...txn[BranchesAt.success], ...txn[BranchesAt.failure]]).reduce(
+    (min, step) =>
+      step[RangeStepAt.revision] >= oldest && step[RangeStepAt.revision] > 0
+        ? Math.min(min, step[RangeStepAt.revision])
+        : min,
     revision,
   );
   const source = { keys: keysOf(items), revision, oldest, changes: first < revision ? history.after(first) : [] };
@@ -85,7 +88,11 @@ function slice<T>(work: Work<T>, budget?: WorkBudget): T | undefined {
 
 function rangesIn(steps: readonly EtcdStep[]): RangeStep[] {
   return steps.flatMap((step) =>
-    step[0] === StepKind.txn ? rangesIn([...step[2], ...step[3]]) : step[0] === StepKind.range ? [step] : [],
+    step[0] === StepKind.txn
+      ? rangesIn([...step[TxnStepAt.success], ...step[TxnStepAt.failure]])
+      : step[0] === StepKind.range
+        ? [step]
+        : [],
   );
 }
 
@@ -104,15 +111,18 @@ function* runBranch(source: Source, [, success, failure]: Branches, path: boolea
     | (EtcdStep & { 0: typeof StepKind.txn })
   )[]) {
     if (step[0] === StepKind.txn) {
-      const result = yield* runBranch(source, [step[1], step[2], step[3]], path);
+      const result = yield* runBranch(source, branchesOf(step), path);
       if ("failure" in result) return result;
       results.push(result);
       continue;
     }
-    const at = step[4] || revision;
+    const at = step[RangeStepAt.revision] || revision;
     if (at > revision) return { failure: Failure.futureRevision };
     if (at < oldest) return { failure: Failure.compacted };
-    const keys = at === revision ? source.keys : yield* keysAt(source, at, ...boundsOfRange(step[1], step[2]));
+    const keys =
+      at === revision
+        ? source.keys
+        : yield* keysAt(source, at, ...boundsOfRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]));
     results.push([revision, ...(yield* readRange(keys, step))]);
     yield 1;
   }

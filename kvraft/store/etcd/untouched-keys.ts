@@ -7,6 +7,7 @@ import type { Item } from "../items.js";
 import type { Keys } from "./ranges.js";
 
 type Range = readonly [from: ByteString, to: ByteString];
+const RangeAt = { from: 0, to: 1 } as const;
 
 /** This sorts after every byte string. */
 const END = "\u0100";
@@ -30,16 +31,20 @@ export class UntouchedKeys implements Keys {
     if (end <= start) return;
     const first = this.#firstEndingAfter(from);
     let last = first;
-    for (let range = this.#touched[last]; range !== undefined && range[0] <= end; range = this.#touched[++last]) {
-      if (range[0] < start) start = range[0];
-      if (range[1] > end) end = range[1];
+    for (
+      let range = this.#touched[last];
+      range !== undefined && range[RangeAt.from] <= end;
+      range = this.#touched[++last]
+    ) {
+      if (range[RangeAt.from] < start) start = range[RangeAt.from];
+      if (range[RangeAt.to] > end) end = range[RangeAt.to];
     }
     this.#touched.splice(first, last - first, [start, end]);
   }
 
   isTouched(key: ByteString): boolean {
     const range = this.#touched[this.#firstEndingAfter(key)];
-    return range !== undefined && range[0] <= key;
+    return range !== undefined && range[RangeAt.from] <= key;
   }
 
   get(key: ByteString): Item | undefined {
@@ -64,14 +69,14 @@ export class UntouchedKeys implements Keys {
   *#untouchedIn(from: ByteString, to: ByteString): Generator<Range> {
     for (let [start, at] = [from, this.#firstEndingAfter(from)]; start < to; at++) {
       const range = this.#touched[at];
-      if (range === undefined || range[0] >= to) return yield [start, to];
-      if (start < range[0]) yield [start, range[0]];
+      if (range === undefined || range[RangeAt.from] >= to) return yield [start, to];
+      if (start < range[RangeAt.from]) yield [start, range[RangeAt.from]];
       this.#onSeek();
-      start = range[1];
+      start = range[RangeAt.to];
     }
   }
 
   #firstEndingAfter(key: ByteString): number {
-    return bisect(0, this.#touched.length, (at) => (this.#touched[at] as Range)[1] > key);
+    return bisect(0, this.#touched.length, (at) => (this.#touched[at] as Range)[RangeAt.to] > key);
   }
 }

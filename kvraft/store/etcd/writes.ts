@@ -5,7 +5,22 @@
 // bytes, so that no command blocks the thread or fills the sessions.
 
 import { Refused, type Refusal } from "../../commands.js";
-import { EtcdKind, Failure, MAX_TXN_RESULT_BYTES, MAX_TXN_WORK, PutFlag, StepKind } from "../../etcd-commands.js";
+import {
+  branchesOf,
+  CompactAt,
+  DeleteStepAt,
+  EtcdGrantAt,
+  EtcdKind,
+  EtcdRevokeAt,
+  EtcdRowAt,
+  Failure,
+  MAX_TXN_RESULT_BYTES,
+  MAX_TXN_WORK,
+  PutFlag,
+  PutStepAt,
+  RangeStepAt,
+  StepKind,
+} from "../../etcd-commands.js";
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
 import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
 import type { Value } from "../../values.js";
@@ -37,17 +52,21 @@ export function applyEtcd(op: EtcdOp, context: WriteContext, store: EtcdTarget):
   const { keys } = store;
   switch (op[0]) {
     case EtcdKind.etcdTxn:
-      return new Txn(store, context).apply([op[1], op[2], op[3]]);
+      return new Txn(store, context).apply(branchesOf(op));
     case EtcdKind.compact:
-      if (op[1] <= keys.compacted) return { failure: Failure.compacted };
-      if (op[1] > store.revision()) return { failure: Failure.futureRevision };
-      keys.compacted = op[1];
+      if (op[CompactAt.revision] <= keys.compacted) return { failure: Failure.compacted };
+      if (op[CompactAt.revision] > store.revision()) return { failure: Failure.futureRevision };
+      keys.compacted = op[CompactAt.revision];
       return store.revision();
     case EtcdKind.etcdGrant:
-      if (keys.leaseOf(op[1]) !== undefined) return { failure: Failure.leaseExists };
-      return store.grant(op[1], op[2], op[3], context) === 1 ? store.revision() : { failure: Failure.noSpace };
+      if (keys.leaseOf(op[EtcdGrantAt.lease]) !== undefined) return { failure: Failure.leaseExists };
+      return store.grant(op[EtcdGrantAt.lease], op[EtcdGrantAt.ttlMs], op[EtcdGrantAt.owner], context) === 1
+        ? store.revision()
+        : { failure: Failure.noSpace };
     case EtcdKind.etcdRevoke:
-      return store.revoke(op[1], context) === 1 ? store.revision() : { failure: Failure.leaseNotFound };
+      return store.revoke(op[EtcdRevokeAt.lease], context) === 1
+        ? store.revision()
+        : { failure: Failure.leaseNotFound };
   }
 }
 
@@ -126,7 +145,10 @@ class Txn {
       let count = 0;
       const sizeOfDelete = ([, key, end]: DeleteStep): number => this.#count(items.countIn(...boundsOfRange(key, end)));
       return steps.some(
-        (step) => step[0] === StepKind.delete && step[2] !== "" && (count += sizeOfDelete(step)) > MAX_EAGER_DELETES,
+        (step) =>
+          step[0] === StepKind.delete &&
+          step[DeleteStepAt.rangeEnd] !== "" &&
+          (count += sizeOfDelete(step)) > MAX_EAGER_DELETES,
       );
     };
     if (!isLarge()) return;
@@ -138,21 +160,23 @@ class Txn {
       this.#rows(step, untouched);
       this.#charge(written.size / 16, 0);
       for (const [key, { bytes: valueBytes }] of written) {
-        if (isInRange(key, step[1], step[2])) this.#charge(1, bytesOfRow(key, "") + valueBytes);
+        if (isInRange(key, step[RangeStepAt.key], step[RangeStepAt.rangeEnd]))
+          this.#charge(1, bytesOfRow(key, "") + valueBytes);
       }
     };
     for (const step of steps) {
       if (step[0] === StepKind.put) {
-        written.set(step[1], this.#dryPut(step, untouched, written));
-        untouched.touch(...boundsOfRange(step[1], ""));
+        written.set(step[PutStepAt.key], this.#dryPut(step, untouched, written));
+        untouched.touch(...boundsOfRange(step[PutStepAt.key], ""));
       } else if (step[0] === StepKind.delete) {
-        const bounds = boundsOfRange(step[1], step[2]);
-        if (step[3]) read(rangeOf(step));
+        const bounds = boundsOfRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]);
+        if (step[DeleteStepAt.prevKv]) read(rangeOf(step));
         this.#chargeDelete(untouched, bounds);
         untouched.touch(...bounds);
         this.#charge(written.size / 16, 0);
-        for (const key of written.keys()) if (isInRange(key, step[1], step[2])) written.delete(key);
-      } else if (step[4] === 0) read(step);
+        for (const key of written.keys())
+          if (isInRange(key, step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd])) written.delete(key);
+      } else if (step[RangeStepAt.revision] === 0) read(step);
     }
     // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work.
     this.#work = work - MAX_TXN_WORK;
@@ -179,10 +203,12 @@ class Txn {
   #run([, success, failure]: Branches, path: boolean[]): EtcdTxnResult {
     const succeeded = path.pop() as boolean;
     const results = (succeeded ? success : failure).map((step): StepResult => {
-      if (step[0] === StepKind.txn) return this.#run([step[1], step[2], step[3]], path);
+      if (step[0] === StepKind.txn) return this.#run(branchesOf(step), path);
       if (step[0] === StepKind.put) return this.#put(step);
       if (step[0] === StepKind.delete) return this.#delete(step);
-      return step[4] > 0 ? [this.#store.revision(), null, false, 0] : [this.#store.revision(), ...this.#rows(step)];
+      return step[RangeStepAt.revision] > 0
+        ? [this.#store.revision(), null, false, 0]
+        : [this.#store.revision(), ...this.#rows(step)];
     });
     return [this.#store.revision(), succeeded, results];
   }
@@ -196,7 +222,7 @@ class Txn {
     const next = (flags & PutFlag.ignoreValue) === 0 ? value : (item as Item).value;
     // Keeping a value copies it.
     const copied = (flags & PutFlag.ignoreValue) === 0 ? 0 : (item as Item).bytes / 1024;
-    this.#charge(WRITE_WORK + copied, previous === null ? 0 : bytesOfRow(key, previous[1]));
+    this.#charge(WRITE_WORK + copied, previous === null ? 0 : bytesOfRow(key, previous[EtcdRowAt.value]));
     const nextLease = (flags & PutFlag.ignoreLease) === 0 ? lease : (item as Item).lease;
     const result = this.#store.put(key, item, next, nextLease, this.#context);
     if (typeof result !== "number") abort(result[0] === Refused.valueBytes ? Failure.valueTooLarge : Failure.noSpace);
@@ -204,8 +230,8 @@ class Txn {
   }
 
   #delete(step: DeleteStep): StepResult {
-    const previous = step[3] ? this.#rows(rangeOf(step))[0] : [];
-    const bounds = boundsOfRange(step[1], step[2]);
+    const previous = step[DeleteStepAt.prevKv] ? this.#rows(rangeOf(step))[0] : [];
+    const bounds = boundsOfRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]);
     this.#chargeDelete(this.#keys.items, bounds);
     const deleted = this.#store.deleteRange(...bounds, this.#context);
     return [this.#store.revision(), deleted, previous];
@@ -244,7 +270,7 @@ class Txn {
 /** Lists the steps of the chosen branches in the order in which they run. `path` is reversed, and is used up. */
 function flatten([, success, failure]: Branches, path: boolean[], into: SimpleStep[]): SimpleStep[] {
   for (const step of path.pop() === true ? success : failure) {
-    if (step[0] === StepKind.txn) flatten([step[1], step[2], step[3]], path, into);
+    if (step[0] === StepKind.txn) flatten(branchesOf(step), path, into);
     else into.push(step);
   }
   return into;

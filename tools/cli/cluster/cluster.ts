@@ -112,7 +112,8 @@ interface NodeHooks {
 
 function supervise({ group, directory }: Plan, id: number, { report, onUp, onFailed }: NodeHooks): Supervisor {
   const name = group === undefined ? `node ${id}` : `${group} node ${id}`;
-  const program = [process.execPath, ...process.execArgv, process.argv[1] as string];
+  const [, script] = process.argv;
+  const program = [process.execPath, ...process.execArgv, script as string];
   let isFirst = true;
   return new Supervisor({
     command: [...program, "serve", "--config", nodeFile(directory, id)],

@@ -36,7 +36,7 @@ export const errorAt = (line: number, problem: string): HistoryError => new Hist
 export async function readEntries(bytes: Uint8Array, checkDeadline: () => void): Promise<HistoryFile> {
   const text = decode(bytes);
   const isLog = !/^\s*[{[(#;]/.test(text) && LOG_EVENT.test(text);
-  const isJson = !isLog && /\{\s*(\S)/.exec(text.replace(/^(?:\s*;.*)+/, ""))?.[1] !== ":";
+  const isJson = !isLog && /\{\s*(?<first>\S)/.exec(text.replace(/^(?:\s*;.*)+/, ""))?.groups?.first !== ":";
   const parse = isJson ? JSON.parse : (await import("./edn.js")).parseEdn;
   const syntax = isJson ? "JSON" : "EDN";
   const entries: Entry[] = [];

@@ -130,11 +130,11 @@ function findKeys(events: readonly ClientEvent[]): string {
     return "independent keys";
   }
   // A write of [k v] may also be the write of a pair, so only a read or a cas reveals tuples.
-  const tuple = invocations.find(
-    ({ f, value }) =>
-      isPair(value) &&
-      (f === "cas" ? isPair(value[1]) && value[0] !== null && !isPair(value[0]) : f === "get" && value[1] === null),
-  );
+  const tuple = invocations.find(({ f, value }) => {
+    if (!isPair(value)) return false;
+    const [key, inner] = value;
+    return f === "cas" ? isPair(inner) && key !== null && !isPair(key) : f === "get" && inner === null;
+  });
   if (!tuple) {
     for (const event of events) event.key = REGISTER;
     return "one register";
@@ -178,7 +178,8 @@ function encoderOf(events: readonly ClientEvent[], reads: readonly unknown[], in
   return ({ f, value, line }) => {
     if (f !== "cas") return encode(f === "append" && encode === encodeList ? [value] : value, line);
     if (!isPair(value)) throw errorAt(line, `value of cas is ${show(value)}; write it as [expected new]`);
-    return [encode(value[0], line), encode(value[1], line)];
+    const [expected, next] = value;
+    return [encode(expected, line), encode(next, line)];
   };
 }
 

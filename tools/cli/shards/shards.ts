@@ -101,7 +101,7 @@ function parse([typed = "status", ...given]: readonly string[], texts: Texts): r
     throw new InvalidArgumentError(`shards ${name}: ${flag} belongs to shards ${owners.join(", ")}`);
   }
   if (name === "move") readText(integer(0, MAX_SHARDS - 1), args[0] as string, "SHARD");
-  if (name === "join") nonEmpty(args[1], "the addresses");
+  if (name === "join") nonEmpty(args.at(1), "the addresses");
   return [name, ...args];
 }
 

@@ -60,7 +60,7 @@ async function mainFolder(
   } catch (error) {
     if (!(error instanceof KvraftError)) throw error;
   }
-  return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
+  return [...counts].sort(([, a], [, b]) => b - a)[0]?.[0];
 }
 
 interface View {

@@ -180,7 +180,14 @@ export class App {
     const nothing = { selection: null, hits: [] };
     timeline.context.translate(0, height);
     const lanes = new SwimLanes(other, height);
-    drawTimeline(timeline, { ...scene, ...nothing, loaded: other, lanes, cursor, caption: this.captions[1] });
+    drawTimeline(timeline, {
+      ...scene,
+      ...nothing,
+      loaded: other,
+      lanes,
+      cursor,
+      caption: this.captions.at(1) as string,
+    });
     timeline.box(this.#theme.diverge, 0, 0, timeline.width, 1.5);
     timeline.context.translate(0, -height);
   }

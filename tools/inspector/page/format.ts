@@ -257,7 +257,7 @@ export function eventText(run: Run, event: number): string {
     case EventKind.step:
       return `${who}  ${stepText(run.step(event), run, run.a[event] as number)}`;
     case EventKind.apply:
-      return `${who}  applies ${run.b[event]}: ${run.text((data as number[])[1] as number)}`;
+      return `${who}  applies ${run.b[event]}: ${run.subjectOf(event)}`;
     case EventKind.snapshot:
       return `${who}  snapshot up to ${run.b[event]}`;
     case EventKind.restore:
@@ -267,7 +267,7 @@ export function eventText(run: Run, event: number): string {
     case EventKind.return:
       return `${operation ? actorName(operation.client) : ""}  returns ${operation ? operationGist(operation) : ""}`;
     case EventKind.faultBegin:
-      return `fault: ${run.text((data as number[])[1] as number)}`;
+      return `fault: ${run.subjectOf(event)}`;
     case EventKind.faultEnd:
       return `fault over: ${run.text(data as number)}`;
     case EventKind.phase:

@@ -72,7 +72,7 @@ export class Inspector {
       }, ADDRESS_MS);
     };
     const read = (): void => {
-      const seq = /^#seq=(\d+)$/.exec(location.hash)?.[1];
+      const [, seq] = /^#seq=(\d+)$/.exec(location.hash) ?? [];
       if (seq !== undefined && location.hash !== written) app.go(app.run.eventOfSeq(Number(seq)));
     };
     window.addEventListener("hashchange", read);

@@ -105,6 +105,12 @@ export class Run {
     return this.record.entries[entry * 2] as number;
   }
 
+  /** Returns the command of an `apply` event, or the description of a `faultBegin` event. */
+  subjectOf(event: number): string {
+    const [, text] = this.data[event] as number[];
+    return this.text(text as number);
+  }
+
   entryText(entry: number): string {
     return this.text(this.record.entries[entry * 2 + 1] as number);
   }

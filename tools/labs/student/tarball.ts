@@ -80,6 +80,6 @@ function tarHeader(path: string, size: number): Buffer {
   header.write(posix.dirname(path), 345);
   const checksum = header.reduce((sum, byte) => sum + byte, 0);
   octal(checksum, 148, 6);
-  header[154] = 0;
+  header.write("\0", 154);
   return header;
 }

@@ -318,7 +318,7 @@ async function checkUsable(cluster: ShardKVCluster, shards: readonly number[], s
 test("unaffected shard access, challenge 2", UNRELIABLE, async (lab, cluster) => {
   await cluster.join(0);
   for (let i = 0; i < 10; i++) await cluster.put(String(i), "100");
-  const shards = shardsOf(await cluster.join(1), GROUPS[1] as string);
+  const shards = shardsOf(await cluster.join(1), GROUPS.at(1) as string);
   await lab.sleep(1000);
   await cluster.untilMoved();
   for (const key of cluster.values.keys()) if (shards.includes(shardOfKey(key))) await cluster.put(key, "101");
@@ -330,7 +330,7 @@ test("unaffected shard access, challenge 2", UNRELIABLE, async (lab, cluster) =>
 });
 
 test("partial migration shard access, challenge 2", UNRELIABLE, async (lab, cluster) => {
-  const shards = shardsOf(await cluster.join(0, 1, 2), GROUPS[2] as string);
+  const shards = shardsOf(await cluster.join(0, 1, 2), GROUPS.at(2) as string);
   await lab.sleep(1000);
   for (let i = 0; i < 10; i++) await cluster.put(String(i), "100");
   cluster.shutdown(0);

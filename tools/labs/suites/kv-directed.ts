@@ -36,12 +36,13 @@ export function onePartitionTest<C extends Reader>(
   ] as const;
   // On the unreliable network, each lost message may send a clerk around all servers again.
   const timeoutMs = unreliable ? 10_000 : 3000;
+  const [inMajority, inMinority, afterHeal] = stages;
   suite.test(stages.join(", "), async (lab) => {
     const { cluster, write } = workload.start(lab, { servers: 5, unreliable });
     const clerk = cluster.makeClerk();
     await write(clerk, "1", "13");
 
-    lab.beginStage(stages[0]);
+    lab.beginStage(inMajority);
     const { majority, minority } = cluster.makePartition();
     cluster.partition(majority, minority);
     const majorityClerk = cluster.makeClerk(majority);
@@ -51,7 +52,7 @@ export function onePartitionTest<C extends Reader>(
     await majorityClerk.check("1", "14");
     lab.endStage();
 
-    lab.beginStage(stages[1]);
+    lab.beginStage(inMinority);
     const pending = [
       inBackground(lab, "put", () => write(writer, "1", "15")),
       inBackground(lab, "get", () => reader.get("1")),
@@ -64,7 +65,7 @@ export function onePartitionTest<C extends Reader>(
     checkStillWaiting(pending);
     lab.endStage();
 
-    lab.beginStage(stages[2]);
+    lab.beginStage(afterHeal);
     cluster.connectAll();
     cluster.connectClerks();
     await lab.sleep(ELECTION_MS);

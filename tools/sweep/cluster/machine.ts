@@ -1,6 +1,6 @@
 import { concatBytes } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";
-import { batchesIn, joinChunks, NO_LIMITS, type Results, type Replicated } from "../../../service/internal.js";
+import { BatchAt, batchesIn, joinChunks, NO_LIMITS, type Replicated, type Results } from "../../../service/internal.js";
 import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
@@ -256,7 +256,8 @@ export class KvMachine extends Machine {
       return;
     }
     if (cure !== null) {
-      if (cure[1] !== undefined) this.disk.lose(cure[1]);
+      const [, path] = cure;
+      if (path !== undefined) this.disk.lose(path);
       this.#replacesLost = true;
     }
     this.#startSoon();
@@ -408,7 +409,7 @@ export class KvMachine extends Machine {
   #work(entryMs: number, entry: KvEntry): void {
     let length = 0;
     for (const batch of batchesIn<WriteOp>(entry))
-      for (const slot of batch[4]) length += slot === null ? 0 : lengthOf(slot);
+      for (const slot of batch[BatchAt.slots]) length += slot === null ? 0 : lengthOf(slot);
     this.processor?.work(entryMs);
     this.processor?.code(length);
   }

@@ -2,7 +2,7 @@ import type { Link as NetLink, LinkConditions } from "../../../sim/internal.js";
 import { HookWatch } from "./hooks.js";
 import type { KvMachine } from "./machine.js";
 import type { Fault } from "../plan/faults.js";
-import type { Link, Range } from "../plan/shape.js";
+import { RangeAt, type Link, type Range } from "../plan/shape.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
 type Of<K extends Fault["kind"]> = Extract<Fault, { kind: K }>;
@@ -320,7 +320,10 @@ function linksBetween(groups: readonly (readonly number[])[]): Link[] {
 
 function worse(conditions: LinkConditions, fault: NetworkFault): LinkConditions {
   const sum = (a: number): number => Math.min(0.9, a + fault.rate);
-  const wider = (a: Range, b: Range): Range => [Math.min(a[0] || b[0], b[0]), Math.max(a[1], b[1])];
+  const wider = (a: Range, b: Range): Range => [
+    Math.min(a[RangeAt.min] || b[RangeAt.min], b[RangeAt.min]),
+    Math.max(a[RangeAt.max], b[RangeAt.max]),
+  ];
   switch (fault.kind) {
     case "loss":
       return { ...conditions, loss: sum(conditions.loss) };

@@ -1,5 +1,12 @@
 import { minClusterVersion, type WriteOp } from "../../../kvraft/internal.js";
-import { batchesIn, CLUSTER_VERSION, EntryKind } from "../../../service/internal.js";
+import {
+  BatchAt,
+  batchesIn,
+  CLUSTER_VERSION,
+  EntryKind,
+  PlainEntryAt,
+  TaggedRulesEntryAt,
+} from "../../../service/internal.js";
 import type { ClusterEventOf, ClusterObserver } from "./observer.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
@@ -46,12 +53,17 @@ export class Upgrades implements ClusterObserver {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     if (entry[0] === EntryKind.rules && entry.length === 4) {
-      this.#version = entry[2];
+      this.#version = entry[TaggedRulesEntryAt.clusterVersion];
       const [pinned] = this.#mayBeNew ? [] : this.#pinned;
       if (pinned !== undefined)
-        this.#fail(`entry ${index} begins version ${entry[2]}, but server ${pinned} supports only 1`);
+        this.#fail(
+          `entry ${index} begins version ${entry[TaggedRulesEntryAt.clusterVersion]}, but server ${pinned} supports only 1`,
+        );
     }
-    const writes = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn<WriteOp>(entry).flatMap((batch) => batch[4]);
+    const writes =
+      entry[0] === EntryKind.plain
+        ? [entry[PlainEntryAt.command]]
+        : batchesIn<WriteOp>(entry).flatMap((batch) => batch[BatchAt.slots]);
     const needed = Math.max(...writes.map((write) => (write === null ? 1 : minClusterVersion(write))));
     if (needed > this.#version) this.#fail(`entry ${index} needs version ${needed}, but ${this.#version} is in force`);
   }

@@ -1,4 +1,4 @@
-import { EntryKind, type Results, type Batch } from "../../../service/internal.js";
+import { BundleEntryAt, EntryKind, OpenEntryAt, type Batch, type Results } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import { isSameMembers } from "../invariants/members.js";
@@ -163,11 +163,12 @@ export class Coverage implements ClusterObserver {
   // ---- the service --------------------------------------------------------------------------------------------------------
 
   applied({ index, entry, answers }: ClusterEventOf<"applied">): void {
-    if (entry[0] === EntryKind.open) this.#opened(index, entry[2]);
+    if (entry[0] === EntryKind.open) this.#opened(index, entry[OpenEntryAt.maxSessions]);
     if (entry[0] === EntryKind.end) this.mark("sessionEnded");
     if (entry[0] === EntryKind.batch) this.#requested(index, entry, answers);
     if (entry[0] !== EntryKind.bundle) return;
-    for (const [i, batch] of entry[1].entries()) this.#requested(index, batch, answers?.[i] as Results);
+    for (const [i, batch] of entry[BundleEntryAt.batches].entries())
+      this.#requested(index, batch, answers?.[i] as Results);
   }
 
   #requested(index: number, entry: Batch<unknown>, answers: Results): void {

@@ -1,4 +1,4 @@
-import { entryOf, type Entry } from "../../../consensus/index.js";
+import { entryOf, HeadAt, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { Coverage } from "./coverage.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
@@ -55,7 +55,7 @@ export class RaftCoverage extends Coverage {
   override writing(event: ClusterEventOf<"writing">): void {
     super.writing(event);
     const { head } = event.write;
-    if (head !== null && head[1] !== null) this.#at(event.server).voteInFlight = true;
+    if (head !== null && head[HeadAt.votedFor] !== null) this.#at(event.server).voteInFlight = true;
   }
 
   override durable(event: ClusterEventOf<"durable">): void {

@@ -1,4 +1,4 @@
-import { entryOf, EntryType, snapshotOf, makeEntry, type Entry } from "../../../consensus/index.js";
+import { entryOf, EntryType, HeadAt, makeEntry, snapshotOf, type Entry } from "../../../consensus/index.js";
 import type { PaxosEffect } from "../../../paxos/internal.js";
 import type { RaftEffect } from "../../../raft/internal.js";
 import type { Row, StoredState } from "../../../storage/index.js";
@@ -13,8 +13,8 @@ const entryIn = (row: Row | undefined): Entry => (row === undefined ? HOLE : ent
 
 export function storedLog({ head, snapshot, rows }: StoredState): StoredLog {
   return {
-    term: (head?.[0] as number | undefined) ?? 0,
-    votedFor: (head?.[1] as number | null | undefined) ?? null,
+    term: (head?.[HeadAt.term] as number | undefined) ?? 0,
+    votedFor: (head?.[HeadAt.votedFor] as number | null | undefined) ?? null,
     snapshot: snapshot && snapshotOf(snapshot),
     entries: rows.map(entryIn),
   };

@@ -1,7 +1,17 @@
 // The reference model's half for etcd's transactions: plain filters and sorts over a list of all keys. It has no limits of size or
 // work, which the sweep's small transactions never reach.
 
-import { CompareResult, CompareTarget, Failure, PutFlag, RangeFlag } from "../../../kvraft/internal.js";
+import {
+  CompareResult,
+  CompareTarget,
+  DeleteStepAt,
+  EtcdRowAt,
+  Failure,
+  PutFlag,
+  RangeFlag,
+  RangeStepAt,
+  TxnStepAt,
+} from "../../../kvraft/internal.js";
 import { SortOrder, SortTarget, StepKind } from "../../../kvraft/internal.js";
 import type { Branches, ByteString, EtcdCompare, EtcdRow, EtcdStep } from "../../../kvraft/internal.js";
 import type { EtcdTxnResult, Failed, Int64, PutStep, RangeStep, StepResult, Value } from "../../../kvraft/internal.js";
@@ -30,21 +40,26 @@ export function runTxn(state: EtcdState, txn: Branches): EtcdTxnResult | Failed 
   const succeeds = ([compares]: Branches): boolean => compares.every((compare) => holds(before, compare));
   const stepsOf = (one: Branches): readonly EtcdStep[] => one[succeeds(one) ? 1 : 2];
   const flat = (one: Branches): EtcdStep[] =>
-    stepsOf(one).flatMap((step) => (step[0] === StepKind.txn ? flat([step[1], step[2], step[3]]) : [step]));
+    stepsOf(one).flatMap((step) =>
+      step[0] === StepKind.txn
+        ? flat([step[TxnStepAt.compares], step[TxnStepAt.success], step[TxnStepAt.failure]])
+        : [step],
+    );
   let failure: Failure | undefined;
   for (const step of flat(txn)) if (step[0] === StepKind.put) failure ??= failureOfPut(state, step);
   for (const step of flat(txn)) if (step[0] === StepKind.range) failure ??= failureOfRange(state, step);
 
   const runStep = (step: EtcdStep): StepResult => {
-    if (step[0] === StepKind.txn) return run([step[1], step[2], step[3]]);
+    if (step[0] === StepKind.txn)
+      return run([step[TxnStepAt.compares], step[TxnStepAt.success], step[TxnStepAt.failure]]);
     if (step[0] === StepKind.range) {
-      const rows = state.rows(step[4]);
+      const rows = state.rows(step[RangeStepAt.revision]);
       return rows === null ? [state.revision(), null, false, 0] : [state.revision(), ...readRange(rows, step)];
     }
     if (step[0] === StepKind.delete) {
-      const found = rowsIn(state, step[1], step[2]);
+      const found = rowsIn(state, step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]);
       for (const [key] of found) state.delete(key);
-      return [state.revision(), found.length, step[3] ? found : []];
+      return [state.revision(), found.length, step[DeleteStepAt.prevKv] ? found : []];
     }
     const [, key, value, lease, flags] = step;
     const [row] = rowsIn(state, key, "");
@@ -52,7 +67,8 @@ export function runTxn(state: EtcdState, txn: Branches): EtcdTxnResult | Failed 
     const keepsLease = flags & PutFlag.ignoreLease;
     // An earlier step may have deleted the key or ended the lease.
     failure ??= failureOfPut(state, step);
-    if (failure === undefined) state.put(key, keepsValue ? row![1] : value, keepsLease ? row![5] : lease);
+    if (failure === undefined)
+      state.put(key, keepsValue ? row![EtcdRowAt.value] : value, keepsLease ? row![EtcdRowAt.lease] : lease);
     return [state.revision(), flags & PutFlag.prevKv ? (row ?? null) : null];
   };
   const run = (one: Branches): EtcdTxnResult => {

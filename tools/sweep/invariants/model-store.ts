@@ -1,5 +1,27 @@
 import type { ApplyContext, StateMachine } from "../../../service/internal.js";
-import { Failure, isFailed, OpKind, Refused } from "../../../kvraft/internal.js";
+import {
+  AppendAt,
+  CheckpointAt,
+  CompactAt,
+  DeleteAt,
+  EtcdGrantAt,
+  EtcdRevokeAt,
+  EtcdTxnAt,
+  ExpireAt,
+  Failure,
+  GetAt,
+  GrantAt,
+  IncrementAt,
+  isFailed,
+  OpAt,
+  OpKind,
+  PutAt,
+  PutForAt,
+  PutIfAt,
+  Refused,
+  RevokeAt,
+  TransactionAt,
+} from "../../../kvraft/internal.js";
 import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
 import type { LeaderOp, RangeCondition, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdRow, EtcdTxnResult, Failed, Int64 } from "../../../kvraft/internal.js";
@@ -110,11 +132,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     this.rules = rules;
     const op = written as WriteOp | LeaderOp;
     if (op[0] === OpKind.checkpoint) {
-      this.#leaseTerm = Math.max(this.#leaseTerm, op[1]);
+      this.#leaseTerm = Math.max(this.#leaseTerm, op[CheckpointAt.term]);
       return this.revision;
     }
     if (op[0] === OpKind.expire) {
-      const ids = op[1] >= this.#leaseTerm ? (op[2] as readonly number[]) : [];
+      const ids = op[ExpireAt.term] >= this.#leaseTerm ? (op[ExpireAt.leases] as readonly number[]) : [];
       for (const lease of ids) this.apply([OpKind.revoke, lease], { limits });
       return this.revision;
     }
@@ -137,8 +159,10 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return [this.revision, effect];
       case OpKind.delete:
         return effect === 0 ? 0 - this.revision : this.revision;
-      case OpKind.putFor:
-        return op[5] === undefined ? this.revision : [this.revision, this.#othersIn(op[5], op[1])];
+      case OpKind.putFor: {
+        const queue = op[PutForAt.queue];
+        return queue === undefined ? this.revision : [this.revision, this.#othersIn(queue, op[PutForAt.key])];
+      }
       default:
         return this.revision;
     }
@@ -167,7 +191,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   #apply(op: WriteOp): WriteResult {
     switch (op[0]) {
       case OpKind.transaction:
-        return this.#transact(op[1], op[2], op[3]);
+        return this.#transact(op[TransactionAt.conditions], op[TransactionAt.then], op[TransactionAt.otherwise]);
       case OpKind.etcdTxn:
       case OpKind.compact:
       case OpKind.etcdGrant:
@@ -179,17 +203,19 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return result;
       }
       case OpKind.grant:
-        return this.#grant(op[1], op[2], false) ? 1 : 0;
+        return this.#grant(op[GrantAt.lease], op[GrantAt.ttlMs], false) ? 1 : 0;
       case OpKind.revoke:
-        return this.#revoke(op[1]) ? 1 : 0;
+        return this.#revoke(op[RevokeAt.lease]) ? 1 : 0;
       case OpKind.putFor:
-        return this.#grant(op[3], op[4], true) ? this.#put(op[1], op[2], op[3]) : [Refused.lease, 0, 0];
+        return this.#grant(op[PutForAt.lease], op[PutForAt.ttlMs], true)
+          ? this.#put(op[PutForAt.key], op[PutForAt.value], op[PutForAt.lease])
+          : [Refused.lease, 0, 0];
       case OpKind.increment: {
-        const { value = "0", lease = 0 } = this.items.get(op[1]) ?? {};
+        const { value = "0", lease = 0 } = this.items.get(op[IncrementAt.key]) ?? {};
         if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, 0, 0];
-        const sum = BigInt(value) + BigInt(op[2]);
+        const sum = BigInt(value) + BigInt(op[IncrementAt.by]);
         if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, 0, 0];
-        this.#put(op[1], String(sum), lease);
+        this.#put(op[IncrementAt.key], String(sum), lease);
         return Number(sum);
       }
       default:
@@ -200,16 +226,18 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   #applyEtcd(op: EtcdOp): number | EtcdTxnResult | Failed {
     switch (op[0]) {
       case OpKind.etcdTxn:
-        return this.#transactEtcd([op[1], op[2], op[3]]);
+        return this.#transactEtcd([op[EtcdTxnAt.compares], op[EtcdTxnAt.success], op[EtcdTxnAt.failure]]);
       case OpKind.compact:
-        if (op[1] <= this.compacted) return { failure: Failure.compacted };
-        if (op[1] > this.revision) return { failure: Failure.futureRevision };
-        this.compacted = op[1];
+        if (op[CompactAt.revision] <= this.compacted) return { failure: Failure.compacted };
+        if (op[CompactAt.revision] > this.revision) return { failure: Failure.futureRevision };
+        this.compacted = op[CompactAt.revision];
         return this.revision;
       case OpKind.etcdGrant:
-        return this.#grant(op[1], op[2], false) ? this.revision : { failure: Failure.leaseExists };
+        return this.#grant(op[EtcdGrantAt.lease], op[EtcdGrantAt.ttlMs], false)
+          ? this.revision
+          : { failure: Failure.leaseExists };
       case OpKind.etcdRevoke:
-        return this.#revoke(op[1]) ? this.#draftRevision : { failure: Failure.leaseNotFound };
+        return this.#revoke(op[EtcdRevokeAt.lease]) ? this.#draftRevision : { failure: Failure.leaseNotFound };
     }
   }
 
@@ -246,18 +274,20 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   #write(op: SimpleOp): number | Refusal {
-    const item = this.items.get(op[1]);
+    const item = this.items.get(op[OpAt.key]);
     switch (op[0]) {
       case OpKind.put:
-        return this.#putLeased(op[1], op[2], op[3], op[4]);
+        return this.#putLeased(op[PutAt.key], op[PutAt.value], op[PutAt.lease], op[PutAt.ttlMs]);
       case OpKind.append:
-        if (item === undefined) return this.#put(op[1], op[2]);
+        if (item === undefined) return this.#put(op[AppendAt.key], op[AppendAt.text]);
         if (typeof item.value !== "string") return [Refused.notText, 0, 0];
-        return this.#put(op[1], item.value + op[2], item.lease);
+        return this.#put(op[AppendAt.key], item.value + op[AppendAt.text], item.lease);
       case OpKind.putIf:
-        return (item?.version ?? 0) === op[3] ? this.#putLeased(op[1], op[2], op[4], op[5]) : 0 - (item?.version ?? 0);
+        return (item?.version ?? 0) === op[PutIfAt.version]
+          ? this.#putLeased(op[PutIfAt.key], op[PutIfAt.value], op[PutIfAt.lease], op[PutIfAt.ttlMs])
+          : 0 - (item?.version ?? 0);
       case OpKind.delete:
-        if (item !== undefined) this.#set(op[1], null);
+        if (item !== undefined) this.#set(op[DeleteAt.key], null);
         return item?.version ?? 0;
       case OpKind.deleteRange: {
         const [, prefix, from, to] = op;
@@ -309,7 +339,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     );
     const results: (number | KeyValue | null)[] = [];
     for (const op of isTrue ? then : otherwise) {
-      const result = op[0] === OpKind.get ? rowOf(this.items.get(op[1])) : this.#write(op);
+      const result = op[0] === OpKind.get ? rowOf(this.items.get(op[GetAt.key])) : this.#write(op);
       if (Array.isArray(result) && result.length === 3) {
         this.#takeBack(copy);
         return result;

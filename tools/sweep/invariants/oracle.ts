@@ -1,4 +1,4 @@
-import { decodeMembers, entryOf, EntryType, type Entry, type MemberList } from "../../../consensus/index.js";
+import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { bits, equalBytes } from "../hash.js";
 import type { DurableState } from "./durable.js";
@@ -261,7 +261,8 @@ export class Oracle extends LogOracle {
     this.#leaders.set(term, server);
     let votes = 0;
     for (const [slot, { head }] of this.disks.entries()) {
-      const isOwn = slot === this.members.slot(server) && head?.[0] === term && head[1] === server;
+      const isOwn =
+        slot === this.members.slot(server) && head?.[HeadAt.term] === term && head[HeadAt.votedFor] === server;
       if (isOwn || this.#votes.get(term * SLOTS + slot) === server) votes |= 1 << slot;
     }
     const members = this.#membersOf(server, state);
@@ -359,7 +360,7 @@ export class Oracle extends LogOracle {
       this.fail("oneVote", `server ${voter} votes for ${earlier} and for ${candidate} in term ${term}`);
     }
     const { head, term: durableTerm } = this.disk(voter);
-    if (durableTerm > term || (durableTerm === term && head?.[1] === candidate)) return;
+    if (durableTerm > term || (durableTerm === term && head?.[HeadAt.votedFor] === candidate)) return;
     this.fail(
       "saidDurable",
       `server ${voter} votes for ${candidate} in term ${term}; durable are term and vote ${String(head)}`,

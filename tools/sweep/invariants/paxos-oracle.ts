@@ -1,4 +1,4 @@
-import { decodeMembers, EntryType, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
+import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
 import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js";
 import { equalBytes } from "../hash.js";
@@ -70,7 +70,7 @@ export class PaxosOracle extends LogOracle {
     const snapshot = this.recover(server, stored, "promisesGrow");
     const { head, term } = this.disk(server);
     const first = (snapshot?.index ?? 0) + 1;
-    const chosen = Math.max(first - 1, (head?.[2] as number | undefined) ?? 0);
+    const chosen = Math.max(first - 1, (head?.[HeadAt.chosen] as number | undefined) ?? 0);
     this.#boots[server] = { number: boot, term, commitIndex: chosen, leads: 0 };
     this.#accepted[server]?.clear();
     this.#promise(server, term);

@@ -1,6 +1,14 @@
 import { decode } from "../../../runtime/index.js";
-import { EntryKind, Sessions, type Result, type Results } from "../../../service/internal.js";
-import { OpKind, type Int64, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/internal.js";
+import { EntryKind, PlainEntryAt, Sessions, type Result, type Results } from "../../../service/internal.js";
+import {
+  ExpireAt,
+  OpKind,
+  RevokeAt,
+  type Int64,
+  type LeaderOp,
+  type WriteOp,
+  type WriteResult,
+} from "../../../kvraft/internal.js";
 import { equalBytes } from "../hash.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
@@ -59,8 +67,8 @@ export class ReferenceModel extends FastClocks implements StoreModel {
   applied({ index, term, entry, answers, atMs, server }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
-    const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
-    const due = op?.[0] === OpKind.expire ? op[2] : op?.[0] === OpKind.revoke ? [op[1]] : [];
+    const op = entry[0] === EntryKind.plain ? (entry[PlainEntryAt.command] as WriteOp | LeaderOp) : undefined;
+    const due = op?.[0] === OpKind.expire ? op[ExpireAt.leases] : op?.[0] === OpKind.revoke ? [op[RevokeAt.lease]] : [];
     const ending = due.filter((lease) => this.store.leases.has(lease));
     const own = this.#sessions.apply(entry, { index, term });
     if (!isSame(own, answers)) {

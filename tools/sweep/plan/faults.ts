@@ -4,10 +4,12 @@ import { chance, pick, shuffled } from "./random.js";
 import { MOST_CLIENTS } from "./load.js";
 import {
   kinds,
+  LinkAt,
   links,
   MOST_MS,
   ms,
   range,
+  RangeAt,
   rate,
   server,
   serverOrAny,
@@ -118,7 +120,8 @@ const clientsOf = (sides: readonly number[], group: number): string =>
 
 /** "S0→S1" for one direction, "S0↔S1" for both. */
 export function arrows(cut: readonly Link[]): string {
-  const isCut = (from: number, to: number): boolean => cut.some((link) => link[0] === from && link[1] === to);
+  const isCut = (from: number, to: number): boolean =>
+    cut.some((link) => link[LinkAt.from] === from && link[LinkAt.to] === to);
   const once = cut.filter(([from, to]) => from < to || !isCut(to, from));
   return once.map(([from, to]) => `S${from}${isCut(to, from) ? "↔" : "→"}S${to}`).join(" ");
 }
@@ -401,7 +404,10 @@ export function generateFaults(random: Random, context: FaultContext): Fault[] {
     for (let i = 0; i < count; i++) {
       const generatedMs = stream.int(100, context.chaosMs - 100);
       const atMs = follows && i > 0 ? nextMs : generatedMs;
-      const generated = generateFault(kind, stream, context, { atMs, forMs: stream.int(forMs[0], forMs[1]) });
+      const generated = generateFault(kind, stream, context, {
+        atMs,
+        forMs: stream.int(forMs[RangeAt.min], forMs[RangeAt.max]),
+      });
       nextMs = atMs + generated.forMs;
       faults.push(generated);
     }

@@ -38,10 +38,11 @@ function pairOf<T>(item: Check<T>, what: string): Check<readonly [T, T]> {
 
 /** Both ends of a range, both included. */
 export type Range = readonly [min: number, max: number];
+export const RangeAt = { min: 0, max: 1 } as const;
 
 export const range: Check<Range> = (value, field) => {
   const found = pairOf(ms, "times")(value, field);
-  if (found[0] <= found[1]) return found;
+  if (found[RangeAt.min] <= found[RangeAt.max]) return found;
   throw mustBe(field, "a range with the lower bound first", value);
 };
 
@@ -56,6 +57,7 @@ export const serverOrAny: Check<number | null> = (value, field) => (value === nu
 
 /** One direction between two servers. */
 export type Link = readonly [from: number, to: number];
+export const LinkAt = { from: 0, to: 1 } as const;
 
 export const links: Check<readonly Link[]> = listOf(pairOf(server, "servers"), "links");
 

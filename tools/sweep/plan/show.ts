@@ -5,6 +5,7 @@ import { generateFault, PASSING_FAULTS, FAULTS, type Fault, type FaultKind, type
 import { generateClient, MIXES } from "./load.js";
 import type { EngineName, Plan } from "./plan.js";
 import { shuffled } from "./random.js";
+import { RangeAt } from "./shape.js";
 
 export interface ShowOptions {
   readonly seed: number;
@@ -102,7 +103,7 @@ function generateActs(random: Random, queues: readonly FaultKind[][], context: F
     const kind = queue.shift() as FaultKind;
     queue.push(kind);
     const forMs = Math.min(random.int(...FAULT_MS), context.chaosMs - atMs);
-    const isMomentary = FAULTS[kind].forMs[1] === 0;
+    const isMomentary = FAULTS[kind].forMs[RangeAt.max] === 0;
     const when = { atMs, forMs: isMomentary ? 0 : forMs };
     let fault = generateFault(kind, random, context, when);
     while (!hasEffect(fault)) fault = generateFault(kind, random, context, when);

@@ -6,7 +6,7 @@ import { generateClient, MARK, MIXES, withRevisedKinds, type ClientPlan, type Op
 import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
-import type { Range } from "../plan/shape.js";
+import { RangeAt, type Range } from "../plan/shape.js";
 import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
 import { groupName, MOVE_STEPS, type MoverFault, type MoverPlan, type ShardChange, type Strike } from "./plan.js";
 
@@ -160,7 +160,7 @@ function generateGroup(random: Random, setting: Setting, holdsShards: boolean): 
     // A move takes dozens of round trips in a row, so on the ordinary sweep's slowest networks none would end in time.
     network: {
       ...network,
-      delayMs: [network.delayMs[0], Math.min(network.delayMs[1], 10)],
+      delayMs: [network.delayMs[RangeAt.min], Math.min(network.delayMs[RangeAt.max], 10)],
       slow: Math.min(network.slow, 0.05),
     },
   };

@@ -5,10 +5,19 @@
 
 import { decode } from "../../../runtime/index.js";
 import type { KvStore, WriteResult } from "../../../kvraft/internal.js";
-import { batchesIn, EntryKind, type ApplyContext, type Entry, type Results } from "../../../service/internal.js";
 import {
+  BatchAt,
+  batchesIn,
+  EntryKind,
+  type ApplyContext,
+  type Entry,
+  type Results,
+} from "../../../service/internal.js";
+import {
+  InstallAt,
   MAP_SHARD,
   Outcome,
+  RoutedAt,
   ShardKind,
   type GroupStore,
   type ShardCommand,
@@ -72,8 +81,16 @@ export class ShardOracle {
   onCommand(group: number, store: GroupStore, op: ShardCommand, context: ApplyContext, result: unknown): void {
     if (context.index <= this.#ledger(group).lastApplied) return;
     this.#executed.add(op);
-    if (op[0] === ShardKind.routed && op[1] !== MAP_SHARD) this.#onWrite(group, store, op, context, result);
-    if (op[0] === ShardKind.install) this.#onPart(group, op[2], op[3], op[6] + op[7].length, result);
+    if (op[0] === ShardKind.routed && op[RoutedAt.shard] !== MAP_SHARD)
+      this.#onWrite(group, store, op, context, result);
+    if (op[0] === ShardKind.install)
+      this.#onPart(
+        group,
+        op[InstallAt.shard],
+        op[InstallAt.epoch],
+        op[InstallAt.offset] + op[InstallAt.bytes].length,
+        result,
+      );
     this.#followSlots(group, store);
   }
 
@@ -242,10 +259,10 @@ export class ShardOracle {
   #markRetries({ copies }: Ledger, entry: Entry<unknown>, results: Results): void {
     for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {
       const own = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;
-      for (const [i, op] of batch[4].entries()) {
-        if (op?.[0] !== ShardKind.routed || op[1] === MAP_SHARD || this.#executed.has(op)) continue;
-        const [copy, result = null] = [copies.get(op[1]), own?.[i]];
-        if (result === null || (copy?.state === "serving" && copy.epoch === op[2])) continue;
+      for (const [i, op] of batch[BatchAt.slots].entries()) {
+        if (op?.[0] !== ShardKind.routed || op[RoutedAt.shard] === MAP_SHARD || this.#executed.has(op)) continue;
+        const [copy, result = null] = [copies.get(op[RoutedAt.shard]), own?.[i]];
+        if (result === null || (copy?.state === "serving" && copy.epoch === op[RoutedAt.epoch])) continue;
         if (!(result instanceof Uint8Array) || decode(result) !== Outcome.moved) this.#context.mark("retryAfterFreeze");
       }
     }

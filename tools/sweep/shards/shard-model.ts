@@ -1,7 +1,7 @@
 // The reference model of one shard. It never moves: whichever group commits a write, the write is applied here. So after a move the
 // new owner must hold exactly this model's state. The model checks the invariants on writes, revisions and leases.
 
-import { OpKind, Refused } from "../../../kvraft/internal.js";
+import { CheckpointAt, ExpireAt, OpKind, Refused, TransactionAt } from "../../../kvraft/internal.js";
 import type { Int64, KvStore, LeaderOp, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import type { ApplyContext } from "../../../service/internal.js";
 import type { Invariant } from "../invariant-list.js";
@@ -53,7 +53,7 @@ export class ShardModel implements StoreModel {
     if (Array.isArray(result) && result.length === 3 && LIMITS.includes(result[0]))
       return this.#context.mark("groupFull");
     const before = store.revision;
-    const due = op[0] === OpKind.expire ? op[2].filter((lease) => store.leases.has(lease)) : [];
+    const due = op[0] === OpKind.expire ? op[ExpireAt.leases].filter((lease) => store.leases.has(lease)) : [];
     const expected = store.apply(op as WriteOp, context);
     const revision = store.revision > before ? store.revisions.at(-1) : undefined;
     if (revision !== undefined) this.#checkOnce(group, op);
@@ -103,7 +103,7 @@ export class ShardModel implements StoreModel {
 
   /** Checks a write that has taken effect. Each planned write has a value of its own. */
   #checkOnce(group: string, op: WriteOp | LeaderOp): void {
-    const steps = op[0] === OpKind.transaction ? op[2] : [op];
+    const steps = op[0] === OpKind.transaction ? op[TransactionAt.then] : [op];
     for (const [, key, value] of steps as readonly (readonly unknown[])[]) {
       const written = typeof value === "string" ? this.#context.values.writerOf(value) : undefined;
       if (written === undefined) continue;
@@ -133,10 +133,10 @@ export class ShardModel implements StoreModel {
       this.#leases.set(id, { sinceMs: this.#context.now(), ttlMs });
       if (op[0] === OpKind.grant) this.#renewed.add(id);
     }
-    if (op[0] !== OpKind.checkpoint || op[1] < this.#leaseTerm) return;
-    if (op[1] > this.#leaseTerm) this.#renewed.clear();
-    this.#leaseTerm = op[1];
-    for (const id of op[3]) this.#renewed.add(id);
+    if (op[0] !== OpKind.checkpoint || op[CheckpointAt.term] < this.#leaseTerm) return;
+    if (op[CheckpointAt.term] > this.#leaseTerm) this.#renewed.clear();
+    this.#leaseTerm = op[CheckpointAt.term];
+    for (const id of op[CheckpointAt.renewed]) this.#renewed.add(id);
   }
 
   #checkExpiry(group: string, id: Int64): void {

@@ -3,8 +3,8 @@
 // Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after healing,
 // when the time for which each leader serves is known.
 
-import { OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
-import { EntryKind } from "../../../service/internal.js";
+import { ExpireAt, OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
+import { EntryKind, PlainEntryAt } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
@@ -119,8 +119,8 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
       }
     }
     this.#lastRevision = revision;
-    const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
-    if (op?.[0] === OpKind.expire) this.#checkBatch(index, op[1], op[2] as number[]);
+    const op = entry[0] === EntryKind.plain ? (entry[PlainEntryAt.command] as WriteOp | LeaderOp) : undefined;
+    if (op?.[0] === OpKind.expire) this.#checkBatch(index, op[ExpireAt.term], op[ExpireAt.leases] as number[]);
   }
 
   #checkBatch(index: number, termNumber: number, ids: readonly number[]): void {

@@ -3,7 +3,7 @@ import type { KvraftError } from "../../../runtime/index.js";
 import { EntryKind } from "../../../service/internal.js";
 import { Clerks, SessionExpiredError, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
 import type { Clerk, Transaction } from "../../../kvraft/internal.js";
-import { HistoryRecorder, MachineClock, type Host } from "../../../sim/internal.js";
+import { HistoryRecorder, HistoryStepAt, MachineClock, type Host } from "../../../sim/internal.js";
 import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../../../sim/internal.js";
 import { HISTORY_NAMES, type ClientPlan, type Operation } from "../plan/load.js";
 import { ETCD_KEYS, hasCoordination } from "../plan/scale.js";
@@ -299,7 +299,7 @@ class Client {
     open.steps = [];
     const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];
     const reads = [await read(key), ...(to === key ? [] : [await read(to)])];
-    const isMove = to !== key && reads[0]?.[2] !== null;
+    const isMove = to !== key && reads[0]?.[HistoryStepAt.value] !== null;
     tx.put(to, valueOf(open.operation));
     if (isMove) tx.delete(key);
     open.steps = [...reads, ["w", to, value], ...(isMove ? [["w", key, null] as const] : [])];

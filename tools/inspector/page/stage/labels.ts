@@ -26,7 +26,10 @@ const SHARD_CALLS: readonly (readonly [pattern: RegExp, label: string])[] = [
   [/^(transaction on|delete) map\//, "map"],
 ];
 
-const shardLabel = (text: string): string | undefined => SHARD_CALLS.find(([pattern]) => pattern.test(text))?.[1];
+function shardLabel(text: string): string | undefined {
+  const [, label] = SHARD_CALLS.find(([pattern]) => pattern.test(text)) ?? [];
+  return label;
+}
 
 /** Returns a short label for a log entry, such as "x=4". `isOwn` marks an internal entry, which clients cannot see. */
 export function entryLabel(text: string): { readonly label: string; readonly isOwn: boolean } {
@@ -36,9 +39,9 @@ export function entryLabel(text: string): { readonly label: string; readonly isO
   if (kind === "delete") return { label: `−${key}`, isOwn: false };
   if (kind !== undefined) return { label: `${key}${kind === "put" ? "=" : "+"}${value}`, isOwn: false };
   // A member list shows the number of its voters: "3v".
-  const voters = /^voters ([S\d ]+)/.exec(text)?.[1];
+  const [, voters] = /^voters ([S\d ]+)/.exec(text) ?? [];
   if (voters !== undefined) return { label: `${voters.split(" ").length}v`, isOwn: false };
-  const label = OWN_ENTRIES.find(([begin]) => text.startsWith(begin))?.[1] ?? "no-op";
+  const [, label = "no-op"] = OWN_ENTRIES.find(([begin]) => text.startsWith(begin)) ?? [];
   return { label, isOwn: true };
 }
 
@@ -59,7 +62,7 @@ export function messageLabel(run: Run, message: Message): string {
   if (!isReply) {
     const text = run.text((fieldOf(message, "operations") as number | undefined) ?? -1);
     if (kind === "EndSession") return "leave";
-    const asked = shardLabel(text) === undefined ? /^read (\S+?);?(?= |$)/.exec(text)?.[1] : undefined;
+    const asked = shardLabel(text) === undefined ? /^read (?<key>\S+?);?(?= |$)/.exec(text)?.groups?.key : undefined;
     return asked === undefined ? (text === "" ? "join" : entryLabel(text).label) : `${asked}?`;
   }
   const status = Number(fieldOf(message, "status") ?? 0);
@@ -69,7 +72,7 @@ export function messageLabel(run: Run, message: Message): string {
   if (results.endsWith("of the shard")) return "shard";
   const asked = messageLabel(run, run.messages[message.request] as Message);
   if (asked === "map?" || asked === "status?") return asked.slice(0, -1);
-  const found = /^"(.*)" version/.exec(results)?.[1];
+  const [, found] = /^"(.*)" version/.exec(results) ?? [];
   return kind.startsWith("Ask") && found !== undefined ? found : "done";
 }
 

@@ -1,3 +1,4 @@
+import { LinkAt } from "../../../index.js";
 import type { Action, Link } from "../../../sweep/index.js";
 import { byId, el, fill } from "../dom.js";
 import type { Message } from "../run.js";
@@ -69,8 +70,10 @@ function contentOf(target: Target, moment: Moment): [title: string, choices: rea
   switch (target.type) {
     case "server":
       return [`S${target.server}`, serverChoices(target.server, moment)];
-    case "link":
-      return [`S${target.link[0]} and S${target.link[1]}`, linkChoices(target.link, moment)];
+    case "link": {
+      const [from, to] = target.link;
+      return [`S${from} and S${to}`, linkChoices(target.link, moment)];
+    }
     case "message": {
       const { run } = moment.take.loaded;
       const { message } = target;
@@ -127,7 +130,7 @@ function linkChoices([a, b]: readonly [number, number], { ms, take: { watch } }:
     ...(works.every(Boolean) ? [] : [{ text: "Heal", actions: [{ type: "heal", links: ways }] as const }]),
     ...ways
       .filter((_, i) => works[i])
-      .map((way) => ({ text: `Cut from S${way[0]} to S${way[1]}`, actions: cut([way]) })),
+      .map((way) => ({ text: `Cut from S${way[LinkAt.from]} to S${way[LinkAt.to]}`, actions: cut([way]) })),
   ];
 }
 

@@ -100,7 +100,7 @@ class Narrator {
       case EventKind.return:
         return this.#operation(event);
       case EventKind.faultBegin:
-        return this.#fault(run.text((data as number[])[1] as number), true);
+        return this.#fault(run.subjectOf(event), true);
       case EventKind.faultEnd:
         return this.#fault(run.text(data as number), false);
       case EventKind.note: {
@@ -116,7 +116,7 @@ class Narrator {
   }
 
   #fault(text: string, begins: boolean): string | null {
-    const sides = /^partition (.*)/.exec(text)?.[1]?.replaceAll(" | ", " and ");
+    const sides = /^partition (?<sides>.*)/.exec(text)?.groups?.sides?.replaceAll(" | ", " and ");
     // A crash and its restart are narrated by their own events.
     if (text.startsWith("crash")) return null;
     if (sides === undefined) return plainFault(text, begins);
@@ -234,7 +234,7 @@ function membersSentence(
 
 /** Describes a fault other than a crash or a partition. */
 function plainFault(text: string, begins: boolean): string | null {
-  const cut = /^cut (.*)/.exec(text)?.[1];
+  const [, cut] = /^cut (.*)/.exec(text) ?? [];
   if (cut !== undefined) {
     const links = cut.split(" ").map((link) => link.replace("→", " to "));
     return begins

@@ -2,7 +2,7 @@
 // comparisons go both ways, and most calls succeed although every kind of failure occurs.
 
 import type { Random } from "../../../../runtime/index.js";
-import { CompareTarget, OpKind, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";
+import { branchesOf, CompareTarget, OpKind, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";
 import type { Branches, ByteString, EtcdCompare, EtcdOp, EtcdStep, Int64 } from "../../../../kvraft/internal.js";
 import type { PutStep, RangeStep, Value } from "../../../../kvraft/internal.js";
 import { isInRange } from "../../invariants/model-etcd.js";
@@ -144,7 +144,5 @@ export class Draw {
 
 /** Lists the steps of both branches of a transaction, and of all that are nested in it. */
 export function stepsOf([, success, failure]: Branches): EtcdStep[] {
-  return [...success, ...failure].flatMap((step) =>
-    step[0] === StepKind.txn ? stepsOf([step[1], step[2], step[3]]) : [step],
-  );
+  return [...success, ...failure].flatMap((step) => (step[0] === StepKind.txn ? stepsOf(branchesOf(step)) : [step]));
 }

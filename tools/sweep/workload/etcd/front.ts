@@ -5,8 +5,12 @@ import { Replica } from "../../../../etcd/replica.js";
 import type { Call, KvService, LeaseService, WatchService } from "../../../../etcd/rpc.js";
 import { watchService } from "../../../../etcd/watch/index.js";
 import {
-  VERSION_GATE,
+  branchesOf,
+  CompactAt,
+  EtcdGrantAt,
+  EtcdRevokeAt,
   OpKind,
+  VERSION_GATE,
   type EtcdOp,
   type EtcdTxnResult,
   type KVServer,
@@ -71,12 +75,12 @@ export class Front {
 
   /** Sends a command as the request that the services turn into it. */
   async serve(op: EtcdOp): Promise<number | EtcdTxnResult> {
-    if (op[0] === OpKind.etcdTxn) return resultOf(await this.kv.txn(requestOf([op[1], op[2], op[3]]), CALL));
+    if (op[0] === OpKind.etcdTxn) return resultOf(await this.kv.txn(requestOf(branchesOf(op)), CALL));
     const { header } = await (op[0] === OpKind.compact
-      ? this.kv.compact({ revision: op[1], physical: false }, CALL)
+      ? this.kv.compact({ revision: op[CompactAt.revision], physical: false }, CALL)
       : op[0] === OpKind.etcdGrant
-        ? this.#leases.leaseGrant({ id: op[1], ttl: op[2] / 1000 }, CALL)
-        : this.#leases.leaseRevoke({ id: op[1] }, CALL));
+        ? this.#leases.leaseGrant({ id: op[EtcdGrantAt.lease], ttl: op[EtcdGrantAt.ttlMs] / 1000 }, CALL)
+        : this.#leases.leaseRevoke({ id: op[EtcdRevokeAt.lease] }, CALL));
     return header.revision ?? 0;
   }
 

@@ -1,7 +1,18 @@
 // Compares the replies of etcd calls with the reference model.
 
 import { errorOfFailure, EtcdError } from "../../../../etcd/errors.js";
-import { Failure, isFailed, OpKind, StepKind } from "../../../../kvraft/internal.js";
+import {
+  branchesOf,
+  DeleteStepAt,
+  EtcdTxnAt,
+  Failure,
+  isFailed,
+  OpKind,
+  PutStepAt,
+  RangeResultAt,
+  RangeStepAt,
+  StepKind,
+} from "../../../../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, Failed, StepResult } from "../../../../kvraft/internal.js";
 import { isInRange, readRange, runTxn } from "../../invariants/model-etcd.js";
 import type { ModelStore } from "../../invariants/model-store.js";
@@ -45,16 +56,18 @@ export class Judge {
   isServable(op: EtcdOp): boolean {
     if (op[0] !== OpKind.etcdTxn) return true;
     const oldest = this.#keepsAll ? this.#store.rememberedFrom : Infinity;
-    return [op[2], op[3]].every((branch) => {
+    return [op[EtcdTxnAt.success], op[EtcdTxnAt.failure]].every((branch) => {
       const steps = stepsOf([[], branch, []]);
       const writers = (key: string): number =>
         steps.filter((step) =>
-          step[0] === StepKind.put ? step[1] === key : step[0] === StepKind.delete && isInRange(key, step[1], step[2]),
+          step[0] === StepKind.put
+            ? step[PutStepAt.key] === key
+            : step[0] === StepKind.delete && isInRange(key, step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]),
         ).length;
       return steps.every((step) =>
         step[0] === StepKind.put
-          ? writers(step[1]) === 1
-          : step[0] !== StepKind.range || (step[4] || Infinity) >= oldest,
+          ? writers(step[PutStepAt.key]) === 1
+          : step[0] !== StepKind.range || (step[RangeStepAt.revision] || Infinity) >= oldest,
       );
     });
   }
@@ -68,7 +81,7 @@ export class Judge {
       const expected = candidates.map((one) => {
         const { result } = one!;
         const isTxn = op[0] === OpKind.etcdTxn && typeof result !== "number" && !isFailed(result);
-        return show(isServed && isTxn ? this.#asServed([op[1], op[2], op[3]], result) : result);
+        return show(isServed && isTxn ? this.#asServed(branchesOf(op), result) : result);
       });
       const at = expected.indexOf(show(reply));
       if (at >= 0) this.#applied[this.#applied.indexOf(candidates[at]!)] = null;
@@ -84,7 +97,9 @@ export class Judge {
     const store = this.#store;
     const fail = (why: string): void => this.#all.fail("etcdReads", `${showData(txn)} returns ${show(reply)}, ${why}`);
     if (reply instanceof EtcdError) {
-      const revisions = stepsOf(txn).flatMap((step) => (step[0] === StepKind.range && step[4] > 0 ? [step[4]] : []));
+      const revisions = stepsOf(txn).flatMap((step) =>
+        step[0] === StepKind.range && step[RangeStepAt.revision] > 0 ? [step[RangeStepAt.revision]] : [],
+      );
       const isCompacted = show(reply) === show({ failure: Failure.compacted });
       const isFuture = show(reply) === show({ failure: Failure.futureRevision });
       if (isCompacted) this.#all.mark("etcdReadCompacted");
@@ -107,11 +122,11 @@ export class Judge {
     const served = (succeeded ? success : failure).map((step, i): StepResult => {
       const result = results[i] as StepResult;
       if (step[0] === StepKind.txn) {
-        const [, ...rest] = this.#asServed([step[1], step[2], step[3]], result as EtcdTxnResult);
+        const [, ...rest] = this.#asServed(branchesOf(step), result as EtcdTxnResult);
         return [0, ...rest];
       }
-      const isOld = step[0] === StepKind.range && result[1] === null;
-      return isOld ? [result[0], ...readRange(this.#store.rowsAt(step[4]), step)] : result;
+      const isOld = step[0] === StepKind.range && result[RangeResultAt.rows] === null;
+      return isOld ? [result[0], ...readRange(this.#store.rowsAt(step[RangeStepAt.revision]), step)] : result;
     });
     return [revision, succeeded, served];
   }

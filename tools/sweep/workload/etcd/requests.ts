@@ -1,7 +1,7 @@
 // Converts the store's commands to the requests of etcd's services, and their responses back to the store's results.
 
 import type * as M from "../../../../etcd/messages.js";
-import { CompareTarget, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";
+import { branchesOf, CompareTarget, DeleteStepAt, PutFlag, RangeFlag, StepKind } from "../../../../kvraft/internal.js";
 import type {
   Branches,
   EtcdCompare,
@@ -33,9 +33,17 @@ function compareOf([key, rangeEnd, target, result, operand]: EtcdCompare): M.Com
 function fieldOf(step: EtcdStep, serializable: boolean): Partial<M.RequestOp> {
   switch (step[0]) {
     case StepKind.txn:
-      return { requestTxn: requestOf([step[1], step[2], step[3]], serializable) };
+      return {
+        requestTxn: requestOf(branchesOf(step), serializable),
+      };
     case StepKind.delete:
-      return { requestDeleteRange: { key: step[1], rangeEnd: step[2], prevKv: step[3] } };
+      return {
+        requestDeleteRange: {
+          key: step[DeleteStepAt.key],
+          rangeEnd: step[DeleteStepAt.rangeEnd],
+          prevKv: step[DeleteStepAt.prevKv],
+        },
+      };
     case StepKind.put: {
       const [, key, value, lease, flags] = step;
       const has = (name: keyof typeof PutFlag): boolean => (flags & PutFlag[name]) !== 0;
