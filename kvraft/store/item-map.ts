@@ -85,7 +85,9 @@ export class VisibleItems {
 
   /** Exponential search: returns a key from `start` on in the next block that has a visible item, or null if none has. */
   #skipHiddenBlocks(start: string): string | null {
-    for (let [from, blocks] = [start, 1]; ;) {
+    let from = start;
+    let blocks = 1;
+    for (;;) {
       const to = this.all.boundAfter(from, blocks);
       if (this.countIn(from, to) > 0) {
         if (blocks === 1) return from;

@@ -268,7 +268,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   async #restoreInSlices(chunks: SnapshotChunks, restored: RestoredState): Promise<void> {
     // The heap may not hold two full stores. Nothing is read or written until the restore has ended.
     const { listener } = this.leases;
-    [this.#keys, this.#history] = [new Keyspace(), new History()];
+    this.#keys = new Keyspace();
+    this.#history = new History();
     this.#writer = this.#writerAt(this.#revision);
     this.leases.listener = listener;
     for await (const chunk of chunks) restored.add(chunk);

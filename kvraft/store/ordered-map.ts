@@ -233,7 +233,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     const count = this.countIn(from, to);
     const [first, start] = this.locate(from);
     const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
-    const [head, tail] = [this.blocks[first], this.blocks[last]] as [Block<T>, Block<T>];
+    const head = this.blocks[first] as Block<T>;
+    const tail = this.blocks[last] as Block<T>;
     const block = (bound: string, items: T[]): Block<T> => newBlock(this.#owner, bound, items);
     const removed = this.blocks.slice(first, last + 1);
     removed[last - first] = block(tail.first, tail.items.slice(0, end));

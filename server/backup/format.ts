@@ -121,7 +121,8 @@ export async function* readParts(source: BackupBytes): AsyncGenerator<BackupPart
   try {
     checkPreamble(await input.take(PREAMBLE_BYTES));
     const order = new Order();
-    for (let [number, crc] = [0, 0]; ; number++) {
+    let crc = 0;
+    for (let number = 0; ; number++) {
       const { offset } = input;
       const damaged = (why: string): Error => damage(`part ${number} at byte ${offset} ${why}`);
       const head = await input.takeAll(HEAD_BYTES);

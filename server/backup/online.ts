@@ -221,7 +221,8 @@ class Download {
     let busy: KvraftError | null = null;
     for (let oldRounds = 0; clock.now() < deadline; await this.#backOff()) {
       const untried = new Set(this.#route.ids());
-      let [old, hasNew]: [number | null, boolean] = [null, false];
+      let old: number | null = null;
+      let hasNew = false;
       while (untried.size > 0 && clock.now() < deadline) {
         const id: number = leader !== null && untried.has(leader) ? leader : ([...untried][0] as number);
         untried.delete(id);

@@ -27,7 +27,8 @@ export function clientFlagsOf(
   if (tls !== undefined)
     for (const part of ["ca", "cert", "key"] as const) files.set(`--tls-${part}-file`, tls[`${part}File`]);
   const describe = (isLocal: boolean): ClientFlags => {
-    const [flags, missing]: [string[], string[]] = [[...named], []];
+    const flags = [...named];
+    const missing: string[] = [];
     for (const [flag, path] of files) {
       if (isLocal && path !== undefined) flags.push(`${flag} ${quoted(resolve(path), platform)}`);
       else missing.push(flag === "--secret-file" ? "KVRAFT_SECRET" : variableOf(flag));

@@ -68,7 +68,8 @@ export class SavedStore {
         this.members.set(name, group);
     }
     for (const { shard, owner, epoch } of state.placements) {
-      let [newest, needed]: [Copy | undefined, number] = [undefined, owner === null ? 0 : epoch];
+      let newest: Copy | undefined;
+      let needed = owner === null ? 0 : epoch;
       for (const [name, { slots }] of this.members) {
         const slot = slots.get(shard);
         // A group drops a shard only after the next epoch has been published.

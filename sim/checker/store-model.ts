@@ -207,12 +207,14 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
     case "deleterange":
       return output === answer ? undefined : { key: undefined };
     case "read": {
-      const [told, held] = [output, answer] as ({ value: string; version: number } | null)[];
+      const told = output as { value: string; version: number } | null;
+      const held = answer as typeof told;
       if (told?.value !== held?.value) return { key };
       return told?.version === held?.version ? undefined : { key, isVersion: true };
     }
     case "putif": {
-      const [told, held] = [output, answer] as { ok: boolean; version: number }[];
+      const told = output as { ok: boolean; version: number } | undefined;
+      const held = answer as typeof told;
       return told?.ok === held?.ok && told?.version === held?.version ? undefined : { key, isVersion: true };
     }
     case "list":

@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 import { cycleProblems, entriesOf, layerProblems, reachProblems, specifierProblems } from "./tidy/layout.js";
+import { packingProblems, positionProblems } from "./tidy/plainness.js";
 import { lengthProblems, purityProblems, skippedTestProblems } from "./tidy/purity.js";
 import { parseTree, readFiles } from "./tidy/tree.js";
 
@@ -28,6 +29,8 @@ describe("tidy", () => {
   test("no wall clock or global randomness in the deterministic modules", () =>
     expect(purityProblems(tree)).toEqual([]));
   test("no test is skipped, focused or expected to fail", () => expect(skippedTestProblems(tree)).toEqual([]));
+  test("no bare tuple position in the product", () => expect(positionProblems(tree)).toEqual([]));
+  test("no packed declaration or spread in the product", () => expect(packingProblems(tree)).toEqual([]));
   test("no file over 450 lines", () => expect(lengthProblems(tree)).toEqual([]));
 });
 
@@ -207,6 +210,31 @@ describe("tidy rules", () => {
     expect(
       skippedTestProblems(parseTree({ "test/a.test.ts": 'test("a", f); list.skip(3); test.each([1])("b", f);' })),
     ).toEqual([]);
+  });
+
+  test.each(["step[4];", "row?.[1];", "f()[2] = x;", "step.with(7, x);"])("a bare position is found: %s", (text) => {
+    expect(positionProblems(parseTree({ "kvraft/a.ts": text }))).toHaveLength(1);
+    expect(positionProblems(parseTree({ "test/a.test.ts": text }))).toEqual([]);
+  });
+
+  test("a kind, a named position and an element of a list are fine", () => {
+    const text = "op[0]; op[PutAt.key]; op.with(PutAt.key, k); list.at(1); list[i + 1]; const [, key] = op;";
+    expect(positionProblems(parseTree({ "kvraft/a.ts": text }))).toEqual([]);
+  });
+
+  test.each([
+    "const [a, b] = [x, y];",
+    "const [a, b] = [x, y] as const;",
+    "for (let [a, b] = [0, 1]; ; ) f();",
+    "[this.a, this.b] = [x, y];",
+    "f({ a, ...{ b, c } });",
+  ])("packed code is found: %s", (text) => {
+    expect(packingProblems(parseTree({ "kvraft/a.ts": text }))).toHaveLength(1);
+  });
+
+  test("a swap, a real destructuring and a conditional spread are fine", () => {
+    const text = "[a, b] = [b, a]; const [c] = [...set]; const [d, e] = [x, y].map(f); f({ ...(a && { a }) });";
+    expect(packingProblems(parseTree({ "kvraft/a.ts": text }))).toEqual([]);
   });
 
   test("long files are found", () => {

@@ -67,7 +67,8 @@ export class UntouchedKeys implements Keys {
   }
 
   *#untouchedIn(from: ByteString, to: ByteString): Generator<Range> {
-    for (let [start, at] = [from, this.#firstEndingAfter(from)]; start < to; at++) {
+    let start = from;
+    for (let at = this.#firstEndingAfter(from); start < to; at++) {
       const range = this.#touched[at];
       if (range === undefined || range[RangeAt.from] >= to) return yield [start, to];
       if (start < range[RangeAt.from]) yield [start, range[RangeAt.from]];

@@ -26,7 +26,8 @@ const STEPS = ["put", "append", "delete", "delete-range", "get"];
  */
 export function parseTransaction(lines: readonly string[]): Parsed {
   const comparisons: Comparison[] = [];
-  const [steps, otherwise]: [TxnOp[], TxnOp[]] = [[], []];
+  const steps: TxnOp[] = [];
+  const otherwise: TxnOp[] = [];
   let section = "then";
   for (const line of lines) {
     if (line.trimStart().startsWith("#")) continue;

@@ -91,7 +91,8 @@ async function meet(lab: Lab, directed: DirectedCluster, candidate: number, vote
 export async function staleVotes(lab: Lab): Promise<void> {
   const directed = new DirectedCluster(lab);
   const { cluster, interceptor } = directed;
-  const [candidate, ...voters] = [0, 1, 2] as const;
+  const candidate = 0;
+  const voters = [1, 2] as const;
   const asked = new Set<number>();
   interceptor.pause(...voters);
   interceptor.route = (from, to) => {

@@ -261,7 +261,8 @@ export class ShardOracle {
       const own = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;
       for (const [i, op] of batch[BatchAt.slots].entries()) {
         if (op?.[0] !== ShardKind.routed || op[RoutedAt.shard] === MAP_SHARD || this.#executed.has(op)) continue;
-        const [copy, result = null] = [copies.get(op[RoutedAt.shard]), own?.[i]];
+        const copy = copies.get(op[RoutedAt.shard]);
+        const result = own?.[i] ?? null;
         if (result === null || (copy?.state === "serving" && copy.epoch === op[RoutedAt.epoch])) continue;
         if (!(result instanceof Uint8Array) || decode(result) !== Outcome.moved) this.#context.mark("retryAfterFreeze");
       }
@@ -272,7 +273,8 @@ export class ShardOracle {
     for (const [shard, { epoch, state, store }] of slots) {
       if (state !== "frozen") continue;
       const key = `${shard} ${epoch}`;
-      const [bytes = 0, first = bytes] = [store?.historyBytes, histories.get(key)];
+      const bytes = store?.historyBytes ?? 0;
+      const first = histories.get(key) ?? bytes;
       if (first >= 0 && first !== bytes) this.#context.mark("historyDiffered");
       // A negative number keeps the same difference from being counted again.
       histories.set(key, first === bytes ? first : -1);

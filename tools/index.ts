@@ -1,0 +1,1 @@
+export { LinkAt } from "./sweep/plan/shape.js";
