@@ -38,8 +38,8 @@ export function isWriteOp(op: unknown): boolean {
         op.length === 4 &&
         isListOf(op[TransactionAt.conditions], isCondition) &&
         (op[TransactionAt.conditions] as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES &&
-        isListOf(op[TransactionAt.then], isTransactionOp) &&
-        isListOf(op[TransactionAt.otherwise], isTransactionOp)
+        isListOf(op[TransactionAt.thenOps], isTransactionOp) &&
+        isListOf(op[TransactionAt.otherwiseOps], isTransactionOp)
       );
     case OpKind.grant:
       return op.length === 3 && isPositive(op[GrantAt.lease]) && isTtl(op[GrantAt.ttlMs]);

@@ -113,7 +113,7 @@ export type WriteOp =
 /** Every write but a transaction and a lease operation begins with its key, or with the prefix of its keys. */
 export const OpAt = { key: 1 } as const;
 export const RevokeAt = { lease: 1 } as const;
-export const TransactionAt = { conditions: 1, then: 2, otherwise: 3 } as const;
+export const TransactionAt = { conditions: 1, thenOps: 2, otherwiseOps: 3 } as const;
 export const GrantAt = { lease: 1, ttlMs: 2, owner: 3 } as const;
 export const IncrementAt = { key: 1, by: 2 } as const;
 export const PutForAt = { key: 1, value: 2, lease: 3, ttlMs: 4, queue: 5 } as const;
@@ -285,8 +285,8 @@ export function minClusterVersion(op: WriteOp | LeaderOp): number {
   if (op[0] >= OpKind.increment || hasNewLeaseForm(op)) return 2;
   if (op[0] === OpKind.transaction)
     return op[TransactionAt.conditions].some(isRange) ||
-      op[TransactionAt.then].some(hasNewLeaseForm) ||
-      op[TransactionAt.otherwise].some(hasNewLeaseForm)
+      op[TransactionAt.thenOps].some(hasNewLeaseForm) ||
+      op[TransactionAt.otherwiseOps].some(hasNewLeaseForm)
       ? 2
       : 1;
   const ttlMs = op[0] === OpKind.grant ? op[GrantAt.ttlMs] : op[0] === OpKind.putFor ? op[PutForAt.ttlMs] : 0;

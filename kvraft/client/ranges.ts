@@ -92,15 +92,8 @@ export class PageReader {
   async next(call: ServiceCallOptions): Promise<readonly KeyValue[]> {
     const { span, limit, keysOnly } = this.#range;
     const at = this.#compacted === undefined ? this.revision : 0;
-    const query = [
-      QueryKind.list,
-      span[SpanAt.prefix],
-      this.#from,
-      span[SpanAt.to],
-      limit && limit - this.#count,
-      keysOnly,
-      at,
-    ] as const;
+    const [prefix, , to] = span;
+    const query = [QueryKind.list, prefix, this.#from, to, limit && limit - this.#count, keysOnly, at] as const;
     const result = (await this.#client.query(query, call)) as ListResult | Compacted;
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#name, at, result[0]);

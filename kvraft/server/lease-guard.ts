@@ -75,7 +75,7 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     if (guard.writablePrefix === undefined || !usesLease(op)) return null;
     const checked = new Set<number>();
     for (const put of op[0] === OpKind.transaction
-      ? [...op[TransactionAt.then], ...op[TransactionAt.otherwise]]
+      ? [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]]
       : [op]) {
       const id = leaseOfPut(put);
       if (id === undefined) continue;
@@ -117,7 +117,7 @@ type Grant = Extract<WriteOp, readonly [typeof OpKind.grant | typeof OpKind.etcd
 
 function usesLease(op: WriteOp | TransactionOp | null): boolean {
   if (op?.[0] === OpKind.transaction)
-    return op[TransactionAt.then].some(usesLease) || op[TransactionAt.otherwise].some(usesLease);
+    return op[TransactionAt.thenOps].some(usesLease) || op[TransactionAt.otherwiseOps].some(usesLease);
   return op !== null && (op[0] === OpKind.revoke || leaseOfPut(op) !== undefined);
 }
 

@@ -13,8 +13,8 @@ export function storedCommand(op: WriteOp | LeaderOp, encode: KeyEncoder): Write
       return [
         op[0],
         op[TransactionAt.conditions].map((each) => storedCondition(each, encode)),
-        op[TransactionAt.then].map(step),
-        op[TransactionAt.otherwise].map(step),
+        op[TransactionAt.thenOps].map(step),
+        op[TransactionAt.otherwiseOps].map(step),
       ];
     }
     case OpKind.put:

@@ -62,7 +62,7 @@ export class CallFolders {
         if (field === RANGE) this.#prefix(key);
         else this.#key(key);
       }
-      for (const step of [...op[TransactionAt.then], ...op[TransactionAt.otherwise]]) this.#step(step);
+      for (const step of [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]]) this.#step(step);
     } else if (op[0] === OpKind.grant || op[0] === OpKind.revoke) {
       if (this.#folder === undefined)
         throw new InvalidArgumentError(

@@ -89,10 +89,11 @@ export abstract class Machine {
     const random = forkRandom(runtime.random, `disk ${number}`);
     const { writeMs, syncMs, slowRate, slowMs, blockBytes, bytesPerMs, writesSynced } = { ...instantDisk, ...disk };
     this.timing = new DiskTiming({ writeMs, syncMs, slowRate, slowMs }, runtime.clock, forkRandom(random, "timing"));
+    const shape = { blockBytes, bytesPerMs, writesSynced } as DiskShape;
     this.disk = new SimDisk(
       { clock: runtime.clock, random },
       {
-        ...({ blockBytes, bytesPerMs, writesSynced } as DiskShape),
+        ...shape,
         latency: (operation) => this.timing.next(operation),
         gate: (complete) => (this.isPaused ? this.#hold(complete) : admit(complete)),
       },

@@ -122,7 +122,7 @@ export class StoreReplica {
         yield* this.#keysWith(op[DeleteRangeAt.prefix]);
         return;
       case OpKind.transaction:
-        for (const step of [...op[TransactionAt.then], ...op[TransactionAt.otherwise]])
+        for (const step of [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]])
           if (step[0] !== OpKind.get) yield* this.#keysOf(step);
         return;
       default:

@@ -145,7 +145,9 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "segment-dropped-too-early",
     bug: "a log file is removed although its last entry is not in the snapshot",
-    edits: [[WAL, "(this.segments[1] as Segment).start <= index", "(this.segments[1] as Segment).start <= index + 1"]],
+    edits: [
+      [WAL, "(this.segments.at(1) as Segment).start <= index", "(this.segments.at(1) as Segment).start <= index + 1"],
+    ],
     power: { runs: 2000 },
   },
   {

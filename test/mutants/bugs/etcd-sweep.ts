@@ -23,7 +23,7 @@ export const etcdSweepMutants: readonly Mutant[] = [
   ]),
   found("etcd-compaction-moves-back", "a compaction at an older revision lowers the mark", 50, [
     WRITES,
-    "if (op[1] <= keys.compacted) return { failure: Failure.compacted };",
+    "if (op[CompactAt.revision] <= keys.compacted) return { failure: Failure.compacted };",
     "",
   ]),
   found("etcd-compares-first-key", "a comparison over a range looks only at its first key", 50, [

@@ -54,8 +54,8 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("refused-write-makes-a-revision", "a conditional put that is refused makes a revision all the same", 40, [
     WRITER,
-    "return stored === op[3] ? this.#putWithLease(op, item, context) : 0 - stored;",
-    "return stored === op[3] ? this.#putWithLease(op, item, context) : (this.#next(), 0 - stored);",
+    "return stored === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : 0 - stored;",
+    "return stored === op[PutIfAt.version] ? this.#putWithLease(op, item, context) : (this.#next(), 0 - stored);",
   ]),
   told("expiry-without-a-revision", "a key's expiry reuses the revision of the last write", 40, [
     WRITER,

@@ -6,7 +6,8 @@ const CLIENT = "service/client/client.ts";
 const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
 const EXPIRED = "throw new SessionExpiredError();";
-const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const results = reply[2] as readonly Result[];";
+const REFUSED =
+  "    if (reply?.[0] !== Status.ok) return false;\n    const results = reply[OkReplyAt.answers] as readonly Result[];";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";

@@ -191,7 +191,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   #apply(op: WriteOp): WriteResult {
     switch (op[0]) {
       case OpKind.transaction:
-        return this.#transact(op[TransactionAt.conditions], op[TransactionAt.then], op[TransactionAt.otherwise]);
+        return this.#transact(op[TransactionAt.conditions], op[TransactionAt.thenOps], op[TransactionAt.otherwiseOps]);
       case OpKind.etcdTxn:
       case OpKind.compact:
       case OpKind.etcdGrant:

@@ -103,7 +103,7 @@ export class ShardModel implements StoreModel {
 
   /** Checks a write that has taken effect. Each planned write has a value of its own. */
   #checkOnce(group: string, op: WriteOp | LeaderOp): void {
-    const steps = op[0] === OpKind.transaction ? op[TransactionAt.then] : [op];
+    const steps = op[0] === OpKind.transaction ? op[TransactionAt.thenOps] : [op];
     for (const [, key, value] of steps as readonly (readonly unknown[])[]) {
       const written = typeof value === "string" ? this.#context.values.writerOf(value) : undefined;
       if (written === undefined) continue;

@@ -1,4 +1,3 @@
-import { LinkAt } from "../../../index.js";
 import type { Action, Link } from "../../../sweep/index.js";
 import { byId, el, fill } from "../dom.js";
 import type { Message } from "../run.js";
@@ -130,7 +129,7 @@ function linkChoices([a, b]: readonly [number, number], { ms, take: { watch } }:
     ...(works.every(Boolean) ? [] : [{ text: "Heal", actions: [{ type: "heal", links: ways }] as const }]),
     ...ways
       .filter((_, i) => works[i])
-      .map((way) => ({ text: `Cut from S${way[LinkAt.from]} to S${way[LinkAt.to]}`, actions: cut([way]) })),
+      .map(([from, to]) => ({ text: `Cut from S${from} to S${to}`, actions: cut([[from, to]]) })),
   ];
 }
 

@@ -1,1 +1,0 @@
-export { LinkAt } from "./sweep/plan/shape.js";
