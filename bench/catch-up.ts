@@ -7,12 +7,12 @@ const CLERKS = 32;
 const KEYS = 100_000;
 const VALUE_BYTES = 1000;
 const PUTS_PER_SECOND = 1000;
-/** There and back it is 50 ms. */
+/** The link to the distant node has a round trip of 50 ms. */
 const FAR = { delayMs: 25, bytesPerSecond: 12.5e6 };
 const LATE = 3;
 const POLL_MS = 200;
 
-/** An empty node joins a cluster with 100 MB of state that is written to. */
+/** Measures how long an empty node takes to catch up with a cluster that has 100 MB of state and is under a write load. */
 export async function measureCatchUp(nodes: Nodes, random: Random, limitSeconds: number): Promise<Finding[]> {
   const links = await nodes.link(random);
   const early = nodes.ids.filter((id) => id !== LATE);
@@ -36,7 +36,7 @@ export async function measureCatchUp(nodes: Nodes, random: Random, limitSeconds:
     for (let goal = Infinity; performance.now() - begun < limitSeconds * 1000;) {
       const answers = await client.status();
       const late = answers.find(({ id }) => id === LATE)?.status;
-      // It has applied what was committed a moment ago.
+      // The node has caught up once it has applied the commit index of the previous poll.
       if (late && storeOf(late).appliedIndex >= goal) {
         seconds = (performance.now() - begun) / 1000;
         const metrics = await (await fetch(`http://${late.http}/metrics`)).text();

@@ -1,7 +1,6 @@
 /**
- * Speed of the linearizability checker, on histories that a linearizable store could have made, and on the same with one
- * late read spoiled. For each: the verdict, the configurations tried, the median time of five runs, and how many
- * operations the counterexample has.
+ * Measures the linearizability checker on generated histories, each once as it is and once with a stale read near its end. For
+ * each it prints the verdict, the number of search states, the median time of five runs, and the length of the counterexample.
  */
 import { SeededRandom } from "../runtime/index.js";
 import { checkLinearizable, type HistoryEvent } from "../sim/index.js";

@@ -1,6 +1,7 @@
 /**
- * Speed of the cores of Raft and of Paxos alone: three cores wired by function calls, storage in memory, one process, one thread.
- * Prints commits a second with 64 proposals outstanding, for one entry a message and for 64; and the same beside etcd's core.
+ * Measures the Raft and Paxos cores alone. Three cores call each other directly in one thread, with storage in memory. It
+ * prints commits per second with 64 proposals in flight, for 1 and for 64 entries per message, and compares Raft's core with
+ * etcd's.
  */
 import { execFileSync } from "node:child_process";
 
@@ -25,7 +26,7 @@ interface Mail {
   readonly message: RequestMessage;
 }
 
-/** Of either engine: what one of them sends, another of its kind understands. */
+/** A core of either engine. Its messages go only to cores of the same engine. */
 type Core = ReplicaCore<RequestMessage, Message, ReplicaState>;
 type MakeCore = (options: CoreOptions) => Core;
 
@@ -66,7 +67,7 @@ class Trio {
     }
   }
 
-  /** Carries out the effects of one core; its writes complete at once. */
+  /** Executes the effects of one core. Its writes complete immediately. */
   drain(me: number, onReply?: (message: unknown) => void): void {
     const core = this.cores[me] as Core;
     while (core.effects.length > 0) {

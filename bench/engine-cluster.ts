@@ -7,11 +7,11 @@ export interface Traffic {
   bytes: number;
 }
 
-/** Key/value servers on an engine, a millisecond or two apart, each with a disk whose syncs take a millisecond. */
+/** A simulated key/value cluster on one engine. Messages take 1 to 2 ms, and a disk sync takes 1 ms. */
 export class EngineCluster {
   readonly runtime: SimRuntime;
   readonly cluster: Cluster;
-  /** Between servers, requests and replies. */
+  /** The requests and replies between servers so far. */
   readonly traffic: Traffic = { messages: 0, bytes: 0 };
   readonly #servers: (KVServer | null)[] = [];
   #clerks = 0;
@@ -37,7 +37,7 @@ export class EngineCluster {
     this.traffic.bytes += bytes.length;
   }
 
-  /** What `work` costs in messages between servers, beyond what goes on anyway. */
+  /** Returns the time that `work` takes, and the traffic between servers during it, including heartbeats. */
   async costOf(work: () => Promise<unknown>): Promise<Traffic & { readonly ms: number }> {
     const { bytes, messages } = this.traffic;
     const begun = this.runtime.clock.now();

@@ -1,6 +1,7 @@
 /**
- * Raft and Paxos under the same key/value servers, clients, network and disks, in virtual time: messages between servers
- * and latencies seen by clients, as the table in docs/paxos/comparison.md. Equal on every machine.
+ * Compares Raft and Paxos under the same key/value servers, clients, network and disks. It counts the messages between servers
+ * and measures the clients' latencies, for the table in docs/paxos/comparison.md. Time is virtual, so every machine gets the
+ * same result.
  */
 import { pathToFileURL } from "node:url";
 
@@ -33,7 +34,7 @@ function setup<T>(
   return simulate({ seed }, (runtime: SimRuntime) => tell(new EngineCluster(runtime, engine, servers)));
 }
 
-/** After the first election and the first write, which also opens the client's session. */
+/** Runs `tell` after the first election and a first write, which also opens the client's session. */
 function settled<T>(
   engine: MakeLog,
   tell: (cluster: EngineCluster, clerk: Clerk) => Promise<T>,
@@ -49,7 +50,7 @@ function settled<T>(
   return setup(engine, begin, options);
 }
 
-/** One operation after the other. */
+/** Runs operations sequentially, and formats their message count and latencies. */
 async function oneByOne(cluster: EngineCluster, operation: () => Promise<unknown>): Promise<string> {
   const times: number[] = [];
   const { messages } = await cluster.costOf(async () => {
@@ -60,7 +61,7 @@ async function oneByOne(cluster: EngineCluster, operation: () => Promise<unknown
 
 const writes = (cluster: EngineCluster, clerk: Clerk): Promise<string> => oneByOne(cluster, () => clerk.put("k", "v"));
 
-/** The same with other chances each time. */
+/** Runs a scenario once per seed, and formats the distribution of its results. */
 const overSeeds = async (
   engine: MakeLog,
   tell: (cluster: EngineCluster, clerk: Clerk) => Promise<number>,
@@ -70,7 +71,7 @@ const overSeeds = async (
   return latencies(times);
 };
 
-/** From the leader's death to the answer to the next write. */
+/** Kills the leader, and returns the time until the next write succeeds. */
 async function failover(cluster: EngineCluster, clerk: Clerk): Promise<number> {
   cluster.kill(await cluster.leader());
   const { ms } = await cluster.costOf(() => clerk.put("k", "after"));
@@ -138,7 +139,7 @@ const ROWS: Readonly<Record<string, (engine: MakeLog) => Promise<string>>> = {
     }),
 };
 
-/** The table as Markdown. */
+/** Measures all rows, and returns the table as Markdown. */
 export async function engineTable(): Promise<string> {
   const lines = ["| | Raft | Paxos |", "| --- | --- | --- |"];
   for (const [what, measure] of Object.entries(ROWS))

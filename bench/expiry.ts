@@ -6,7 +6,7 @@ import type { Clerk } from "../kvraft/index.js";
 import { numberedKey, putAll, SMALL_VALUE } from "./fill.js";
 
 export interface Expiry {
-  /** Keys deleted a second. */
+  /** The keys deleted per second. */
   readonly perSecond: number;
   /** The longest call of the other client. */
   readonly maxMs: number;

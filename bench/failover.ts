@@ -4,7 +4,7 @@ import { isLeader, type Nodes } from "./nodes.js";
 
 export interface Failover {
   readonly kills: number;
-  /** From the SIGKILL to the answer of the first write that began after it. */
+  /** The time from the SIGKILL until the first write that began after it succeeds. */
   readonly minMs: number;
   readonly medianMs: number;
   readonly maxMs: number;
@@ -13,14 +13,16 @@ export interface Failover {
 
 const LIMIT_MS = 30_000;
 
-/** A client writes all the time; the leader is killed, and started again once another one has answered. */
+/**
+ * Kills the leader repeatedly, and times the next write each time. The killed node is restarted once that write has succeeded.
+ */
 export async function measureFailover(nodes: Nodes, kills: number): Promise<Failover> {
   const times: number[] = [];
   await nodes.startAll();
   await using client = nodes.connect();
   const { clerk } = client;
   for (let i = 0; i < kills; i++) {
-    // All are there and have caught up: only then a leader may go.
+    // Kill the leader only when all nodes are running and have caught up.
     await clerk.put("key", "before", { timeoutMs: LIMIT_MS });
     await nodes.until(client, (status) => isLeader(status) && haveAll(status.groups["kv"]!));
     const { id } = await nodes.until(client, isLeader);

@@ -1,12 +1,12 @@
-/** Ascending. */
+/** Returns a copy in ascending order. */
 export const sorted = (values: readonly number[]): number[] => values.toSorted((a, b) => a - b);
 
-/** What this part of all values does not exceed: 0.5 gives the median, 0.99 the 99th percentile. */
+/** Returns the quantile `part` of the values: 0.5 gives the median, and 0.99 the 99th percentile. */
 export function percentile(values: readonly number[], part: number): number {
   return sorted(values)[Math.min(values.length - 1, Math.floor(values.length * part))] as number;
 }
 
-/** Does the same work several times. Returns how long each round took in milliseconds, ascending. */
+/** Runs `work` several times. Returns the duration of each round in milliseconds, in ascending order. */
 export async function timed(rounds: number, work: (round: number) => unknown): Promise<number[]> {
   const times: number[] = [];
   for (let round = 0; round < rounds; round++) {
@@ -23,7 +23,10 @@ export interface Rate {
   readonly p99Ms: number;
 }
 
-/** For `ms` milliseconds each of the callers makes a call, waits for its end, and makes the next one. Null is no answer. */
+/**
+ * Measures a closed loop for `ms`: each caller makes a call, waits for it, and makes the next. Throws if a call resolves to
+ * null.
+ */
 export async function rateOf(callers: number, ms: number, call: (caller: number) => Promise<unknown>): Promise<Rate> {
   const waits: number[] = [];
   const started = performance.now();

@@ -3,12 +3,12 @@ import { markdownTable } from "./figures.js";
 import type { Readings, Measure } from "./probe.js";
 import { isLeader, type Nodes } from "./nodes.js";
 
-/** One measured figure beside what it must be. */
+/** A measured figure and its goal. */
 export interface Finding {
   readonly what: string;
   readonly found: string;
   readonly goal: string;
-  /** Null where there is no goal. */
+  /** Whether the goal is met, or null if there is no goal. */
   readonly holds: boolean | null;
 }
 
@@ -25,7 +25,7 @@ export function findingsTable(findings: readonly Finding[]): string {
 export const MB = 1e6;
 export const megabytes = (bytes: number): string => `${(bytes / MB).toFixed(bytes < 10 * MB ? 1 : 0)} MB`;
 
-/** Asks the probe in a node. */
+/** Requests a reading from the probe in a node's process; see probe.ts. */
 export function ask<Q extends Measure>(nodes: Nodes, id: number, measure: Q): Promise<Readings[Q]> {
   const child = nodes.process(id);
   return new Promise((resolve) => {
@@ -41,7 +41,7 @@ export function ask<Q extends Measure>(nodes: Nodes, id: number, measure: Q): Pr
 
 export const storeOf = (status: NodeStatus): GroupStatus => status.groups["kv"] as GroupStatus;
 
-/** Runs `load`. Returns also how many terms have begun meanwhile: none without an election. */
+/** Runs `load`, and returns its result with the number of terms that began meanwhile. */
 export async function countElections<T>(
   nodes: Nodes,
   client: KvClient,

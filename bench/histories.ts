@@ -1,25 +1,25 @@
 import type { Random } from "../runtime/index.js";
 import { HistoryRecorder, type HistoryEvent, type HistoryFunction, type HistoryValue } from "../sim/index.js";
 
-/** What clients of a made-up store do; times are in ms. */
+/** The parameters of a generated history. Times are in milliseconds. */
 export interface Workload {
   readonly operations: number;
   readonly clients: number;
   readonly keys: number;
-  /** How often each operation comes, in any unit. */
+  /** The relative weight of each kind of operation. */
   readonly mix: Partial<Record<HistoryFunction, number>>;
-  /** Values to put, null for none; without them every value is new, as in the labs: "x 3 17 y". */
+  /** The values to put, with null for an absent one. By default every value is unique, as in the labs: "x 3 17 y". */
   readonly values?: readonly (string | null)[];
-  /** Pause of a client between operations: uniform up to this. */
+  /** The maximum pause between a client's operations. Pauses are uniformly distributed. */
   readonly think: number;
-  /** Part of the operations whose client never hears back; half of those happen, some of them much later. */
+  /** The fraction of operations that get no reply. Half of those take effect, some of them much later. */
   readonly unknown: number;
 }
 
-/** What a store holds under a key. */
+/** The state of one key, or null if it is absent. */
 export type State = { readonly value: string; readonly version: number } | null;
 
-/** What an operation leaves behind, and what it answers. A key that it creates begins at version `first`. */
+/** Applies an operation, and returns the key's new state and the result. A new key begins at version `first`. */
 export function perform(
   state: State,
   f: HistoryFunction,
@@ -42,7 +42,7 @@ export function perform(
   return stored === version ? [write(value), { ok: true, version: next }] : [state, { ok: false, version: stored }];
 }
 
-/** The history of a linearizable store under `workload`: every operation takes effect at a moment within its interval. */
+/** Generates a linearizable history, by letting each operation take effect at a random moment within its interval. */
 export function makeHistory(random: Random, workload: Workload): HistoryEvent[] {
   const agenda: { at: number; run: () => void }[] = [];
   let now = 0;
@@ -54,7 +54,7 @@ export function makeHistory(random: Random, workload: Workload): HistoryEvent[] 
   };
   const recorder = new HistoryRecorder({ now: () => now });
   const states = new Map<string, State>();
-  /** The highest of all keys that were deleted: new ones begin above it. */
+  /** The highest version of any deleted key. New keys begin above it. */
   let deletedVersion = 0;
   const menu = Object.entries(workload.mix) as [HistoryFunction, number][];
   const weight = menu.reduce((sum, [, part]) => sum + part, 0);
@@ -111,7 +111,7 @@ export function makeHistory(random: Random, workload: Workload): HistoryEvent[] 
   return recorder.events;
 }
 
-/** The history with one read, late in it, changed into what an earlier read of that key saw: not linearizable, as a rule. */
+/** Returns a copy in which one late read returns what an earlier read of its key saw. The copy is usually not linearizable. */
 export function spoil(random: Random, history: readonly HistoryEvent[]): HistoryEvent[] {
   const copy = [...history];
   const reads = copy.flatMap((event, i) =>

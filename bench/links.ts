@@ -3,19 +3,19 @@ import type { NodeAddress } from "../server/index.js";
 import { TcpProxy, type Conditions } from "./tcp-proxy.js";
 
 /**
- * The network between nodes that are processes: each reaches each other one through a proxy of its own. Clients are not
- * concerned: they go to the nodes' own addresses.
+ * A controllable network between node processes, with one TCP proxy for each ordered pair of nodes. Clients bypass it, and
+ * connect to the nodes' own addresses.
  */
 export class Links {
   readonly nodes: readonly NodeAddress[];
-  /** By who dials and who listens. */
+  /** The proxies, keyed by the ids of the connecting and the listening node. */
   readonly #proxies = new Map<string, TcpProxy>();
 
   private constructor(nodes: readonly NodeAddress[]) {
     this.nodes = nodes;
   }
 
-  /** `nodes` are the addresses where the nodes listen. Close it in the end. */
+  /** Starts the proxies for nodes that listen at these addresses. The caller must close the result. */
   static async between(nodes: readonly NodeAddress[], random: Random): Promise<Links> {
     const links = new Links(nodes);
     for (const from of links.nodes) {
@@ -30,12 +30,12 @@ export class Links {
     await Promise.all([...this.#proxies.values()].map((proxy) => proxy.close()));
   }
 
-  /** What node `id` is told of where the nodes are. */
+  /** Returns the node list to configure node `id` with, in which the other nodes' addresses are those of its proxies. */
   addressesFor(id: number): NodeAddress[] {
     return this.nodes.map((node) => (node.id === id ? node : { ...node, port: this.#proxy(id, node.id).port }));
   }
 
-  /** What goes from one node to another, on the connections that it made and on those that it accepted. */
+  /** Changes the conditions for the bytes that `from` sends to `to`, whichever of them opened the connection. */
   change(from: number, to: number, conditions: Partial<Conditions>): void {
     Object.assign(this.#proxy(from, to).forward, conditions);
     Object.assign(this.#proxy(to, from).backward, conditions);
@@ -46,7 +46,7 @@ export class Links {
       for (const to of this.nodes) if (from !== to) this.change(from.id, to.id, conditions);
   }
 
-  /** Nothing passes between `id` and the others, and nobody is told. */
+  /** Blocks all traffic between `id` and the others, without closing any connection. */
   isolate(id: number): void {
     for (const other of this.#others(id)) {
       this.change(id, other, { isBlocked: true });
@@ -54,7 +54,7 @@ export class Links {
     }
   }
 
-  /** All connections between `id` and the others are reset, and new ones too. */
+  /** Resets all connections between `id` and the others, and refuses new ones. */
   refuse(id: number): void {
     for (const other of this.#others(id)) {
       for (const proxy of [this.#proxy(id, other), this.#proxy(other, id)]) {

@@ -8,12 +8,12 @@ import { fillState } from "./steady-load.js";
 const CLERKS = 64;
 const LIMIT_MS = 60_000;
 const SMALL_VALUES = 20_000;
-/** Small writes that travel in one request. All but one of them write the same few keys. */
+/** The number of small writes in one request. All but one of them overwrite the same few keys. */
 const BATCH = 64;
 const READS_TO_A_WRITE = 99;
 const FEW_KEYS = 100;
 
-/** The memory of a leader after loads that once kept far more alive than they wrote. */
+/** Measures a leader's memory after loads that could make it retain far more than they write. */
 export async function measureMemory(prepare: () => Promise<Nodes>, seconds: number): Promise<Finding[]> {
   const loads: [string, (clerks: readonly Clerk[]) => Promise<void>][] = [
     ["200 MB of state", (clerks) => fillState(clerks, { keys: 200_000, valueBytes: 1000 })],
@@ -46,7 +46,10 @@ async function compare(nodes: Nodes, client: KvClient, idle: Memory, id: number,
 
 const words = ({ used, resident }: Memory): string => `${megabytes(used)}, ${megabytes(resident)}`;
 
-/** Each value that stays came with many that do not. */
+/**
+ * Writes each lasting value in a batch with many that are overwritten. A value that retained its whole batch would show in the
+ * memory.
+ */
 async function writeSmallValues(clerks: readonly Clerk[]): Promise<void> {
   let next = 0;
   const client = async (clerk: Clerk): Promise<void> => {

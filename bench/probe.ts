@@ -1,6 +1,6 @@
 /**
- * Runs inside a node before its program, see `--import` of Node.js: measures the pauses of its event loop, and its memory
- * when it is asked. Readings go over the channel to the process that has started the node.
+ * A probe that Node's `--import` loads into a node's process. It tracks the pauses of the event loop, and measures memory and
+ * CPU time on request. The parent process requests and receives the readings over IPC.
  */
 import { readFileSync } from "node:fs";
 import { PerformanceObserver, type PerformanceEntry } from "node:perf_hooks";
@@ -9,12 +9,12 @@ import { ownCpuMicros } from "./figures.js";
 
 export type Measure = "pause" | "memory" | "cpu";
 
-/** The longest pause since the last measure, in milliseconds. */
+/** The longest pause since the last reading, in milliseconds. */
 export interface Pause {
   readonly ms: number;
-  /** The longest without the time in which other processes had all cores: what the node itself did in one go. */
+  /** The longest pause without the time spent waiting for a core, which is the node's longest uninterrupted work. */
   readonly ownMs: number;
-  /** The longest pause with neither that time nor garbage collection. */
+  /** The longest pause without the wait for a core and without garbage collection. */
   readonly withoutGcMs: number;
 }
 
@@ -26,23 +26,23 @@ interface Gap {
   readonly ownMs: number;
 }
 
-/** In bytes. */
+/** A process's memory, in bytes. */
 export interface Memory {
   readonly resident: number;
-  /** The heap of V8 and the buffers beside it. */
+  /** V8's heap plus external buffers. */
   readonly used: number;
 }
 
 export interface Readings {
   readonly pause: Pause;
-  /** After a collection. */
+  /** The memory after garbage collection. */
   readonly memory: Memory;
   /** The CPU time of all threads since the start, in microseconds. */
   readonly cpu: number;
 }
 
 const TICK_MS = 5;
-/** A collection finishes some of its work later. */
+/** The probe collects garbage several times, because a collection frees some memory only afterwards. */
 const COLLECTIONS = 3;
 const REST_MS = 300;
 
@@ -52,7 +52,7 @@ const MIN_GAP_MS = 1;
 const gaps: Gap[] = [];
 const collections: PerformanceEntry[] = [];
 
-/** How long this thread has waited for a core; 0 where the system does not say. */
+/** Returns how long this thread has waited for a core in total, or 0 on a system without /proc. */
 function waitedMs(): number {
   try {
     return Number(readFileSync("/proc/self/schedstat", "latin1").split(" ")[1]) / 1e6;
@@ -97,7 +97,7 @@ async function takePause(): Promise<Pause> {
 }
 
 async function measureMemory(): Promise<Memory> {
-  // The records of the probe are not the node's memory.
+  // Drop the probe's own records, so that they do not count as the node's memory.
   gaps.length = collections.length = 0;
   for (let i = 0; i < COLLECTIONS; i++) {
     (globalThis as { gc?: () => void }).gc?.();
@@ -107,7 +107,7 @@ async function measureMemory(): Promise<Memory> {
   return { resident: rss, used: heapUsed + external };
 }
 
-// Nobody asks where no other process has started this one.
+// Without an IPC channel there is no parent to request readings.
 if (process.send !== undefined) {
   watchPauses();
   process.on("message", (measure: Measure) => {

@@ -21,7 +21,7 @@ export interface LoadContext {
 }
 
 export interface ScaleLoad {
-  /** This is what the size counts. */
+  /** The name of the things that the size counts. */
   readonly unit: string;
   readonly usualSize: number;
   readonly settings?: Partial<NodeConfig>;
@@ -69,7 +69,7 @@ async function ttlKeys(context: LoadContext, size: number): Promise<void> {
     await repeat(context, `put a key that expires after ${SHORT_TTL_MS} ms`, (clerk) =>
       clerk.put(numberedKey("short/", next++), SMALL_VALUE, { ttlMs: SHORT_TTL_MS }),
     );
-    // The wait is no part of the cost.
+    // Wait outside the measurement, so that the wait does not count as cost.
     await sleep(Math.max(0, dueAt - performance.now()));
     return meter.during("all expire together, for each key", size, () => awaitExpiry(client.clerk, size, dueAt));
   });

@@ -113,7 +113,7 @@ async function main(): Promise<void> {
   const describeHost = watchHost();
   for (const name of names) {
     const begun = performance.now();
-    // A part that fails does not take the figures of the others with it.
+    // If one part fails, the others still report their figures.
     await measure(SCALE_LOADS[name] as ScaleLoad, engine).catch((error: unknown) => {
       misses.push(`${name} failed: ${String(error)}`);
       process.exitCode = 1;

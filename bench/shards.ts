@@ -1,4 +1,5 @@
-// The sharded store: simulated throughput over many groups, and on real processes the cost of routing and the pause of a move.
+// Measures the sharded store: simulated throughput over many shard groups and, on real processes, the cost of routing and the
+// pause of a move.
 
 import { writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";

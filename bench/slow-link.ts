@@ -4,21 +4,21 @@ import { countElections, finding, type Finding } from "./goals.js";
 import { isLeader, type Nodes } from "./nodes.js";
 
 const TIMEOUT_MS = 60_000;
-/** Bytes a second for a megabit. */
+/** One megabit per second, in bytes per second. */
 const MEGABIT = 125_000;
 
 interface Scene {
   readonly megabits: number;
   readonly clients: number;
   readonly valueBytes: number;
-  /** Of what the link can carry; null: no goal. */
+  /** The goal, as the minimum fraction of the link's bandwidth, or null if there is none. */
   readonly leastPart: number | null;
 }
 
 export const SMALL_VALUES: Scene = { megabits: 20, clients: 256, valueBytes: 16 << 10, leastPart: 0.8 };
 export const LARGE_VALUES: Scene = { megabits: 100, clients: 4, valueBytes: 4 << 20, leastPart: null };
 
-/** One node is down, and the two others reach each other over a slow link: each write has to cross it. */
+/** Measures how well writes use a slow link between two nodes. The third node is down, so every write must cross that link. */
 export async function measureSlowLink(nodes: Nodes, random: Random, scene: Scene, seconds: number): Promise<Finding[]> {
   const { megabits, clients, valueBytes, leastPart } = scene;
   const links = await nodes.link(random);
@@ -38,7 +38,10 @@ export async function measureSlowLink(nodes: Nodes, random: Random, scene: Scene
   ];
 }
 
-/** Each Clerk puts one value after the other. Returns how many were answered in that time, after a quarter of it. */
+/**
+ * Lets each clerk put values sequentially. Returns the number that succeed within `seconds`, after a warm-up of a quarter of
+ * that.
+ */
 async function countPuts(clerks: readonly Clerk[], valueBytes: number, seconds: number): Promise<number> {
   const value = "v".repeat(valueBytes);
   const from = performance.now() + seconds * 250;

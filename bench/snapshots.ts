@@ -9,7 +9,7 @@ const CLERKS = 64;
 const VALUE_BYTES = 1000;
 const PUTS_PER_SECOND = 4000;
 const WARM_UP_SECONDS = 3;
-/** When all nodes take a snapshot: at these parts of the measured time. By themselves they take one in 50 s. */
+/** All nodes are told to take a snapshot at these fractions of the measured time. Otherwise they would take only one in 50 s. */
 const SNAPSHOTS_AT = [0.1, 0.4, 0.7];
 const FEW_KEYS = 1000;
 const MANY_KEYS = 200_000;
@@ -17,14 +17,14 @@ const LIMIT_MS = 120_000;
 
 interface Phase extends SteadyFigures {
   readonly elections: number;
-  /** Of each node, by id. */
+  /** The longest pause of each node, in order of id. */
   readonly pauses: readonly Pause[];
   readonly snapshotMs: number;
-  /** Of all nodes, for each put; null where the system does not say. */
+  /** The CPU time of all nodes per put, or null on a system without /proc. */
   readonly cpuMicros: number | null;
 }
 
-/** The same load on a small state and on one of 200 MB, while all nodes take snapshots. */
+/** Runs the same load on a small state and on one of 200 MB, while all nodes take snapshots. */
 export async function measureSnapshots(nodes: Nodes, seconds: number): Promise<Finding[]> {
   await nodes.startAll();
   await using client = nodes.connect();

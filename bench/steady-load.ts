@@ -5,7 +5,7 @@ const TICK_MS = 2;
 const PARALLEL = 32;
 
 export interface SteadyPlan {
-  /** Puts begin at this rate, whether earlier ones were answered or not. */
+  /** The load is an open loop: puts begin at this rate, whether or not earlier ones have finished. */
   readonly putsPerSecond: number;
   readonly seconds: number;
   readonly keys: number;
@@ -15,7 +15,7 @@ export interface SteadyPlan {
 export interface SteadyFigures {
   readonly puts: number;
   readonly failed: number;
-  /** From the moment at which a put was due to its answer. */
+  /** Latencies are measured from the time at which a put was due, not from when it was sent. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
@@ -23,7 +23,7 @@ export interface SteadyFigures {
 
 const keyOf = (i: number): string => `customer/${String(i).padStart(7, "0")}`;
 
-/** Writes each key once, as fast as the cluster takes them. */
+/** Writes each key once, as fast as the cluster accepts them. */
 export async function fillState(
   clerks: readonly Clerk[],
   { keys, valueBytes }: Pick<SteadyPlan, "keys" | "valueBytes">,
@@ -40,7 +40,7 @@ export async function fillState(
   await Promise.all(clerks.map(client));
 }
 
-/** Overwrites keys in an order that looks random, until the time or the need is over. Waits for all answers. */
+/** Overwrites keys in a pseudo-random order until the time is up or `isOver` returns true. Then waits for all replies. */
 export async function runSteadyLoad(
   clerks: readonly Clerk[],
   plan: SteadyPlan,

@@ -1,7 +1,7 @@
 /**
- * Durable writes on the disk under the system's folder for temporary files, or under the folder given as argument: each
- * writer waits for its write before the next one; entries of 256 bytes, one a write, as a leader gets them from its
- * clients. Prints durable writes a second and how long a write took. Beside it: what a bare write and fdatasync take.
+ * Measures the rate and latency of durable log writes, and of a bare write and fdatasync for comparison. Each writer waits for
+ * its write before it starts the next, and each write is one entry of 256 bytes. The files go into the directory that is given
+ * as the argument, or else into the system's temporary directory.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";

@@ -1,6 +1,7 @@
 /**
- * The store's structure beside a plain Map: microseconds of CPU time for an operation on a random key, and bytes of memory for a key.
- * Arguments: the number of keys, default 1,000,000. Run node with --expose-gc for the bytes.
+ * Compares the store's data structure with a plain Map. It prints the CPU time in microseconds for an operation on a random
+ * key, and the memory per key. The argument is the number of keys, by default 1,000,000. Run node with --expose-gc to measure
+ * the memory.
  */
 import { OpKind } from "../kvraft/index.js";
 import { KvStore } from "../kvraft/store/kv-store.js";
@@ -21,13 +22,13 @@ const ROUND = 1000;
 const by = { rules: 1, limits: NO_LIMITS };
 const itemOf = (key: string): Item => ({ key, value: "v", bytes: 1, version: 1, created: 1, modified: 1 });
 
-/** A new text each time, as the log brings it: V8 has not hashed it yet. */
+/** Returns a new string each time, as decoding a log entry does, so that V8 has not cached its hash. */
 const keyOf = (i: number): string => Buffer.from(`customer/${String(i).padStart(9, "0")}`).toString();
 
-/** Every number below `keys` once, in an order that looks random. */
+/** Maps the numbers below `keys` to a pseudo-random order of the same numbers. */
 const order = (i: number): number => (i * 7_368_787) % keys;
 
-/** CPU time of this process, which other processes disturb less than the clock. */
+/** Returns this process's CPU time, which other processes disturb less than they do the wall clock. */
 const cpuMs = (): number => process.cpuUsage().user / 1000;
 
 function heapBytes(): number {
@@ -36,7 +37,7 @@ function heapBytes(): number {
   return heapUsed + external;
 }
 
-/** Microseconds for one call, without the time that its key takes to make. */
+/** Returns the microseconds per call, excluding the time to create its key. */
 function measure(count: number, work: (key: string) => unknown): number {
   let ms = 0;
   for (let done = 0; done < count; done += ROUND) {
@@ -48,7 +49,7 @@ function measure(count: number, work: (key: string) => unknown): number {
   return (ms * 1000) / count;
 }
 
-/** The same for what takes no key. */
+/** Returns the microseconds per call, for work that takes no key. */
 function repeat(count: number, work: () => unknown): number {
   const started = cpuMs();
   for (let i = 0; i < count; i++) work();

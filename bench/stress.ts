@@ -1,6 +1,7 @@
 /**
- * Real clusters under weight: large states, slow and distant links, memory, heavy clients. Three `kvraft serve` processes with synced
- * disks on loopback, and this process as their load. Prints each figure beside its goal. See --help.
+ * Measures real clusters under stress: large states, slow and distant links, memory pressure and heavy clients. It runs three
+ * `kvraft serve` processes with synced disks on loopback, and this process generates the load. Each figure is printed beside
+ * its goal. See --help.
  */
 import { mkdirSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
@@ -44,7 +45,7 @@ const random = new SeededRandom(1);
 const prepare = (settings?: Partial<NodeConfig>): Promise<Nodes> =>
   Nodes.prepare(PROGRAM, options.dir, NODES, serving(settings), ["--expose-gc", "--import", PROBE]);
 
-/** Each on clusters of its own. */
+/** Each part starts its own clusters. */
 const PARTS: Readonly<Record<string, () => Promise<Finding[]>>> = {
   async snapshots() {
     await using nodes = await prepare();
@@ -87,6 +88,6 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => 
 if (options.help) console.log(HELP);
 else {
   await main();
-  // After resets of sockets, as the proxies make them, Node 20 can stay busy forever when it ends by itself.
+  // Exit explicitly, because after the proxies have reset sockets, Node 20 can stay busy forever instead of exiting.
   process.exit();
 }

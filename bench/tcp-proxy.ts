@@ -4,18 +4,21 @@ import type { Random } from "../runtime/index.js";
 
 /** The link conditions of one direction. */
 export interface Conditions {
-  /** A black hole: nothing arrives, and nobody is told. What was sent arrives when it ends, as TCP sends again. */
+  /**
+   * If true, nothing arrives and no error is reported. The data are delivered once the block ends, as TCP would retransmit
+   * them.
+   */
   isBlocked: boolean;
-  /** Each piece is late by this, and by up to `jitterMs` more. The order is kept. */
+  /** Each chunk is delayed by this, plus up to `jitterMs`. The order is preserved. */
   delayMs: number;
   jitterMs: number;
-  /** Shared by all connections. */
+  /** The bandwidth, which all connections share. */
   bytesPerSecond: number;
 }
 
 /** One direction through the proxy. */
 interface Direction extends Conditions {
-  /** When all that was passed on has left a cable of `bytesPerSecond`. */
+  /** The time at which the link will have finished transmitting the bytes that it has accepted. */
   freeAt: number;
 }
 
@@ -25,13 +28,13 @@ const CLEAR: Readonly<Conditions> = { isBlocked: false, delayMs: 0, jitterMs: 0,
 const MAX_QUEUED_BYTES = 256 << 10;
 /** A slow link sends this many chunks per second, so that no connection waits long for another one. */
 const PIECES_A_SECOND = 100;
-/** Timers are late by a few milliseconds: what a link could have carried meanwhile it carries then. */
+/** Timers fire a few milliseconds late. The link may make up for this much lost time, so that it still reaches its bandwidth. */
 const LATE_MS = 20;
 
 interface Piece {
-  /** Or how the sender has ended the connection. */
+  /** A chunk of data, or the way in which the sender closed the connection. */
   content: Buffer | "end" | "reset";
-  /** When it may arrive. */
+  /** The earliest time at which the chunk may be delivered. */
   due: number;
 }
 
@@ -44,7 +47,7 @@ class Flow {
   readonly #queue: Piece[] = [];
   #queuedBytes = 0;
   #lastDue = 0;
-  /** When the link has carried the first part of what waits. */
+  /** The time at which the link will have transmitted the first queued chunk. */
   #arrival: number | undefined;
   #timer: NodeJS.Timeout | undefined;
 
@@ -64,7 +67,7 @@ class Flow {
     });
   }
 
-  /** Lets go what may arrive by now. */
+  /** Delivers the chunks that are due. */
   pass(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
@@ -81,7 +84,7 @@ class Flow {
         continue;
       }
       const part = content.subarray(0, Math.ceil(bytesPerSecond / PIECES_A_SECOND));
-      // Each connection takes its turn on the link before it waits for it: none is passed over.
+      // Reserve time on the link before waiting, so that no connection starves.
       this.#arrival ??= this.#way.freeAt =
         Math.max(this.#way.freeAt, now - LATE_MS) + (1000 * part.length) / bytesPerSecond;
       if (this.#arrival > now) return this.#passLater(this.#arrival - now);
@@ -116,18 +119,18 @@ interface Connection {
   readonly flows: readonly Flow[];
 }
 
-/** Stands between one program that dials and another that listens, and does to their bytes what networks do. */
+/** A TCP proxy that simulates network conditions: delay, limited bandwidth, black holes and resets. */
 export class TcpProxy {
-  /** From who dials to who listens, and back. */
+  /** `forward` carries the bytes from the connecting side to the listening side, and `backward` those in return. */
   readonly forward: Direction = { ...CLEAR, freeAt: 0 };
   readonly backward: Direction = { ...CLEAR, freeAt: 0 };
-  /** New connections are reset at once: nobody listens. */
+  /** If true, new connections are reset at once, as if the target were not listening. */
   isRefusing = false;
   readonly #server: Server;
   readonly #target: number;
   readonly #random: Random;
   readonly #connections = new Set<Connection>();
-  /** Accepted while nothing goes forward: not even the first packet has arrived. */
+  /** Connections that were accepted while `forward` is blocked, and so have not been passed to the target yet. */
   readonly #callers = new Set<Socket>();
 
   private constructor(target: number, random: Random) {
@@ -136,7 +139,7 @@ export class TcpProxy {
     this.#server = createServer({ allowHalfOpen: true, pauseOnConnect: true }, (socket) => this.#accept(socket));
   }
 
-  /** Passes on to port `target` of this machine. */
+  /** Starts a proxy that forwards to the port `target` on loopback. */
   static async listen(target: number, random: Random): Promise<TcpProxy> {
     const proxy = new TcpProxy(target, random);
     await new Promise<void>((resolve) => proxy.#server.listen(0, "127.0.0.1", resolve));
@@ -147,13 +150,13 @@ export class TcpProxy {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** A cable is pulled: nothing passes in either direction. */
+  /** Blocks both directions, as if the cable were pulled. */
   block(): void {
     this.forward.isBlocked = true;
     this.backward.isBlocked = true;
   }
 
-  /** Both directions are as they should be, and what is in flight goes on. */
+  /** Restores normal conditions in both directions, and delivers the data that were held back. */
   heal(): void {
     Object.assign(this.forward, CLEAR);
     Object.assign(this.backward, CLEAR);
@@ -161,13 +164,13 @@ export class TcpProxy {
     this.conditionsChanged();
   }
 
-  /** Call it after a change for the better: what was held back goes on. */
+  /** Call this after improving the conditions, to deliver the data that were held back. */
   conditionsChanged(): void {
     if (!this.forward.isBlocked) for (const caller of this.#callers) this.#dial(caller);
     for (const { flows } of this.#connections) for (const flow of flows) flow.pass();
   }
 
-  /** Every connection ends with a reset, at both sides; what was in flight is lost. */
+  /** Resets every connection at both ends. Data in flight are lost. */
   reset(): void {
     for (const { sockets } of this.#connections) for (const socket of sockets) socket.resetAndDestroy();
     for (const caller of this.#callers) caller.resetAndDestroy();
@@ -179,7 +182,7 @@ export class TcpProxy {
   }
 
   #accept(caller: Socket): void {
-    // An error is followed by "close", which is where it is dealt with.
+    // Ignore errors here, because each is followed by "close", whose handler cleans up.
     caller.on("error", () => {});
     if (this.isRefusing) return void caller.resetAndDestroy();
     this.#callers.add(caller);

@@ -18,8 +18,8 @@ const TICK_MS = 2;
 const prefixOf = (i: number): string => `watched/${String(i % PREFIXES).padStart(3, "0")}/`;
 
 /**
- * From the moment at which a change was due to each watcher that sees it: on an idle cluster, and with many of both, in turns.
- * Machines are shared, so the median difference counts.
+ * Measures the latency from a change to its watchers, on an idle cluster and with many watchers and changes. The two alternate
+ * and the median difference counts, because a shared machine changes its speed.
  */
 export async function measureWatches(nodes: Nodes, seconds: number, rounds: number): Promise<Finding[]> {
   await using writer = nodes.connect();
@@ -70,7 +70,7 @@ export async function measureWatches(nodes: Nodes, seconds: number, rounds: numb
   }
 }
 
-/** Puts begin at this rate, whether earlier ones were answered or not. Each value is the time at which it was due. */
+/** Puts at a fixed rate, whether or not earlier puts have finished. Each value is the time at which its put was due. */
 async function write(clerk: Clerk, perSecond: number, seconds: number, prefixes: number): Promise<void> {
   const begun = performance.now();
   const open: Promise<void>[] = [];

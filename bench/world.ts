@@ -1,6 +1,6 @@
 /**
- * What the simulation costs on one core. Prints, best of five: an event of the bare heap, an event and a sleep in a
- * simulation, encoding and decoding, and a complete call through a reliable network.
+ * Measures the simulator's primitives on one core: the event heap, timers and sleeps, encoding and decoding, and a complete
+ * call over a reliable network. It prints the best of five rounds.
  */
 import { makeService, Network, Server } from "../labrpc/index.js";
 import { decode, encode } from "../runtime/index.js";
@@ -10,7 +10,7 @@ import { timed } from "./figures.js";
 
 const ROUNDS = 5;
 
-/** `run` does `times` of what is measured. */
+/** Prints the cost of one operation. Each call of `run` performs `times` of them. */
 async function report(name: string, times: number, run: (round: number) => unknown): Promise<void> {
   const [bestMs] = (await timed(ROUNDS, run)) as [number];
   const ns = ((bestMs * 1e6) / times).toFixed(0).padStart(7);
@@ -31,7 +31,7 @@ const doNothing = (): void => {};
 function heapOfSize(size: number): () => void {
   const heap = new EventHeap();
   let seq = 0;
-  // Times like those of timers, without a random source in the measured part.
+  // Precompute timer-like delays, so that the measured part needs no random numbers.
   const spread = Array.from({ length: 1024 }, (_, i) => ((i * 2654435761) % 1000) + 1);
   for (let i = 0; i < size; i++) heap.push({ time: spread[i & 1023] ?? 0, seq: seq++, depth: 0, fn: doNothing });
   return () => {
@@ -59,7 +59,7 @@ function timerChain(runtime: SimRuntime, events: number): Promise<void> {
   });
 }
 
-/** Five callers with an end to each of five servers: the shape of an idle Raft group. */
+/** Runs five callers, each with its own server, which resembles the traffic of an idle Raft group. */
 async function callLoops(runtime: SimRuntime, each: number, args: unknown, isAsync: boolean): Promise<void> {
   const network = new Network(runtime);
   const reply = [3, true, 0, 0];

@@ -52,7 +52,7 @@ func makeTrio() *trio {
 	return t
 }
 
-// Does what a node asks for; its writes complete at once.
+// Handles a node's pending work. Its writes complete immediately.
 func (t *trio) drain(s *server) {
 	for s.node.HasReady() {
 		ready := s.node.Ready()

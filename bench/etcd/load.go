@@ -94,7 +94,7 @@ func key(random *rand.Rand) string {
 	return fmt.Sprintf("bench%04d", random.Intn(keys))
 }
 
-// Returns what client i does again and again.
+// Returns the operation that client i repeats.
 func operation(c *connection, part string, i int) func(context.Context) error {
 	client := c.Client
 	random := rand.New(rand.NewSource(rand.Int63()))

@@ -15,7 +15,7 @@ const TOP = 56;
 const BOTTOM = 324;
 const COLOR = "#1f6feb";
 
-/** Draws throughput over the number of groups as SVG, with linear axes. */
+/** Draws throughput over the number of shard groups as SVG, with linear axes. */
 export function plotScaling(points: readonly ScalingPoint[]): string {
   const last = points.at(-1) as ScalingPoint;
   const highest = Math.max(last.linear, last.perSecond);

@@ -1,5 +1,6 @@
-// Throughput over the number of groups, in virtual time. Every server has a machine of its own with one CPU, a disk with the real
-// write-ahead log, and network links. Clients take no CPU time. Each caller puts a random key, waits for the reply, and goes on.
+// Measures throughput over the number of shard groups, in virtual time. Every server has its own machine with one CPU, a disk
+// with the real write-ahead log, and network links. Clients take no CPU time. Each caller puts a random key, waits for the
+// reply, and repeats.
 
 import { Clerks, makeClerk, startKVServer, type Clerk } from "../../kvraft/internal.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
@@ -26,7 +27,7 @@ const MODEL = {
   conditions: { delayMs: [0.2, 0.3], bytesPerMs: 125_000 },
 } as const;
 
-/** The first three machines hold the map, and each further three a group. */
+/** The first three machines hold the map, and each further three form a shard group. */
 class Node extends Machine {
   protected override run(process: Process): void {
     void this.#serve(process);
