@@ -141,7 +141,7 @@ function linkInherited(project) {
 
 /** Whether `base` has the member. One that has become optional does not count, because the base would not show that. */
 function isDescribedBy(base, member) {
-  return base.children?.some(({ name, flags }) => name === member.name && flags.isOptional === member.flags.isOptional);
+  return base.children?.some((own) => own.name === member.name && own.flags.isOptional === member.flags.isOptional);
 }
 
 /** Returns the documented type that a base names, also through `Omit`, `Pick` and `Partial`. */
