@@ -1,12 +1,17 @@
-import { readdirSync, readFileSync } from "node:fs";
+// A test file's suffix decides its tier, and each tier is a project. docs/testing.md says which tier a new test belongs to.
+
 import { fileURLToPath } from "node:url";
 
 import { configDefaults, defineConfig, type TestUserConfig } from "vitest/config";
 
-import { QUICK_FILES } from "./test/harness/runner/quick.js";
-import { SlowFirst } from "./test/harness/runner/sequencer.js";
+import { ResetsLast } from "./test/harness/runner/resets-last.js";
+import { selectionOf } from "./test/harness/runner/selection.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
-import { filesOfLabel } from "./test/repo/labels.js";
+
+const { hasSoak, lab } = selectionOf(process.argv.slice(2), process.env);
+const stem = lab === undefined ? "test/**/*" : `test/${lab}`;
+
+const compile = fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url));
 
 /** Node 20 parses these certificates at every start, which doubles its start time. The tests reach only loopback. */
 const env = { NODE_EXTRA_CA_CERTS: "" };
@@ -25,66 +30,20 @@ const simulated: TestUserConfig = {
   expect: { poll: { timeout: 20_000 } },
 };
 
-/** Each of these takes many seconds even at its smallest size. CI runs them with the full soak (`--mode soak`). */
-const FULL_SOAK_ONLY = [
-  ...["directory", "disk", "kill", "links", "pause"].map((name) => `test/system/crash-${name}.test.ts`),
-  "test/system/holders.test.ts",
-  "test/system/shard-moves.test.ts",
-  "test/kvraft/memory.test.ts",
-  "test/kvraft/scale.test.ts",
-  "test/mutants/search.test.ts",
-  "test/paxos/registers-sweep.test.ts",
-  "test/server/backup/sharded-commands.test.ts",
-  "test/server/simulated/load.test.ts",
-  "test/server/simulated/lost-files.test.ts",
-  "test/server/simulated/shard-trouble.test.ts",
-  "test/server/simulated/trouble.test.ts",
-  "test/sim/long-histories.test.ts",
-  "test/tools/sweep/scale-loads.test.ts",
-  "test/tools/sweep/sweep.test.ts",
-  "test/transport/fuzz.test.ts",
-  "test/tools/labs/hand-in.test.ts",
-  "test/tools/labs/project-2025.test.ts",
-  "test/tools/labs/whole-parts.test.ts",
-  "test/tools/labs/shard-project.test.ts",
-  "test/tools/sweep/nodes.test.ts",
-  "test/tools/sweep/stress.test.ts",
-];
-
-/** Returns the files that `npm test` leaves out, or of which it runs only a part. */
-function soakFiles(): string[] {
-  const root = new URL("./", import.meta.url);
-  const partial = readdirSync(new URL("test", root), { recursive: true, encoding: "utf8" })
-    .map((name) => `test/${name.replaceAll("\\", "/")}`)
-    .filter((path) => path.endsWith(".test.ts") && !path.startsWith("test/releases/"))
-    .filter((path) => /harness\/\w+\/(soak|crash-story)\.js/.test(readFileSync(new URL(path, root), "utf8")));
-  return [...FULL_SOAK_ONLY, ...partial];
-}
-
-const built: TestUserConfig = {
-  ...simulated,
-  globalSetup: fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url)),
-  sequence: { sequencer: SlowFirst },
-};
-
-/** The suites that `vitest --mode NAME` selects. */
-const SUITES: Readonly<Record<string, TestUserConfig>> = {
-  // The default mode.
+/** The tiers. `vitest --mode NAME` selects one, and the default mode is "test". */
+const TIERS: Readonly<Record<string, TestUserConfig>> = {
+  // This is a part of the next tier. Its files start no process, open no socket and write no file, so they run on every platform.
+  quick: { ...simulated, include: [`${stem}.quick.test.ts`] },
   test: {
-    ...built,
-    include: [...(filesOfLabel(process.argv.slice(2)) ?? ["test/**/*.test.ts"])],
-    exclude: [
-      ...configDefaults.exclude,
-      "test/releases/**",
-      // A file that the command line names in full always runs.
-      ...(process.env["FULL_SOAK"] === "1" ? [] : FULL_SOAK_ONLY.filter((file) => !process.argv.includes(file))),
-    ],
+    ...simulated,
+    include: [`${stem}{,.quick}.test.ts`],
+    exclude: [...configDefaults.exclude, "**/*.soak.test.ts", "test/releases/**"],
+    globalSetup: compile,
   },
-  soak: { ...built, include: soakFiles(), env: { ...env, FULL_SOAK: "1" } },
-  quick: { ...simulated, include: [...QUICK_FILES] },
+  soak: { ...simulated, include: [`${stem}.soak.test.ts`], globalSetup: compile },
   // These need Chromium, which paints on all cores.
   browser: {
-    include: ["test/tools/inspector/*.browser.ts"],
+    include: ["test/**/*.browser.ts"],
     pool: "forks",
     maxWorkers: 1,
     testTimeout: 60_000,
@@ -92,19 +51,18 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
   },
   // These need the git history and the npm registry. Each runs a cluster of processes, so more workers would not help.
   releases: {
-    globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     include: ["test/releases/*.test.ts"],
+    globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     pool: "forks",
     maxWorkers: 2,
     env,
-    sequence: { sequencer: SlowFirst },
     testTimeout: 180_000,
     hookTimeout: 60_000,
   },
   // These need etcd's clients and programs that run on etcd. Most of them wait most of the time, so all files run at once.
   etcd: {
-    globalSetup: fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url)),
-    include: ["test/etcd/judges/*.judge.ts"],
+    include: ["test/**/*.judge.ts"],
+    globalSetup: compile,
     pool: "forks",
     maxWorkers: 8,
     env,
@@ -114,7 +72,8 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
 };
 
 export default defineConfig(({ mode }) => {
-  const test = SUITES[mode];
-  if (test === undefined) throw new Error(`unknown mode "${mode}"; use one of ${Object.keys(SUITES).join(", ")}`);
-  return { test, plugins: [staticExports()] };
+  if (!(mode in TIERS)) throw new Error(`unknown mode "${mode}"; use one of ${Object.keys(TIERS).join(", ")}`);
+  const names = mode === "test" && hasSoak ? ["test", "soak"] : [mode];
+  const projects = names.map((name) => ({ test: { ...TIERS[name], name }, plugins: [staticExports()] }));
+  return { test: { projects, sequence: { sequencer: ResetsLast } } };
 });

@@ -1,5 +1,5 @@
 import { RAFT } from "../tools/labs/subjects.js";
 import { suite5B } from "../tools/labs/suites/5b.js";
-import { runSuite } from "./harness/runner/runner.js";
+import { firstTestOf, runSuite } from "./harness/runner/runner.js";
 
-runSuite(suite5B, [RAFT]);
+runSuite(firstTestOf(suite5B), [RAFT]);

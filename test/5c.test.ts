@@ -1,5 +1,5 @@
 import { RAFT } from "../tools/labs/subjects.js";
 import { suite5C } from "../tools/labs/suites/5c.js";
-import { runSuite } from "./harness/runner/runner.js";
+import { firstTestOf, runSuite } from "./harness/runner/runner.js";
 
-runSuite(suite5C, [RAFT]);
+runSuite(firstTestOf(suite5C), [RAFT]);

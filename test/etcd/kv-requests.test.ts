@@ -5,7 +5,6 @@ import type { TxnRequest } from "../../etcd/messages.js";
 import { isEtcdOp } from "../../kvraft/etcd-checks.js";
 import { MAX_TXN_DEPTH, OpKind } from "../../kvraft/internal.js";
 import { SeededRandom } from "../../runtime/index.js";
-import { soakCount } from "../harness/runner/soak.js";
 import { compare, put, range, remove, txn, type Step } from "../harness/sim/etcd-requests.js";
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
@@ -65,7 +64,7 @@ describe("the validation of a transaction", () => {
   test("finds a put among overlapping deletes exactly if one of them covers it", () => {
     const random = new SeededRandom(1);
     const key = (): string => "abcdefgh"[random.int(0, 7)] + "\0".repeat(random.int(0, 1));
-    for (let i = 0; i < soakCount(4000); i++) {
+    for (let i = 0; i < 4000; i++) {
       const [deletes, target] = [times(random.int(1, 5), () => remove(key(), random.int(0, 3) ? key() : "")), key()];
       const isCovered = deletes.some((each) => each.key <= target && target < (each.rangeEnd || `${each.key}\0`));
       expect(errorOf(txn([...deletes, put(target)]))).toBe(isCovered ? DUPLICATE : "none");

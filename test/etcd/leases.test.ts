@@ -7,7 +7,6 @@ import type { LeaseResponse } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
 import { KvStore, MAX_TTL_MS, OpKind, StepKind } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { soakCount } from "../harness/runner/soak.js";
 import { put, range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 
@@ -113,7 +112,7 @@ describe("the Lease service", () => {
   );
 
   test("lists many leases and keys in slices", async () => {
-    const [store, count, pause] = [new KvStore(), soakCount(40_000), vi.fn<Replica["pause"]>(() => Promise.resolve())];
+    const [store, count, pause] = [new KvStore(), 40_000, vi.fn<Replica["pause"]>(() => Promise.resolve())];
     const context = { rules: 2, limits: NO_LIMITS };
     for (let id = 1; id <= count; id++) {
       store.apply([OpKind.etcdGrant, id, 5000, ""], context);

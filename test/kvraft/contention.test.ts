@@ -1,57 +1,12 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk, Transaction } from "../../kvraft/index.js";
+import type { Transaction } from "../../kvraft/index.js";
 import { touchedByQuery, touchedByWrite } from "../../kvraft/internal.js";
 import { oneServer } from "../harness/sim/distant-clerks.js";
 import { forSeeds } from "../harness/sim/seeds.js";
-
-interface Contender {
-  readonly clerk: Clerk;
-  readonly keys?: readonly string[];
-}
-
-async function increment(tx: Transaction, keys: readonly string[] = ["n"]): Promise<void> {
-  const values = await Promise.all(keys.map((key) => tx.get(key)));
-  for (const [i, key] of keys.entries()) tx.put(key, String(Number(values[i]) + 1));
-}
-
-/** Runs transactions until `total` have committed. A fair wait is one commit of each contender. */
-async function contend(
-  contenders: readonly Contender[],
-  total: number,
-): Promise<{ fairWaits: number; attempts: number }> {
-  for (const { clerk } of contenders) await clerk.put("warm", "");
-  let [commits, longest, attempts] = [0, 0, 0];
-  await Promise.all(
-    contenders.map(async ({ clerk, keys }) => {
-      while (commits < total) {
-        const before = commits;
-        await clerk.transaction((tx) => (attempts++, increment(tx, keys)));
-        longest = Math.max(longest, ++commits - before);
-      }
-    }),
-  );
-  if (contenders[0]!.keys === undefined) expect(await contenders[0]!.clerk.get("n")).toBe(String(commits));
-  return { fairWaits: longest / contenders.length, attempts: attempts / commits };
-}
+import { contend, increment } from "./contention.shared.js";
 
 describe("transactions that contend for a key", () => {
-  test.each([
-    ["ten equal clerks", Array<number>(10).fill(2)],
-    ["a near and a distant clerk", [2, 10]],
-    ["two near clerks and a distant one", [2, 2, 10]],
-  ])("wait their fair share among %s", (_, delays) =>
-    forSeeds(1, async (runtime) => {
-      const server = oneServer(runtime);
-      const { fairWaits, attempts } = await contend(
-        delays.map((delayMs) => ({ clerk: server.clerk({ delayMs }) })),
-        250,
-      );
-      expect(fairWaits).toBeLessThan(20);
-      expect(attempts).toBeLessThan(3);
-    }),
-  );
-
   test("wait their fair share if many of them use one clerk", () =>
     forSeeds(1, async (runtime) => {
       const server = oneServer(runtime);
@@ -62,17 +17,6 @@ describe("transactions that contend for a key", () => {
         300,
       );
       expect(fairWaits).toBeLessThan(3);
-    }));
-
-  test("wait their fair share if one of them needs the keys of all others", () =>
-    forSeeds(1, async (runtime) => {
-      const server = oneServer(runtime);
-      const keySets = [["a", "b", "c"], ["a"], ["b"], ["c"]];
-      const { fairWaits } = await contend(
-        keySets.map((keys) => ({ clerk: server.clerk(), keys })),
-        400,
-      );
-      expect(fairWaits).toBeLessThan(20);
     }));
 
   test("are not stopped by a function that hangs at the head of the queue", () =>

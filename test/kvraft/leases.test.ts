@@ -1,17 +1,16 @@
 import { describe, expect, test } from "vitest";
 
-import { KvStore, makeClerk, OpKind, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
-import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
-import { Leases } from "../../kvraft/store/leases.js";
 import { LockQueue, type LockStore } from "../../kvraft/client/lock.js";
 import { RenewedLeases } from "../../kvraft/client/renewed-leases.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/index.js";
+import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
+import { Leases } from "../../kvraft/store/leases.js";
 import type { Clock } from "../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-
-const seed = 1;
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { seed, storyOn } from "./leases.shared.js";
 
 /** A leader of cluster version 1 whose proposals are never committed. */
 function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry: LeaseExpiry } {
@@ -103,22 +102,7 @@ test("a leader expires the leases of a snapshot that it restores after its elect
   }));
 
 describe.each([RAFT, PAXOS])("$name", (engine) => {
-  const story =
-    (tell: (story: LeaseStory) => Promise<void>, maxRaftState = -1) =>
-    () =>
-      simulate({ seed, limitMs: 1e12 }, async (runtime) => {
-        const cluster = new ServiceCluster(runtime, 3, (context) =>
-          startKVServer({ ...context, maxRaftState, runtime, engine: (options) => engine.make(options) }),
-        );
-        const newClerk = () => makeClerk(cluster.clientEnds(), { runtime });
-        const restart = async (): Promise<void> => {
-          cluster.shutdownAll();
-          cluster.startAll();
-          cluster.heal();
-          await cluster.leader();
-        };
-        await tell({ clerk: newClerk(), clock: runtime.clock, cluster, restart });
-      });
+  const story = storyOn(engine);
 
   test.each([-1, 300])("a TTL runs out across restarts, and never early (maxRaftState %i)", (maxRaftState) =>
     story(async ({ clerk, clock, restart }) => {
@@ -176,25 +160,6 @@ describe.each([RAFT, PAXOS])("$name", (engine) => {
   );
 
   test(
-    "many equal TTLs expire in a few bounded entries, without an election",
-    story(async ({ clerk, clock, cluster, restart }) => {
-      await Promise.all(Array.from({ length: 20_000 }, (_, i) => clerk.put(`k${i}`, "", { ttlMs: 5000 })));
-      await restart();
-      const leader = cluster.node(await cluster.leader());
-      await clerk.put("stays", "");
-      const before = leader.raft.status();
-      let { keys } = leader.status();
-      for (; keys > 1; { keys } = leader.status()) {
-        await clock.sleep(1);
-        expect(keys - leader.status().keys).toBeLessThanOrEqual(4000);
-      }
-      const after = leader.raft.status();
-      expect(after.term).toBe(before.term);
-      expect(after.lastIndex - before.lastIndex).toBeLessThan(60);
-    }),
-  );
-
-  test(
     "refused transactions neither end nor extend a TTL",
     story(async ({ clerk, clock }) => {
       await clerk.put("bytes", new Uint8Array(1));
@@ -212,13 +177,6 @@ describe.each([RAFT, PAXOS])("$name", (engine) => {
     }),
   );
 });
-
-interface LeaseStory {
-  readonly clerk: Clerk;
-  readonly clock: Clock;
-  readonly cluster: ServiceCluster<KVServer>;
-  readonly restart: () => Promise<void>;
-}
 
 test("entries of an earlier leader that Paxos chooses late neither expire a lease nor advance the clock", () => {
   const store = new KvStore();

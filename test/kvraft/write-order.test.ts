@@ -1,60 +1,13 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { KeyOrder } from "../../service/client/key-order.js";
 import { SequenceQueue, type Sequenced } from "../../service/client/sequence-queue.js";
 import type { Call, Span } from "../../service/internal.js";
 import { story } from "../harness/sim/store-story.js";
-
-type Write = (clerk: Clerk, key: string, value: string) => Promise<unknown>;
-
-/** Each write, and whether it leaves its value behind. */
-const WRITES: readonly (readonly [name: string, write: Write, isPut: boolean])[] = [
-  ["put", (clerk, key, value) => clerk.put(key, value), true],
-  [
-    "compare",
-    (clerk, key, value) =>
-      clerk.compare(
-        [],
-        [
-          ["put", "other", ""],
-          ["put", key, value],
-        ],
-      ),
-    true,
-  ],
-  ["otherwise", (clerk, key, value) => clerk.compare([["no", "version", ">", 0]], [], [["put", key, value]]), true],
-  ["blind transaction", (clerk, key, value) => clerk.transaction((tx) => tx.put(key, value)), true],
-  [
-    "transaction",
-    (clerk, key, value) => clerk.transaction(async (tx) => (await tx.get(key), tx.put(key, value))),
-    true,
-  ],
-  ["deleteRange", (clerk, key) => clerk.deleteRange(key.slice(0, -1)), false],
-  ["range step", (clerk, key) => clerk.compare([], [["deleteRange", key.slice(0, -1)]]), false],
-];
+import { WRITES } from "./write-order.shared.js";
 
 describe("the order of one clerk's calls", () => {
-  test(
-    "holds for every pair of writes, with or without a read in flight",
-    story(async ({ clerk: make }) => {
-      const clerk = make();
-      const wrong: string[] = [];
-      for (const [firstName, first] of WRITES) {
-        for (const [secondName, second, isPut] of WRITES) {
-          for (const reads of [0, 1]) {
-            const key = `${firstName}, ${secondName}, ${reads}/k`;
-            const before = reads === 0 ? "" : clerk.get(key);
-            const [early] = await Promise.all([before, first(clerk, key, "1"), second(clerk, key, "2")]);
-            if (early !== "" || (await clerk.get(key)) !== (isPut ? "2" : "")) wrong.push(key);
-          }
-        }
-      }
-      expect(wrong).toEqual([]);
-    }),
-  );
-
   test(
     "lets a read see the write before it",
     story(async ({ clerk: make }) => {

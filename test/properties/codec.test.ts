@@ -5,7 +5,6 @@ import { decode, DecodeError, encode } from "../../runtime/index.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { plainData } from "./plain-data.js";
 import { holds } from "./property.js";
-import { strangeBytes } from "./strange-bytes.js";
 
 const known = { a: [1, "two", Uint8Array.of(3)] };
 const knownBytes = encode(known);
@@ -72,19 +71,5 @@ test("bytes with flipped bits decode to plain data or are rejected", () => {
   holds(
     fc.property(damaged, (bytes) => expectRefusedOrPlain(bytes)),
     1500,
-  );
-});
-
-test("a decoded value or error message depends on the bytes alone", () => {
-  const fillers = ["A", "B"].map((letter) => encode(letter.repeat(4000)));
-  holds(
-    fc.property(strangeBytes, (bytes) => {
-      const [first, second] = fillers.map((filler) => {
-        decode(filler);
-        return outcome(() => decode(bytes));
-      });
-      expect(second).toStrictEqual(first);
-    }),
-    10_000,
   );
 });

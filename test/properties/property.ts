@@ -7,7 +7,7 @@ import { expect } from "vitest";
  * Every run generates the same cases unless PROPERTY_SEED is set. PROPERTY_RUNS is the number of cases per property; for a
  * large number add --testTimeout=0. PROPERTY_PATH selects one case of one test, and failures print it.
  */
-const SEED = integerFromEnv("PROPERTY_SEED") ?? 1;
+const SEED = integerFromEnv("PROPERTY_SEED");
 const RUNS = integerFromEnv("PROPERTY_RUNS");
 const PATH = process.env["PROPERTY_PATH"];
 /** False when a single case is replayed. Only a full run can assert what its cases cover together. */
@@ -21,8 +21,8 @@ function integerFromEnv(name: string): number | undefined {
   return value;
 }
 
-function parameters<T>(runs: number): fc.Parameters<T> {
-  return { seed: SEED, numRuns: RUNS ?? runs, ...(PATH !== undefined && { path: PATH, endOnFailure: true }) };
+function parameters<T>(runs: number, seed = 1): fc.Parameters<T> {
+  return { seed: SEED ?? seed, numRuns: RUNS ?? runs, ...(PATH !== undefined && { path: PATH, endOnFailure: true }) };
 }
 
 /** Describes the shrunk counterexample and the command that replays it. */
@@ -45,7 +45,7 @@ export function holds<T>(property: fc.IProperty<T>, runs: number): void {
   if (details.failed) throw failure(details);
 }
 
-export async function holdsAsync<T>(property: fc.IAsyncProperty<T>, runs: number): Promise<void> {
-  const details = await fc.check(property, parameters<T>(runs));
+export async function holdsAsync<T>(property: fc.IAsyncProperty<T>, runs: number, seed?: number): Promise<void> {
+  const details = await fc.check(property, parameters<T>(runs, seed));
   if (details.failed) throw failure(details);
 }

@@ -62,7 +62,7 @@ describe("docs/testing.md and docs/reference/sweep.md", () => {
 
   test("the options of mutants, and of the demo", () => {
     const section = page.slice(page.indexOf("\n## Mutants"), page.indexOf("\n## Stories"));
-    const usage = flagsIn(readText("test/mutants/main.ts"));
+    const usage = flagsIn(/const USAGE = `.*?`;/s.exec(readText("test/mutants/main.ts"))?.[0] ?? "");
     expect([...new Set(flagsIn(section))].sort()).toEqual([...new Set(usage)].sort());
     const demo = readText("tools/demo/options.ts");
     expect(optionsOf("npm start").filter((flag) => !demo.includes(`"${flag}`))).toEqual([]);
@@ -72,7 +72,12 @@ describe("docs/testing.md and docs/reference/sweep.md", () => {
     const used = [...page.matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name as string);
     expect(used.length).toBeGreaterThan(3);
     expect(used.filter((name) => !(name in manifest.scripts))).toEqual([]);
-    const sources = ["properties/property.ts", "harness/core/schedule.ts", "storage/power-loss.test.ts"]
+    const sources = [
+      "properties/property.ts",
+      "harness/core/schedule.ts",
+      "storage/power-loss.shared.ts",
+      "harness/runner/selection.ts",
+    ]
       .concat("harness/process/crash-story.ts", "harness/runner/settings.ts", "raft/transcripts/transcripts.test.ts")
       .map((file) => readText(`test/${file}`))
       .join("");
@@ -121,5 +126,6 @@ test(".github/SECURITY.md promises exactly what the tests in test/security are n
   const sources = files.map((file) => readText(`test/security/${file}`)).join("\n");
   const titles = [...sources.matchAll(/^(?:test|describe)\(\s*"(.+?)",/gm)].map(([, title]) => title?.toLowerCase());
   expect(promises.length).toBeGreaterThan(20);
-  expect(promises.sort()).toEqual(titles.sort());
+  // A promise may have tests in two tiers.
+  expect(promises.sort()).toEqual([...new Set(titles)].sort());
 });

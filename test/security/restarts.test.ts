@@ -2,44 +2,10 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import type { GroupWatcher } from "../../server/index.js";
-import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/sim/node-story.js";
-
-const DENIED = { code: "NOT_PERMITTED" };
-const RESTARTS = 6;
-
-async function restartAll(cluster: NodeCluster): Promise<void> {
-  for (const id of cluster.ids) cluster.crash(id);
-  await cluster.startAll();
-}
-
-/** Starts a cluster in which the user "web" may read and write below "app/". */
-async function withUser(cluster: NodeCluster) {
-  await cluster.startAll();
-  const owner = cluster.connect();
-  await owner.clerk.put("payroll/boss", "secret");
-  const secret = (await owner.users.set("web", { read: ["app/", "payroll/"], write: ["app/", "payroll/"] }))!;
-  return { owner, secret };
-}
+import { DENIED, restartAll, RESTARTS, withUser } from "./restarts.shared.js";
 
 describe("a node never authorizes a caller against an outdated list of users", () => {
-  test.each(ENGINE_NAMES)("after a restart from a snapshot with wider permissions, %s", (engine) =>
-    withNodes(
-      async (cluster) => {
-        const { owner, secret } = await withUser(cluster);
-        for (const node of cluster.running) await node.snapshot("users");
-        await owner.users.set("web", { read: ["app/"], write: ["app/"] });
-        const { clerk } = cluster.connect({ secret, limits: { backoffMinMs: 10, backoffMaxMs: 20 } });
-        for (let restart = 0; restart < RESTARTS; restart++) {
-          await restartAll(cluster);
-          const calls = await Promise.allSettled([clerk.get("payroll/boss"), clerk.put("payroll/web", "1")]);
-          expect(calls).toMatchObject([{ reason: DENIED }, { reason: DENIED }]);
-        }
-      },
-      { settings: { engine } },
-    ),
-  );
-
   test("on a connection that is open already, when the group of users has stopped on the leader of the store", () =>
     withNodes(async (cluster) => {
       const stoppers = new Map<number, () => void>();

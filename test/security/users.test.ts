@@ -1,64 +1,16 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { describe, expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 
 import { encode } from "../../runtime/index.js";
-import { ENGINE_NAMES } from "../../server/config/settings.js";
-import { connect, connectTo, type KvClient } from "../../server/index.js";
+import { connect, connectTo } from "../../server/index.js";
 import { parseUserSecret, userCredential } from "../../transport/credentials.js";
 import { FrameDecoder, FrameKind } from "../../transport/frames.js";
 import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
-import { TestNodes } from "../harness/process/nodes.js";
-import { stallFreeClock, stallFreeRuntime } from "../harness/process/stalls.js";
-import { Authority } from "../transport/certificates.js";
+import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { say, until, World } from "../transport/world.js";
-
-const SECRET = "the secret of the nodes";
-const LIMIT = { timeoutMs: 5000 };
-const DENIED = { code: "NOT_PERMITTED", maybeApplied: false };
-
-/** The client is closed when the test ends. */
-function client(nodes: TestNodes, secret: string): KvClient {
-  const made = connect({ nodes: nodes.addresses, secret });
-  onTestFinished(() => made.close());
-  return made;
-}
-
-async function start(settings: Parameters<typeof TestNodes.start>[1] = {}): Promise<[TestNodes, KvClient]> {
-  const nodes = await TestNodes.start(3, { secret: SECRET, ...settings });
-  return [nodes, client(nodes, SECRET)];
-}
-
-describe("a user reads and writes only the keys it was given", () => {
-  test.each(ENGINE_NAMES)("%s", async (engine) => {
-    const [nodes, owner] = await start({ engine });
-    const secret = (await owner.users.set("web", { read: ["app/", "shared"], write: ["app/"] })) as string;
-    const { clerk } = client(nodes, secret);
-    await owner.clerk.put("shared", "for all", LIMIT);
-    // The calls share one request, and a denied call does not block the others.
-    const writes = [
-      clerk.put("app/1", "a"),
-      clerk.put("shared", "b"),
-      clerk.delete("my/app/"),
-      clerk.append("app/1", "c"),
-    ];
-    expect(await Promise.allSettled(writes)).toMatchObject([
-      { status: "fulfilled" },
-      {
-        status: "rejected",
-        reason: { ...DENIED, message: 'user "web" may not write "shared"; an operator can allow it: kvraft user add' },
-      },
-      { status: "rejected", reason: DENIED },
-      { status: "fulfilled" },
-    ]);
-    const reads = [clerk.get("app/1"), clerk.get("secret"), clerk.get("shared")];
-    expect(await Promise.allSettled(reads)).toMatchObject([{ value: "ac" }, { reason: DENIED }, { value: "for all" }]);
-    // A change of permissions takes effect immediately.
-    await owner.users.set("web", { write: [] });
-    await expect(clerk.put("app/1", "d", LIMIT)).rejects.toMatchObject(DENIED);
-  });
-});
+import { client, DENIED, LIMIT, SECRET, start } from "./users.shared.js";
 
 test("removing a user closes its connections, and a new secret replaces the old one", async () => {
   const [nodes, owner] = await start();
@@ -194,27 +146,6 @@ test("a node cannot impersonate another node", async () => {
   expect(nodes.node(1).status().groups["kv"]!.term).toBeLessThan(term);
 });
 
-test("no number of operators' commands keeps a cluster busy", async () => {
-  const [nodes, owner] = await start();
-  const { term } = (await nodes.leader()).status().groups["kv"]!;
-  const begun = stallFreeClock.now();
-  let puts = 0;
-  const isOver = (): boolean => puts > 10 && stallFreeClock.now() - begun >= 1000;
-  const common = { runtime: stallFreeRuntime(), clusterId: "kvraft", as: "client", secret: SECRET } as const;
-  const ends = nodes.addresses.map(({ host, port }) => connectTo({ ...common, host, port }));
-  onTestFinished(async () => void (await Promise.all(ends.map((each) => each.close()))));
-  const moving = [...ends, ...ends, ...ends].map(async (each) => {
-    while (!isOver()) await each.call("node/Node.Transfer", ["kv", null]);
-  });
-  for (; !isOver(); puts++) await owner.clerk.put("k", String(puts));
-  await Promise.all(moving);
-  const seconds = (stallFreeClock.now() - begun) / 1000;
-  expect(seconds, "the time for eleven writes").toBeLessThan(5);
-  // Each node carries out ten a second at most, and many of them while it does not lead.
-  const now = Math.max(...nodes.all.map((node) => node.status().groups["kv"]!.term));
-  expect(now - term).toBeLessThan(40 * seconds);
-});
-
 test("the log records what operators did and what was denied", async () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
@@ -231,38 +162,4 @@ test("the log records what operators did and what was denied", async () => {
     'web: denied: read "x"',
     "web: denied: take a snapshot of group kv",
   ]);
-});
-
-describe("a certificate authenticates only the user or node it names", () => {
-  const authority = new Authority("the cluster's");
-  const tlsOf = (...names: [string, ...string[]]) => {
-    const { ca, cert, key } = authority.issue(...names);
-    return { ca: String(ca), cert: String(cert), key: String(key) };
-  };
-
-  test("node 3's certificate cannot act as node 1, and creating the first users requires a node's certificate", async () => {
-    const nodes = await TestNodes.prepare(3);
-    await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: tlsOf(String(id)) })));
-    const as = (...names: [string, ...string[]]): KvClient => {
-      const made = connect({ nodes: nodes.addresses, tls: tlsOf(...names) });
-      onTestFinished(() => made.close());
-      return made;
-    };
-    const { host, port } = nodes.addresses[0]!;
-    const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft", expectNodeId: "1" };
-    const liar = connectTo({ ...common, as: { nodeId: "2" }, tls: tlsOf("3") });
-    onTestFinished(() => liar.close());
-    await expect(liar.ready(LIMIT)).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
-    // Until an operator changes the users, all certificates from the CA have the same permissions.
-    const web = as("web");
-    await web.clerk.put("x", "1", LIMIT);
-    await expect(web.users.list()).rejects.toMatchObject({ code: "NOT_PERMITTED" });
-    const owner = as("3");
-    expect(await owner.users.set("web", { read: ["app/"] })).toBeNull();
-    await owner.users.remove("default");
-    const again = as("web");
-    expect(await again.clerk.get("app/x", LIMIT)).toBe("");
-    await expect(again.clerk.get("x", LIMIT)).rejects.toMatchObject(DENIED);
-    await expect(as("somebody").clerk.get("x", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
-  });
 });

@@ -6,7 +6,6 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { CLUSTER_VERSION, RELEASE } from "../../server/config/release.js";
 import { startNode } from "../../server/index.js";
 import type { NodeAnswer } from "../../server/index.js";
-import type { LoadFigures } from "../../tools/cli/cluster/load.js";
 import { UNCREATABLE } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/process/nodes.js";
@@ -149,31 +148,6 @@ describe("commands against a cluster", () => {
     expect(inspected.out.match(/^data directory/gm)).toHaveLength(9);
     expect(inspected.out).toMatch(/snapshot-\d+\.data +up to entry/);
     expect(JSON.parse((await kvraft(["inspect", join(nodes.dataDir, "node-1", "kv"), "--json"])).out)).toHaveLength(1);
-  });
-
-  test("bench", async () => {
-    const args = ["bench", "--clients", "3", "--seconds", "1", "--keys", "20", "--value-bytes", "10"];
-    await repeatIfStalled(async () => {
-      const { code, out, err } = await kvraft([...args, "--mix", "put", "--json"], environment);
-      expect({ code, err }).toEqual({ code: 0, err: "" });
-      const figures = JSON.parse(out) as LoadFigures;
-      expect(figures).toMatchObject({ mix: "put", clients: 3, seconds: 1, keys: 20, valueBytes: 10 });
-      expect(figures.operations).toBeGreaterThan(0);
-      expect(figures.perSecond).toBe(figures.operations);
-      expect(figures.p50Ms).toBeLessThanOrEqual(figures.p99Ms);
-      expect(figures.p99Ms).toBeLessThanOrEqual(figures.maxMs);
-    });
-
-    await repeatIfStalled(async () => {
-      expect(await kvraft(args, environment)).toMatchObject({
-        code: 0,
-        out: expect.stringMatching(
-          /^mixed, 3 clients: \d+ operations in 1 s, \d+\/s; p50 .* ms, p99 .* ms, max .* ms\n$/,
-        ),
-        err: "writing 20 keys, warming up, then measuring for 1 s ...\n",
-      });
-    });
-    expect(await kvraft(["get", "bench000"], environment)).toMatchObject({ code: 1, err: 'no key "bench000"\n' });
   });
 
   test("refusals", async () => {

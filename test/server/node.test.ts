@@ -6,10 +6,9 @@ import { describe, expect, test } from "vitest";
 import { realRuntime, sleepOn, type Clock } from "../../runtime/index.js";
 import { readConfigFile } from "../../server/config/sources.js";
 import { connect, startNode } from "../../server/index.js";
-import type { NodeOptions, TlsConfig } from "../../server/index.js";
+import type { NodeOptions } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
-import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Sum } from "../harness/sim/sum.js";
 import { Authority } from "../transport/certificates.js";
 
@@ -148,33 +147,6 @@ test("a cluster with a secret refuses a client that does not know it", async () 
 });
 
 describe("TLS", () => {
-  const tlsOf = (authority: Authority, ...names: [string, ...string[]]): TlsConfig => {
-    const { ca, cert, key } = authority.issue(...names);
-    return { ca, cert, key } as TlsConfig;
-  };
-
-  test("nodes and clients with certificates; unauthenticated peers and clients that pose as nodes are refused", async () => {
-    const authority = new Authority("the cluster's");
-    const nodes = await TestNodes.prepare(3, { timeout: 300 });
-    await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: tlsOf(authority, String(id)) })));
-    await using client = connect({ nodes: nodes.addresses, tls: tlsOf(authority, "somebody") });
-    await client.clerk.put("k", "v");
-    for (const node of nodes.all) expect(await node.clerk.get("k")).toBe("v");
-
-    const foreign = new Authority("another one");
-    await using outsider = connect({ nodes: nodes.addresses, tls: tlsOf(foreign, "somebody") });
-    await expect(outsider.ready({ timeoutMs: 60_000 })).rejects.toMatchObject({ code: "REFUSED" });
-    await using plain = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
-    await expect(plain.ready({ timeoutMs: 1000 })).rejects.toMatchObject({ code: "UNAVAILABLE" });
-
-    // A client certificate does not authenticate a node, so the third node, which uses one, stays isolated.
-    await nodes.stop(3);
-    const posing = await nodes.start(3, { tls: tlsOf(authority, "somebody") });
-    await client.clerk.append("k", "w");
-    expect(posing.status().peers.map(({ connection }) => connection)).not.toContain("ready");
-    expect(posing.leaderOf("kv")).toBe(null);
-  });
-
   test("certificates from files work with serve and with client commands", async () => {
     const authority = new Authority("the cluster's");
     const dataDir = scratch();

@@ -183,15 +183,4 @@ describe("checker: command line", () => {
       expect(err).toMatch(/error: |--timeout-ms must be a number above 0, not "soon"/);
     }
   });
-
-  test("handles a file of 200,000 lines", async () => {
-    const lines: string[] = [];
-    for (let i = 0; i < 100_000; i++) {
-      const event = { key: `k${i % 50}`, value: String(i), process: i % 7 };
-      lines.push(line({ ...event, time: 2 * i }), line({ ...event, type: "ok", time: 2 * i + 1 }));
-    }
-    const { code, out } = await kvraft(["check", file(lines.join("\n"))]);
-    expect(code).toBe(0);
-    expect(out).toMatch(/^linearizable: 100000 operations on 50 keys/);
-  });
 });

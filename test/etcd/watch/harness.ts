@@ -9,7 +9,7 @@ import type { Runtime } from "../../../runtime/index.js";
 import { NO_LIMITS } from "../../../service/index.js";
 import { Memory } from "../../../transport/index.js";
 import { callOf } from "../../harness/sim/etcd-story.js";
-import { forSeeds } from "../../harness/sim/seeds.js";
+import { forSeeds, type Seeds } from "../../harness/sim/seeds.js";
 
 export const putStep = (key: string, value: Value = "v", lease: Int64 = 0): EtcdStep => [
   StepKind.put,
@@ -150,7 +150,7 @@ export class Node {
 
 /** A test on a `Node`, which also checks that closing the service releases the listener and all memory. */
 export const nodeStory =
-  (tell: (node: Node) => Promise<void>, options: NodeOptions = {}, seeds = 1) =>
+  (tell: (node: Node) => Promise<void>, options: NodeOptions = {}, seeds: Seeds = 1) =>
   (): Promise<void> =>
     forSeeds(seeds, async (runtime) => {
       const node = new Node(runtime, options);

@@ -7,7 +7,6 @@ import type { SteppedState } from "./stepped-engine.js";
 
 // FUZZ_SEED=n replays one schedule, FUZZ_SEEDS=n runs this many.
 const only = process.env["FUZZ_SEED"];
-const FIRST = Number(only ?? 1);
 const STEPS = 500;
 
 type MakeCluster<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>> = (
@@ -248,11 +247,13 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
 /** Runs this many schedules, unless the environment overrides that. Returns their coverage, or null for a single one. */
 export function runSchedules<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>>(
   usual: number,
+  firstSeed: number,
   make: MakeCluster<Q, A, C>,
 ): { readonly total: Tally; readonly seeds: number } | null {
   const seeds = only === undefined ? Number(process.env["FUZZ_SEEDS"] ?? usual) : 1;
   const total: Tally = { commits: 0, terms: 0, reads: 0, restores: 0, crashes: 0 };
-  for (let seed = FIRST; seed < FIRST + seeds; seed++) {
+  const first = Number(only ?? firstSeed);
+  for (let seed = first; seed < first + seeds; seed++) {
     try {
       const schedule = new Schedule(seed, make);
       schedule.run();

@@ -5,9 +5,8 @@ import { expect, onTestFinished, test } from "vitest";
 
 import { Links } from "../../../bench/links.js";
 import { forkRandom, type Random, SeededRandom } from "../../../runtime/index.js";
-import type { EngineName } from "../../../server/config/settings.js";
+import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
 import type { NodeConfig } from "../../../server/index.js";
-import { isFullSoak, SOAK_ENGINES } from "../runner/soak.js";
 import { within } from "../waiting.js";
 import { addresses } from "./nodes.js";
 import { ProcessCluster, type ProcessClusterOptions } from "./process-cluster.js";
@@ -42,7 +41,7 @@ export interface CrashOptions extends Pick<ProcessClusterOptions, "startsLater" 
  * ends, all nodes run and reach one another. A failure leaves data, logs and history behind, and says where.
  */
 export function crashTest(title: string, options: CrashOptions, faults: (scene: Scene) => Promise<void>): void {
-  const { engines = SOAK_ENGINES, limitMs = 100_000, settings, ...rest } = options;
+  const { engines = ENGINE_NAMES, limitMs = 100_000, settings, ...rest } = options;
   test.each(engines)(`${title} (%s)`, { timeout: limitMs + REPORT_MS }, async (engine) => {
     const random = new SeededRandom(seed);
     const links = await Links.between(await addresses(3), forkRandom(random, "network"));
@@ -77,7 +76,7 @@ function evidence(cluster: ProcessCluster, load: RecordedLoad): string {
   writeFileSync(history, load.asText());
   const file = relative(process.cwd(), expect.getState().testPath ?? "");
   return [
-    `\nrun the same faults again with: ${isFullSoak ? "FULL_SOAK=1 " : ""}CRASH_SEED=${seed} npx vitest run ${file}`,
+    `\nrun the same faults again with: CRASH_SEED=${seed} npx vitest run ${file}`,
     cluster.keep(),
     `the history is ${history} (npx kvraft check ${history}): ${load.summary()}`,
   ].join("\n");

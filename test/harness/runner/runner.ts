@@ -74,7 +74,7 @@ function messageOf(error: unknown): string {
  * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
  * after 60 s of real time where time is virtual.
  */
-export function runSuite(suite: Suite, engines: readonly Subject[] = ENGINES): void {
+export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[] = ENGINES): void {
   const timeout = (REAL_LIMIT_MS + 2 * WATCHDOG_GRACE_MS) * settings.seeds.length;
   for (const labTest of suite.tests) {
     for (const engine of engines.filter((each) => concerns(labTest, each))) {
@@ -85,3 +85,9 @@ export function runSuite(suite: Suite, engines: readonly Subject[] = ENGINES): v
     }
   }
 }
+
+/** The part of a heavy suite that `npm test` runs. */
+export const firstTestOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(0, 1) });
+
+/** The part of a heavy suite that the soak tier runs. */
+export const laterTestsOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(1) });

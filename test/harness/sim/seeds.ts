@@ -6,9 +6,13 @@ import { parseLabSettings } from "../runner/settings.js";
 const chosen =
   "LAB_SEED" in process.env || "LAB_SEEDS" in process.env ? parseLabSettings(process.env).seeds : undefined;
 
-/** Runs a story in a fresh simulation for each of `seeds` seeds. A failure names the seed, so that it can be replayed alone. */
-export async function forSeeds(seeds: number, story: (runtime: SimRuntime) => Promise<void>): Promise<void> {
-  for (const seed of chosen ?? Array.from({ length: seeds }, (_, i) => i + 1)) {
+/** A list of seeds, or n for the seeds 1 to n. */
+export type Seeds = number | readonly number[];
+
+/** Runs a story in a fresh simulation for each seed. A failure names the seed, so that it can be replayed alone. */
+export async function forSeeds(seeds: Seeds, story: (runtime: SimRuntime) => Promise<void>): Promise<void> {
+  const usual = typeof seeds === "number" ? Array.from({ length: seeds }, (_, i) => i + 1) : seeds;
+  for (const seed of chosen ?? usual) {
     try {
       await simulate({ seed, limitMs: 600_000 }, story);
     } catch (error) {

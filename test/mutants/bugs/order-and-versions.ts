@@ -20,7 +20,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
     name: "queue-in-key-order",
     bug: "a new leader admits lock waiters in the order of their keys",
     edits: [["kvraft/server/lock-waiters.ts", "(a, b) => a.created - b.created", "(a, b) => (a.key < b.key ? -1 : 1)"]],
-    scripts: ["test/kvraft/streams.test.ts"],
+    scripts: ["test/kvraft/streams.quick.test.ts"],
     sweep: 300,
   },
   {

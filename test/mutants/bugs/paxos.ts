@@ -9,7 +9,7 @@ const STATE = "consensus/core/server-state.ts";
 const CORE = "consensus/core/server-core.ts";
 const PAXOS_STATE = "paxos/core/state.ts";
 
-const acceptor = ["test/paxos/acceptor.test.ts"];
+const acceptor = ["test/paxos/acceptor.quick.test.ts"];
 const proposer = ["test/paxos/log-proposer.test.ts"];
 
 const phase1: readonly Mutant[] = [
@@ -18,7 +18,7 @@ const phase1: readonly Mutant[] = [
     engine: "paxos",
     bug: "proposers livelock when promises are slow: they preempt each other with new ballots forever",
     edits: [[PROMISES, "state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4)", "state.resetElectionTimer()"]],
-    scripts: ["test/paxos/acceptor.test.ts"],
+    scripts: ["test/paxos/acceptor.quick.test.ts"],
   },
   {
     name: "paxos-promise-not-stored",

@@ -80,6 +80,6 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "storage-fails-in-silence",
     bug: "a server without onFailure just ends when its storage fails",
     edits: [["consensus/driver.ts", "      if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
-    scripts: ["test/consensus/driver-faults.test.ts"],
+    scripts: ["test/consensus/driver-faults.quick.test.ts"],
   },
 ];

@@ -128,41 +128,6 @@ describe.each(ENGINES)("exactly once, over $name", ({ engine }) => {
       expect(first.map((item) => item[0])).toEqual([1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 6].map(String));
     }));
 
-  test("across leader changes, every node applies every item once, in its client's order", () =>
-    forSeeds(8, async (runtime) => {
-      const group = new VirtualGroup(runtime, engine, { user: (journal) => journal, maxRaftState: 2000 });
-      group.network.reliable(false);
-      const clients = [0, 1, 2].map((c) => ({ prefix: `${c}:`, sender: group.sender({ bufferSize: 4 }) }));
-      const load = Promise.all(
-        clients.map(async ({ prefix, sender }) => {
-          for (let k = 0; k < 25; k++) {
-            await Promise.all(names(`${prefix}${k}/`, 4).map((item) => sender.submit(item)));
-          }
-        }),
-      );
-      for (let fault = 0; fault < 4; fault++) {
-        await runtime.clock.sleep(runtime.random.int(100, 900));
-        const leader = await group.leader();
-        if (fault % 2 === 0) {
-          group.shutdown(leader);
-          await runtime.clock.sleep(400);
-          group.start(leader);
-        } else {
-          group.isolate(leader);
-          await runtime.clock.sleep(1200);
-          group.heal();
-        }
-      }
-      await load;
-      await eventually(runtime, () => group.journals.every((journal) => journal.length >= 300), 20_000);
-      const [first, ...others] = group.journals as [string[], ...string[][]];
-      for (const other of others) expect(other).toEqual(first);
-      for (const { prefix } of clients) {
-        const own = first.filter((item) => item.startsWith(prefix));
-        expect(own).toEqual(Array.from({ length: 25 }, (_, k) => names(`${prefix}${k}/`, 4)).flat());
-      }
-    }));
-
   test("after a restart of all nodes the callback is run again for the whole log; items that are repeated still count once", () =>
     forSeeds(3, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);

@@ -1,25 +1,11 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk } from "../../../kvraft/index.js";
 import { writeRestoredIdentity } from "../../../server/identity/identity.js";
-import type { KvClient, KvNode, Logger } from "../../../server/index.js";
-import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import type { Logger } from "../../../server/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
-
-type Story = (cluster: NodeCluster, members: KvClient["members"], clerk: Clerk) => Promise<void>;
-
-/** A story about a cluster at the newest version that has taken a write, and has two spare machines. */
-function story(tell: Story, options: NodeClusterOptions = {}): () => Promise<void> {
-  const run = async (cluster: NodeCluster): Promise<void> => {
-    await cluster.startAll();
-    const { clerk, members } = cluster.connect();
-    await clerk.put("k", "a");
-    await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
-    await tell(cluster, members, clerk);
-  };
-  return () => withNodes(run, { spares: 2, ...options });
-}
+import { story, untilRemoved } from "./joining.shared.js";
 
 function recorder(): { lines: string[]; logger: Logger } {
   const lines: string[] = [];
@@ -33,10 +19,6 @@ async function failureOf(cluster: NodeCluster, id: number): Promise<unknown> {
   return (cluster.failures.splice(0).find((failure) => failure.id === id)!.error as { code?: string }).code;
 }
 
-function untilRemoved(node: KvNode): Promise<string> {
-  return new Promise((resolve) => void node.once("removed", ({ reason }) => resolve(reason)));
-}
-
 /** Waits until node `id` has committed a list in which it votes with its present directory. */
 function untilVoter(cluster: NodeCluster, id: number): Promise<void> {
   return cluster.until(() => {
@@ -47,51 +29,6 @@ function untilVoter(cluster: NodeCluster, id: number): Promise<void> {
 
 describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   const settings = { engine };
-
-  test(
-    "a node that lags follows a leader that has taken over a known id at a new address",
-    story(
-      async (cluster, members, clerk) => {
-        // The node that is replaced still runs, and leads the group that takes the request.
-        await (await cluster.leader("users")).transferLeadership("users", 2);
-        const removed = untilRemoved(cluster.node(2));
-        cluster.crash(5);
-        const successor = await cluster.join(6, { myid: 2 });
-        await members.replace(2, { ...cluster.addressOf(6), id: 2 });
-        await removed;
-        await clerk.append("k", "b");
-        const leader = successor.leaderOf("kv") as number;
-        if (leader !== 2) await cluster.node(leader).transferLeadership("kv", 2);
-        await cluster.start(5);
-        await cluster.until(() => kvOf(cluster, 5).store!.revision === 2);
-        expect(successor.leaderOf("kv")).toBe(2);
-      },
-      { settings, nodes: 5, spares: 1 },
-    ),
-  );
-
-  test(
-    "a node that was down catches up from members none of which it knows",
-    story(
-      async (cluster, members, clerk) => {
-        cluster.crash(3);
-        await Promise.all([cluster.join(4), cluster.join(5)]);
-        await members.add(cluster.addressOf(4));
-        await members.add(cluster.addressOf(5));
-        for (const id of [1, 2]) {
-          await members.remove(id);
-          cluster.crash(id);
-        }
-        await clerk.append("k", "b");
-        const late = await cluster.start(3);
-        expect(await late.clerk.get("k")).toBe("ab");
-        await cluster.until(() => String(late.status().peers.map(({ id }) => id)) === "4,5");
-        cluster.crash(4);
-        await clerk.append("k", "c");
-      },
-      { settings },
-    ),
-  );
 
   test(
     "replaceLostData needs only a majority, and may stay set",

@@ -1,100 +1,11 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk } from "../../../kvraft/index.js";
-import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
-import { SOAK_ENGINES } from "../../harness/runner/soak.js";
-import { kvOf, listener, withNodes, writeFile } from "../../harness/sim/node-story.js";
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { listener, withNodes, writeFile } from "../../harness/sim/node-story.js";
+import { directoryOf, logsIn, settled } from "./lost-files.shared.js";
 
-const directoryOf = (id: number, group = "kv"): string => `/data/node-${id}/${group}`;
-
-const logsIn = (cluster: NodeCluster, directory: string): string[] =>
-  cluster
-    .machine(Number(/node-(\d+)/.exec(directory)?.[1]))
-    .disk.names(directory)
-    .filter((name) => name.startsWith("wal-"))
-    .toSorted();
-
-/** Resolves once every running node has applied this revision. */
-async function settled(cluster: NodeCluster, revision: number): Promise<void> {
-  await cluster.until(() => cluster.running.every(({ id }) => kvOf(cluster, id).store?.revision === revision));
-}
-
-/** The kinds of data loss, each with the paths to remove. */
-const losses: Record<string, { lose: (cluster: NodeCluster, id: number) => string; isAll: boolean }> = {
-  "the directory of its group": {
-    isAll: true,
-    lose: (cluster, id) => {
-      const [newest] = logsIn(cluster, directoryOf(id)).slice(-1);
-      cluster.machine(id).disk.lose(directoryOf(id));
-      return `${directoryOf(id)}/${newest}`;
-    },
-  },
-  "the whole log": {
-    isAll: false,
-    lose: (cluster, id) => {
-      const paths = logsIn(cluster, directoryOf(id)).map((name) => `${directoryOf(id)}/${name}`);
-      for (const path of paths) cluster.machine(id).disk.lose(path);
-      return paths.at(-1) as string;
-    },
-  },
-  "the newest file of the log": {
-    isAll: false,
-    lose: (cluster, id) => {
-      const names = logsIn(cluster, directoryOf(id));
-      expect(names.length).toBeGreaterThan(1);
-      const path = `${directoryOf(id)}/${names.at(-1)}`;
-      cluster.machine(id).disk.lose(path);
-      return path;
-    },
-  },
-};
-
-const MB = 1 << 20;
-
-/** Logs are long enough for a snapshot and a second file. */
-const LONG: NodeClusterOptions = { settings: { maxRaftState: 13 * MB } };
-
-describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engine) => {
-  test.each(Object.entries(losses))("%s: it does not start, and no acknowledged write is lost", (_, { lose, isAll }) =>
-    withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const { clerk } = cluster.connect();
-        for (let i = 1; i <= 12; i++) await clerk.put("large", `${i}`.padEnd(MB));
-        await clerk.put("small", "x");
-        await settled(cluster, 13);
-        // Nodes 1 and 2 alone acknowledge a write. Then node 2 loses files, and comes back with node 3.
-        cluster.crash(3);
-        await clerk.put("balance", "1000000");
-        for (const id of [1, 2]) cluster.crash(id);
-        const file = lose(cluster, 2);
-        await cluster.start(3);
-        const remove = isAll ? "" : `remove ${directoryOf(2)} and `;
-        const refused = await cluster.start(2).catch((error: Error) => error);
-        expect(refused).toMatchObject({ code: "DATA_LOST", file });
-        expect((refused as Error).message).toContain(`${file} is missing.`);
-        expect((refused as Error).message).toContain(`${remove}start this node once with --replace-lost-data`);
-        if (isAll) expect((refused as Error).message).not.toContain("remove");
-        // No read succeeds until node 1 is back, and then all data are present.
-        const read = clerk.get("balance");
-        await cluster.runtime.clock.sleep(5000);
-        expect(kvOf(cluster, 3).leader).toBe(null);
-        await cluster.start(1);
-        expect(await read).toBe("1000000");
-        // Node 2 follows the advice in its error, and can form a majority with one other node again.
-        if (!isAll) cluster.machine(2).disk.lose(directoryOf(2));
-        await cluster.start(2, { replaceLostData: true });
-        await cluster.until(() => cluster.node(2).status().isAdmitted);
-        await settled(cluster, 14);
-        cluster.crash(1);
-        await clerk.append("balance", "0");
-        expect(await clerk.get("balance")).toBe("10000000");
-        expect(cluster.failures).toEqual([]);
-      },
-      { settings: { ...LONG.settings, engine } },
-    ),
-  );
-
+describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engine) => {
   test("if one of two groups is lost, it is replaced, and the other keeps its data", () =>
     withNodes(
       async (cluster) => {
@@ -126,44 +37,6 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       { settings: { engine, groups: ["kv", "locks"] } },
     ));
 
-  test("at cluster version 1, it gets its copy even while clients keep writing and one node is far away", () =>
-    withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const delayMs = [30, 30] as const;
-        for (const [from, to] of cluster.cluster.linksOf(4)) {
-          const link = cluster.cluster.link(from, to);
-          link.conditions = { ...cluster.cluster.network.conditions, delayMs };
-        }
-        const client = cluster.connect();
-        const load = { isOver: false, writes: 0 };
-        const write = async (clerk: Clerk, key: string): Promise<void> => {
-          for (; !load.isOver; load.writes++) {
-            await clerk.put(key, "v");
-            await cluster.runtime.clock.sleep(5);
-          }
-        };
-        const writers = Array.from({ length: 4 }, (_, i) => write(client.makeClerk(), `k${i}`));
-        await cluster.runtime.clock.sleep(1000);
-        const lost = 1 + ((await cluster.leader()).id % 4);
-        cluster.crash(lost);
-        cluster.machine(lost).disk.lose(directoryOf(lost));
-        const back = await cluster.start(lost, { replaceLostData: true });
-        const begun = cluster.runtime.clock.now();
-        await cluster.until(() => back.status().isAdmitted || cluster.runtime.clock.now() > begun + 20_000);
-        expect(back.status().isAdmitted).toBe(true);
-        const { writes } = load;
-        await cluster.runtime.clock.sleep(1000);
-        expect(load.writes).toBeGreaterThan(writes + 100);
-        load.isOver = true;
-        await Promise.all(writers);
-        const { revision } = kvOf(cluster, (await cluster.leader()).id).store!;
-        await settled(cluster, revision);
-        expect(cluster.failures).toEqual([]);
-      },
-      { nodes: 5, settings: { engine, maxClusterVersion: 1 } },
-    ));
-
   test.each([1, 2])(
     "two of five at once, at version %i: both get a copy, because a majority has everything",
     (version) =>
@@ -187,31 +60,6 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
         { nodes: 5, settings: { engine, maxClusterVersion: version } },
       ),
   );
-
-  test("if a majority has lost its files, the nodes log why and do not start an empty store", async () => {
-    const { errors, logger } = listener();
-    await withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const { clerk } = cluster.connect();
-        await clerk.put("k", "v");
-        await settled(cluster, 1);
-        for (const id of cluster.ids) cluster.crash(id);
-        for (const id of [1, 2]) cluster.machine(id).disk.lose(directoryOf(id));
-        const survivor = await cluster.start(3);
-        for (const id of [1, 2]) await expect(cluster.start(id)).rejects.toMatchObject({ code: "DATA_LOST" });
-        // They request a copy, but no node can guarantee that it would be complete.
-        const empty = await Promise.all([1, 2].map((id) => cluster.start(id, { replaceLostData: true })));
-        const read = clerk.get("k", { timeoutMs: 60_000 });
-        await expect(read).rejects.toMatchObject({ code: "TIMEOUT" });
-        expect(empty.map((node) => node.status().isAdmitted)).toEqual([false, false]);
-        expect(kvOf(cluster, 3).lastIndex).toBeGreaterThan(1);
-        expect(survivor.leaderOf("kv")).toBe(null);
-      },
-      { settings: { engine, logger } },
-    );
-    expect(errors.filter((text) => text.includes("are not a majority"))).toHaveLength(2);
-  });
 });
 
 test("with two diverged histories, each refused node can adopt the other history by following its error message", () =>

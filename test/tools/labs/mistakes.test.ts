@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
-import { suite3A } from "../../../tools/labs/suites/3a.js";
 import { makeService } from "../../../tools/labs/index.js";
+import { suite3A } from "../../../tools/labs/suites/3a.js";
 import { firstFailure, RAFT_TESTS } from "./explained.js";
 import { MISTAKES } from "./mistakes.js";
-import { compile, CORRECT, edited, oneRpc, oneWay, renamed, studentOf } from "./student-variants.js";
+import { compile, edited, oneRpc, oneWay, renamed, studentOf } from "./student-variants.js";
 
 // Each mistake runs only the test that catches it. whole-parts.test.ts runs the parts from their first test.
 
@@ -38,11 +38,6 @@ describe.each([
       hints: [expect.stringContaining(hint)],
     });
   });
-});
-
-test.each(Object.entries(CORRECT))("a correct solution is not accused: %s", async (_, subject) => {
-  const tests = [...titled("multiple elections"), ...titled("more persistence"), ...titled("extra: ")];
-  expect(await firstFailure(tests, subject())).toBeNull();
 });
 
 test("the safety rules also hold for the Raft under a student's store", async () => {

@@ -6,9 +6,6 @@ import { explain, messageOf } from "../../../tools/labs/report.js";
 import { runTest } from "../../../tools/labs/run.js";
 import { subjectOf } from "../../../tools/labs/student/subject.js";
 import { SUITES } from "../../../tools/labs/suites/index.js";
-import { Suite, type LabTest } from "../../../tools/labs/test.js";
-import { runSuite } from "../../harness/runner/runner.js";
-import { isFullSoak } from "../../harness/runner/soak.js";
 import { firstFailure } from "./explained.js";
 import { planted, type Mistake } from "./shard-solution/mistakes.js";
 import * as solution from "./shard-solution/shardkv.js";
@@ -53,14 +50,6 @@ const CAUGHT: Record<Mistake, [title: string, report: RegExp]> = {
     /get\(k\d+\) on shard \d+ has been waiting since .*\n.*last requests:\n +group 1 {2}Get {2}⇒ no reply\n/,
   ],
 };
-
-// Without a mistake the solution passes these same tests, and in the full soak all the others too.
-const isChosen = ({ title }: LabTest) => isFullSoak || Object.values(CAUGHT).some(([start]) => title.startsWith(start));
-for (const { part, tests } of suites) {
-  const chosen = new Suite(part);
-  chosen.tests.push(...tests.filter(isChosen));
-  runSuite(chosen, [student]);
-}
 
 test.each(Object.entries(CAUGHT))("the shard labs catch that %s", async (mistake, [title, expected]) => {
   const report = await reportOf(mistake as Mistake, title);

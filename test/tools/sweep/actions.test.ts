@@ -1,71 +1,15 @@
 import { describe, expect, test } from "vitest";
 
 import { recordPlan } from "../../../tools/inspector/index.js";
-import {
-  checkPlan,
-  generateShow,
-  runPlan,
-  type Action,
-  type Intervention,
-  type Plan,
-  type ClusterAction,
-  type ClusterEvent,
-  type ClusterEventOf,
-  type ClusterEventType,
-} from "../../../tools/sweep/index.js";
+import { checkPlan, type Intervention, type ClusterAction, type ClusterEvent } from "../../../tools/sweep/index.js";
+import { at, BOTH, quiet, run } from "./actions.shared.js";
 
-/** Three servers and two clients without any fault, for four seconds. */
-const quiet: Plan = generateShow({ seed: 7, servers: 3, clients: 2, chaosMs: 4000, faults: [] });
-
-interface Run {
-  readonly events: readonly ClusterEvent[];
-  readonly hash: string;
-  of: <T extends ClusterEventType>(type: T) => ClusterEventOf<T>[];
-}
-
-async function run(interventions: readonly Intervention[] = []): Promise<Run> {
-  const plan = checkPlan(JSON.parse(JSON.stringify({ ...quiet, interventions })));
-  const events: ClusterEvent[] = [];
-  const { violation, hash } = await runPlan(plan, { observers: [{ any: (event) => void events.push(event) }] });
-  expect(violation).toBeNull();
-  return { events, hash, of: (type) => events.filter((event) => event.type === type) as never };
-}
-
-const lineOf = ({ type, atMs }: ClusterEvent): string => `${type} ${atMs}`;
-const before = await run();
-/** The first event after this many milliseconds. */
-const seqAt = (ms: number): number => before.events.find(({ atMs }) => atMs >= ms)!.seq;
-const at = (ms: number, action: Action): Intervention => ({ seq: seqAt(ms), action });
 const after =
   (ms: number): ((event: ClusterEvent) => boolean) =>
   (event) =>
     event.atMs >= ms;
-const BOTH = [
-  [0, 1],
-  [1, 0],
-] as const;
 
 describe("actions", () => {
-  const each: readonly Action[] = [
-    { type: "crash", server: 0, power: false },
-    { type: "crash", server: 0, power: true, forMs: 300 },
-    { type: "cut", links: BOTH },
-    { type: "cut", links: BOTH, forMs: 300 },
-    { type: "slow", server: 0, byMs: 40 },
-    { type: "slowLinks", links: BOTH, byMs: 40, forMs: 500 },
-    { type: "operation", client: 1, kind: "append", key: "k0", value: "by hand" },
-  ];
-  for (const action of each) {
-    test(`${JSON.stringify(action)} changes the run from its event on, and the same way each time`, async () => {
-      const intervention = at(2000, action);
-      const [one, other] = [await run([intervention]), await run([intervention])];
-      expect(other.hash).toBe(one.hash);
-      expect(one.hash).not.toBe(before.hash);
-      const prefix = (events: readonly ClusterEvent[]): string[] => events.slice(0, intervention.seq).map(lineOf);
-      expect(prefix(one.events)).toEqual(prefix(before.events));
-    });
-  }
-
   test("a server that crashed indefinitely stays down until it is restarted, or until the fault phase ends", async () => {
     const crash = at(1500, { type: "crash", server: 1, power: false });
     const alone = await run([crash]);

@@ -1,27 +1,15 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { afterAll, describe, expect, test } from "vitest";
 
 import { readPlan } from "../../../tools/cli/sweep/files.js";
-import {
-  generatePlan,
-  FAULT_KINDS,
-  checkPlan,
-  runPlan,
-  type FaultKind,
-  type Intervention,
-  type Plan,
-} from "../../../tools/sweep/index.js";
+import { generatePlan, runPlan, type FaultKind, type Intervention, type Plan } from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
+import { folder, problemOf, written } from "./read-plan.shared.js";
 
-const folder = mkdtempSync(join(tmpdir(), "kvraft-plans-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
-
-/** As a file holds it. */
-const written = (plan: Plan): Plan => JSON.parse(JSON.stringify(plan)) as Plan;
 
 /** A plan of three servers whose fault `i` is of this kind. */
 function withFault(kind: FaultKind): { plan: Plan; i: number } {
@@ -29,15 +17,6 @@ function withFault(kind: FaultKind): { plan: Plan; i: number } {
     const plan = written(generatePlan(seed));
     const i = plan.faults.findIndex((fault) => fault.kind === kind);
     if (plan.servers === 3 && i >= 0) return { plan, i };
-  }
-}
-
-function problemOf(plan: unknown): string | null {
-  try {
-    checkPlan(plan);
-    return null;
-  } catch (error) {
-    return (error as Error).message;
   }
 }
 
@@ -69,16 +48,6 @@ const interventions: readonly Intervention[] = [
 ];
 
 describe("plans that are accepted", () => {
-  test("every generated plan, of either engine", () => {
-    const drawn = new Set<string>();
-    for (let seed = 1; seed <= 400; seed++) {
-      const plan = generatePlan(seed, seed % 2 === 0 ? "raft" : "paxos");
-      for (const { kind } of plan.faults) drawn.add(kind);
-      expect(problemOf(written(plan)), `seed ${seed}`).toBeNull();
-    }
-    expect(drawn).toEqual(new Set(FAULT_KINDS));
-  });
-
   test("a plan from the inspector's fork, with each kind of change, which also runs", async () => {
     const plan = { ...generatePlan(3), interventions };
     expect(problemOf(written(plan))).toBeNull();
@@ -92,15 +61,6 @@ describe("plans that are accepted", () => {
       const shrunk = await shrinkPlan(plan);
       expect(shrunk?.plan.faults).toEqual([]);
       expect(problemOf(written(shrunk?.plan as Plan))).toBeNull();
-    }
-  });
-
-  test("unusual cluster sizes", async () => {
-    for (const servers of [1, 2, 9]) {
-      const core = { servers: Array.from({ length: servers }, (_, i) => i), others: [] };
-      const plan = { ...generatePlan(1), servers, faults: [], core };
-      expect(problemOf(written(plan))).toBeNull();
-      expect((await runPlan(plan)).violation).toBeNull();
     }
   });
 });

@@ -8,9 +8,9 @@ import { quietConditions } from "../../../sim/internal.js";
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
 import { recordLines, recordPlan } from "../../../tools/inspector/index.js";
-import { checkPlan, ENGINE_NAMES, generateShardedPlan, INVARIANTS, runPlan } from "../../../tools/sweep/index.js";
+import { checkPlan, generateShardedPlan, INVARIANTS, runPlan } from "../../../tools/sweep/index.js";
 import type { Invariant, Plan } from "../../../tools/sweep/index.js";
-import { checkPlanRun, shrinkPlan } from "../../../tools/sweep/runner/index.js";
+import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 
 const group = {
   ...{ servers: 1, faults: [], core: { servers: [0], others: [] }, network: { ...quietConditions, delayMs: [1, 1] } },
@@ -82,18 +82,6 @@ async function expectViolation(rule: Invariant, text: string, plan = moving()): 
 
 describe("the sharded sweep", () => {
   afterEach(() => void vi.restoreAllMocks());
-
-  test.each(ENGINE_NAMES)(
-    "%s: generated seeds pass, and give the same run twice",
-    { timeout: 120_000 },
-    async (engine) => {
-      for (const seed of engine === "raft" ? [2] : [3]) {
-        const plan = checkPlan(JSON.parse(JSON.stringify(generateShardedPlan(seed, engine))));
-        const { violation } = await checkPlanRun(plan, { checkDeterminism: engine === "paxos" });
-        expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
-      }
-    },
-  );
 
   test("a correct move passes, and its record has the steps", async () => {
     const { outcome, record } = await recordPlan(moving());

@@ -1,4 +1,0 @@
-import { suite3A } from "../tools/labs/suites/3a.js";
-import { runSuite } from "./harness/runner/runner.js";
-
-runSuite(suite3A);

@@ -1,0 +1,64 @@
+import { describe, expect, test } from "vitest";
+
+import type { KvClient } from "../../../server/index.js";
+import { allGroups } from "../../../server/protocol/status.js";
+import { collect, restoreInto } from "../../harness/sim/restores.js";
+import { leadersOf, MORE, QUIET_MS, restart, write, storyOn } from "./added-groups.shared.js";
+
+const idsOf = async ({ members }: Pick<KvClient, "members">): Promise<number[]> =>
+  (await members.list()).members.map(({ id }) => id);
+
+describe.each(["raft", "paxos"] as const)("%s", (engine) => {
+  const story = storyOn(engine);
+
+  test(
+    "first members that were removed while they were down begin no second history of an added group",
+    story(async (cluster, { members }) => {
+      await Promise.all([cluster.join(4), cluster.join(5)]);
+      cluster.crash(1);
+      await members.replace(1, cluster.addressOf(4));
+      cluster.crash(2);
+      await members.replace(2, cluster.addressOf(5));
+      await restart(cluster, [3, 4, 5], MORE);
+      await write(cluster, "a");
+      cluster.cluster.cut([0, 1].flatMap((a) => [2, 3, 4].flatMap((b) => [[a, b] as const, [b, a] as const])));
+      await Promise.all([1, 2].map((id) => cluster.start(id, MORE)));
+      await cluster.runtime.clock.sleep(QUIET_MS);
+      expect(leadersOf(cluster, [1, 2])).toEqual([null, null]);
+    }),
+  );
+
+  // Without a secret the backup lacks the system group, so the restored cluster begins one.
+  test.each([
+    ["with", false],
+    ["without", true],
+  ])(
+    "a restored cluster %s a secret forgets the old one's members, changes its own, and begins an added group",
+    (_, allowUnauthenticated) =>
+      story(
+        async (cluster, client) => {
+          await cluster.join(4);
+          await client.members.replace(1, cluster.addressOf(4));
+          await restart(cluster, [2, 3, 4], MORE);
+          await write(cluster, "a");
+          await restart(cluster, [2, 3, 4], {});
+          const backup = await collect(client.backup());
+          const { settings } = await restoreInto(cluster, backup, { ids: [1, 2] });
+          const node = cluster.node(1);
+          await cluster.until(() => allGroups(node.status())["users"]?.isCaughtUp === true);
+          expect(await node.members.list()).toMatchObject({ generation: 0, isChanging: false });
+          expect(await idsOf(node)).toEqual([1, 2]);
+
+          await cluster.join(5, {}, [1]);
+          await node.members.replace(2, cluster.addressOf(5));
+          cluster.crash(2);
+          await restart(cluster, [5], MORE);
+          await restart(cluster, [1], { ...MORE, dataDir: settings.dataDir as string });
+          await write(cluster, "b");
+          expect(await idsOf(cluster.node(5))).toEqual([1, 5]);
+          expect(await cluster.node(5).clerk.get("k")).toBe("a");
+        },
+        { settings: { allowUnauthenticated } },
+      )(),
+  );
+});

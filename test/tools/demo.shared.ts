@@ -1,0 +1,19 @@
+import type { DemoOptions } from "../../tools/demo/options.js";
+import { runDemo } from "../../tools/demo/run.js";
+import { PASSING_FAULTS } from "../../tools/sweep/index.js";
+import { FakeOutside } from "../harness/process/fake-outside.js";
+
+export const ESC = "\x1b";
+
+const fast: DemoOptions = {
+  ...{ seed: 1, servers: 5, clients: 5, seconds: 30, faults: PASSING_FAULTS },
+  ...{ fast: true, keys: [] },
+};
+
+export async function play(
+  options: Partial<DemoOptions>,
+  outside = new FakeOutside(false),
+): Promise<FakeOutside & { code: number }> {
+  const code = await runDemo({ ...fast, ...options }, outside);
+  return Object.assign(outside, { code });
+}
