@@ -9,9 +9,14 @@ permissions:
   contents: read
 
 jobs:
-  full:
+  stage:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [check, test, package, docs, deploy, newest, sweep, soak, browser, releases, etcd, mutants]
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
         with:
@@ -22,7 +27,7 @@ jobs:
           node-version: 20
       # .ci/run installs actionlint and Kubernetes with micromamba.
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stage }}
 
   quick:
     strategy:
@@ -40,3 +45,5 @@ jobs:
       - run: npm run build
       - run: npm run test:quick
       - run: npx vitest run platforms.test node-disk lock-command system/processes
+        env:
+          FULL_SOAK: "1"

@@ -1,0 +1,86 @@
+# Installs the package as its users do, for the stages "package", "deploy" and "newest" of .ci/run.
+
+in_app() { (cd "$scratch/app" && "$@"); }
+
+install_packed() {
+  local use=docs/use-in-node.md
+  npm pack --silent --pack-destination "$scratch" || return
+  mkdir -p "$scratch/app" && cp "$top"/.ci/smoke/* "$scratch/app/" || return
+  node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
+  node .ci/readme-block.mjs "The API in one screen" js $use >"$scratch/app/api.mjs" || return
+  node .ci/readme-block.mjs "Open a store" js $use >"$scratch/app/open-store.mjs" || return
+  node .ci/readme-block.mjs "A unit test" js $use >"$scratch/app/unit-test.mjs" || return
+  node .ci/readme-block.mjs "In your own program" js $use >"$scratch/app/three-nodes.mjs" || return
+  node .ci/readme-block.mjs "Locks that survive crashes" js $use >"$scratch/app/lock.mjs" || return
+  node .ci/readme-block.mjs "A real cluster" bash $use >"$scratch/app/cluster.sh" || return
+  node .ci/readme-block.mjs "The command line against it" bash $use >"$scratch/app/commands.sh" || return
+  node .ci/readme-block.mjs "A complete example" js docs/test-your-protocol.md >"$scratch/app/protocol.mjs" || return
+  node .ci/readme-block.mjs "A complete example" text docs/test-your-protocol.md >"$scratch/app/protocol.txt" || return
+  node .ci/readme-block.mjs "The example" text docs/paxos/groups.md >"$scratch/app/paxos-groups-example.txt" || return
+  in_app npm install --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
+}
+
+install_examples() {
+  cp "$top"/examples/*.mjs "$scratch/app/" || return
+  in_app npm install --no-save --ignore-scripts --no-audit --no-fund express@5.3.0
+}
+
+# Creates a project with a copy of the installed package, deletes that copy, and installs the project in another folder.
+hand_in() {
+  local student=$scratch/student grader=$scratch/grader
+  mkdir -p "$student" && cp -R "$scratch/app/node_modules" "$student/" || return
+  (cd "$student" && node node_modules/kvraft/kvraft.cjs lab init my-raft) || return
+  (cd "$student/my-raft" && npm install --package-lock-only --no-audit --no-fund) || return
+  mv "$student/my-raft" "$grader" && rm -rf "$student" || return
+  (
+    cd "$grader" && lacks '"resolved": "http' package-lock.json && npm install --no-audit --no-fund && npm run check &&
+      exits_with 1 "No server has called another" npx --no-install kvraft lab 2A
+  )
+}
+
+install_tools() {
+  npm install --silent --prefix "$scratch/tools" --ignore-scripts --no-audit --no-fund esbuild@0.28.2 @yarnpkg/cli-dist@4.19.0
+}
+
+# The bundle runs in a folder without node_modules, as in a container image.
+runs_bundled() { # FORMAT EXTENSION
+  local bundle=$scratch/bundles/embedded.$2
+  in_app "$scratch/tools/node_modules/.bin/esbuild" embedded.mjs --bundle --platform=node --format="$1" --outfile="$bundle" &&
+    (cd "$scratch/bundles" && timeout 120 node "$bundle")
+}
+
+in_git_app() { (cd "$scratch/git-app" && "$@"); }
+
+# Installs the last commit, and copies the programs that install_packed has prepared.
+install_from_git() {
+  mkdir -p "$scratch/git-app" && cp "$top"/.ci/smoke/* "$scratch"/app/{cluster,commands}.sh "$scratch/git-app/" || return
+  echo '{ "private": true, "type": "module" }' >"$scratch/git-app/package.json"
+  in_git_app npm install --no-audit --no-fund "git+file://$top#$(git rev-parse HEAD)"
+}
+
+# Installs the package with the Dockerfile's command, and the tools that check deploy/, all into one folder.
+install_deployment() {
+  local to=$scratch/deployment install
+  install=$(sed -n 's/^RUN \(npm install .*\) \/tmp\/kvraft.tgz$/\1/p' deploy/docker/Dockerfile)
+  # shellcheck disable=SC2086 -- the words of a command
+  npm_config_prefix=$to $install "$scratch"/kvraft-*.tgz yaml@2.9.1 || return
+  type -P systemd-analyze >/dev/null || { apt-get update -qq && apt-get install -y -qq systemd >/dev/null; } || return
+  micromamba create -y -q -p "$to/compose" -c conda-forge docker-compose || return
+  ln -s "$to/compose/bin/docker-compose" "$to/bin/" || return
+  type -P promtool >/dev/null || (cd "$to" && unpack_promtool)
+}
+
+# The package is only unpacked, because installing it would start a server. Newer systems have promtool in a package of its own.
+unpack_promtool() {
+  download() { apt-get download -qq promtool 2>/dev/null || apt-get download -qq prometheus; }
+  download || { apt-get update -qq && download; } || return
+  dpkg -x prom*.deb prometheus && ln -s "$PWD/prometheus/usr/bin/promtool" bin/
+}
+
+deployed() { node .ci/deploy/check.mjs "$1" "$scratch/deployment"; }
+
+# Each example checks its own result.
+run_examples() {
+  local examples=("$top"/examples/*.mjs)
+  runs_all "${examples[@]##*/}"
+}

@@ -1,0 +1,133 @@
+# The tools with which the stages of .ci/run run steps, count them and check their output.
+# They expect $scratch, a temporary folder, and update $passed and $failed.
+
+verdict() { # NAME EXIT_CODE SECONDS
+  if [ "$2" -eq 0 ]; then
+    passed=$((passed + 1))
+    echo "ok: $1 (${3} s)"
+  else
+    failed=$((failed + 1))
+    echo "FAILED: $1 (exit code $2, ${3} s)"
+  fi
+}
+
+step() { # NAME COMMAND...
+  local name=$1 start=$SECONDS code
+  shift
+  printf '\n=== %s\n' "$name"
+  "$@" </dev/null
+  code=$?
+  verdict "$name" $code $((SECONDS - start))
+}
+
+# Runs a step that several stages need, unless it has run already.
+once() { # NAME COMMAND...
+  [ ! -e "$scratch/done: $1" ] || return 0
+  touch "$scratch/done: $1"
+  step "$@"
+}
+
+# Counts each test of a vitest run separately. A run also fails if it cannot start, runs no test, or skips one.
+count_tests() { # NAME COMMAND...
+  local name=$1 log start=$SECONDS code good bad skipped
+  log=$(mktemp "$scratch/test.XXXXXX")
+  shift
+  printf '\n=== %s\n' "$name"
+  "$@" </dev/null 2>&1 | tee "$log"
+  code=$?
+  good=$(tests_that passed "$log")
+  bad=$(tests_that failed "$log")
+  skipped=$(tests_that skipped "$log")
+  passed=$((passed + good))
+  failed=$((failed + bad))
+  echo "tests: $good passed, $bad failed ($((SECONDS - start)) s)"
+  if [ "$bad" -gt 0 ]; then return; fi
+  if [ "$code" -ne 0 ]; then
+    verdict "$name" "$code" $((SECONDS - start))
+  elif [ "$good" -eq 0 ] || [ "$skipped" -gt 0 ]; then
+    verdict "$name ran a test, and skipped none" 1 $((SECONDS - start))
+  fi
+}
+
+tests_that() { # OUTCOME LOG
+  local count
+  count=$(sed -nE "s/^ *Tests.*[^0-9]([0-9]+) $1.*/\1/p" "$2" | tail -n 1)
+  echo "${count:-0}"
+}
+
+# Runs steps in the background, to use a core that would be idle. Their output is printed when they are awaited.
+beside() { # COMMAND...
+  rm -f "$scratch/beside.count"
+  (
+    passed=0 failed=0
+    "$@"
+    echo "$passed $failed" >"$scratch/beside.count"
+  ) >"$scratch/beside.log" 2>&1 &
+  beside=$!
+}
+
+await_beside() {
+  local good bad
+  wait "$beside"
+  cat "$scratch/beside.log"
+  read -r good bad <"$scratch/beside.count" || { verdict "the steps beside others" 1 0; return; }
+  passed=$((passed + good))
+  failed=$((failed + bad))
+}
+
+# A crash or a missing program also has exit code 1, so the command must print the expected text too.
+exits_with() { # CODE TEXT COMMAND...
+  local wanted=$1 text=$2 output code
+  shift 2
+  output=$("$@" 2>&1)
+  code=$?
+  echo "$output"
+  [ "$code" -eq "$wanted" ] || { echo "exit code $code, not $wanted"; return 1; }
+  grep -qF -- "$text" <<<"$output" || { echo "the output lacks: $text"; return 1; }
+}
+
+writes_page() { # FILE COMMAND...
+  local page=$1
+  shift
+  rm -f "$page"
+  "$@" && grep -qi '</script>' "$page"
+}
+
+# Ignores empty lines.
+prints() { # FILE COMMAND...
+  local wanted=$1
+  shift
+  "$@" | diff -B "$wanted" -
+}
+
+# Runs the command plainly and then through WRAPPER. Two empty outputs would be equal too, so they fail.
+same_output() { # WRAPPER COMMAND...
+  local wrapper=$1 first second
+  shift
+  first=$("$@") && second=$("$wrapper" "$@") || return
+  echo "$first"
+  [ -n "$first" ] && diff <(echo "$first") <(echo "$second")
+}
+
+# Unlike `! grep`, this fails if the file is missing.
+lacks() { # TEXT FILE
+  grep -nF -- "$1" "$2"
+  [ $? -eq 1 ]
+}
+
+runs_all() { # FILE...
+  local file
+  [ $# -gt 0 ] || return
+  for file in "$@"; do
+    printf '\n%s\n' "$file"
+    timeout 60 node "$file" || return
+  done
+}
+
+# Runs a command with the Node in FOLDER. If that is missing, PATH would fall back to the usual one, so this checks the version.
+with_node() { # FOLDER VERSION COMMAND...
+  local PATH=$1:$PATH version=$2
+  shift 2
+  [ "$(node --version)" = "v$version" ] || { echo "Node $version is not installed"; return 1; }
+  "$@"
+}
