@@ -5,15 +5,13 @@ import {
   encodeBriefly,
   EncodeError,
   forkRandom,
-  InvariantError,
-  MICROTASK,
   type CallOptions,
   type SnapshotBlob,
   type Runtime,
-  type TimerHandle,
 } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
 import { ApplyChannel } from "./apply-channel.js";
+import { CoreLoop, type Gated, type Notice } from "./core-loop.js";
 import {
   resolveReplicaConfig,
   type LeaderCommit,
@@ -21,8 +19,6 @@ import {
   type MembersView,
   type Message,
   type ReplicaCore,
-  type ReplicaEffect,
-  type ReplicaEvent,
   type ReplicaState,
   type RequestMessage,
 } from "./core/index.js";
@@ -41,8 +37,6 @@ import { TransferCalls } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
 import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.js";
 
-type Gated<Q extends RequestMessage, A extends Message> = Extract<ReplicaEffect<Q, A>, { after: number }>;
-
 /**
  * Starts a server of the given engine from its stored state. It runs until kill().
  * @throws InvalidArgumentError if a setting is invalid; InvariantError if the stored state is inconsistent.
@@ -55,13 +49,7 @@ export function makeReplicatedLog<Q extends RequestMessage, A extends Message, S
   return new Driver(engine, options);
 }
 
-/**
- * The I/O shell around a deterministic core, like the Ready loop of etcd's raft library.
- *
- * The driver turns timers, messages and completed writes into events for the core, and executes the effects that the core
- * returns: it writes to storage, sends messages and feeds applyCh. An effect that depends on a write is held back until that
- * write is durable. The core makes all decisions. It is never re-entered, and no call into it spans an await.
- */
+/** Connects a core's loop (core-loop.ts) to the service above it and to the other servers: calls in, applyCh and messages out. */
 class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState> implements ReplicatedLog {
   readonly id: number;
   readonly applyCh: ApplyMessages;
@@ -74,14 +62,9 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #runtime: Runtime;
   readonly #channel: ApplyChannel;
   readonly #listeners = new Set<() => void>();
-  /** Effects that are held back until their write is durable, in write order. */
-  #gated: Gated<Q, A>[] = [];
-  #isRunning = false;
-  #isFlushScheduled = false;
+  readonly #loop: CoreLoop<Q, A, S>;
   #stateChanged = false;
   #isKilled = false;
-  #timer: TimerHandle | null = null;
-  #timerAt = Infinity;
   readonly #lag = new LagTracker();
   readonly #reads: ReadCalls;
   readonly #transfers: TransferCalls;
@@ -111,7 +94,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       stored: this.#storage.load(),
       now: runtime.clock.now(),
     };
-    this.#maxEntryBytes = coreOptions.config.maxEntryBytes;
+    const { electionTimeoutMaxMs, maxEntryBytes } = coreOptions.config;
+    this.#maxEntryBytes = maxEntryBytes;
     const core = engine.makeCore(coreOptions);
     this.#core = options.observer === undefined ? core : new ObservedCore(core, options.observer);
     const { state } = this.#core;
@@ -122,21 +106,24 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#transfers = new TransferCalls(runtime.clock);
     this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeader());
     const ends = new MemberEnds(options, state);
-    this.#removalPoll = new RemovalPoll(
-      state,
-      ends,
-      engine.name,
-      coreOptions.config.electionTimeoutMaxMs,
-      this.#members,
-    );
-    this.#messenger = new Messenger(engine, state, ends, (event) => this.#step(event));
+    this.#removalPoll = new RemovalPoll(state, ends, engine.name, electionTimeoutMaxMs, this.#members);
+    this.#loop = new CoreLoop(this.#core, this.#storage, runtime, {
+      release: (effect) => this.#release(effect),
+      notify: (effect) => this.#notify(effect),
+      onProgress: () => this.#sampleLag(),
+      onSettled: () => this.#onSettled(),
+      onTimer: () => this.#removalPoll.tick(this.#now()),
+      onBroken: (error) => this.#fail(error),
+      onWriteFailed: (error) => this.#onWriteFailed(error),
+    });
+    this.#messenger = new Messenger(engine, state, ends, (event) => this.#loop.step(event));
     this.service = this.#messenger.service;
     this.#removeReporter = runtime.describeWaiting?.(() =>
       this.#channel.isWaiting
         ? [`applyCh of ${engine.name} server ${me} after index ${this.#channel.appliedIndex}`]
         : [],
     );
-    this.#arm();
+    this.#loop.start();
   }
 
   // ---- the service's side -----------------------------------------------------------------------------------------------
@@ -152,8 +139,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const index = this.#core.propose(this.#now(), [this.#entryBytes.own(bytes)]);
     if (index === 0) return { index: -1, term: state.term, isLeader: false };
     const { term } = state;
-    this.#run();
-    this.#scheduleFlush();
+    this.#loop.run();
+    this.#loop.scheduleFlush();
     return { index, term, isLeader: true };
   }
 
@@ -205,7 +192,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #compact(index: number, data: SnapshotBlob): void {
-    if (this.#core.compact(this.#now(), index, data)) this.#run();
+    if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
     data.release();
   }
 
@@ -218,7 +205,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const { id, promise } = this.#reads.calls.open(options);
     if (!this.#reads.calls.has(id)) return promise;
     if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.calls.reject(id, this.#notLeader());
-    else this.#scheduleFlush();
+    else this.#loop.scheduleFlush();
     return promise;
   }
 
@@ -232,7 +219,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     else {
       this.#transfers.begin(id, () => {
         if (!this.#core.transfer(this.#now(), target)) return false;
-        this.#run();
+        this.#loop.run();
         return true;
       });
     }
@@ -241,12 +228,12 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   stepDown(): void {
     if (!this.#isKilled) this.#core.stepDown(this.#now());
-    this.#run();
+    this.#loop.run();
   }
 
   announceCommits(durationMs: number): void {
     if (!this.#isKilled) this.#core.announceCommits?.(this.#now(), durationMs);
-    this.#run();
+    this.#loop.run();
   }
 
   members(): MembersView {
@@ -255,12 +242,12 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   changeMembers(next: MemberList, options: CallOptions = {}): Promise<void> {
     const begin = (): boolean => !this.#isKilled && this.#core.changeMembers(this.#now(), next);
-    return this.#members.change(next, options, begin, this.#flush);
+    return this.#members.change(next, options, begin, this.#loop.flush);
   }
 
   setFirstMembers(list: MemberList): void {
     if (!this.#isKilled) this.#core.setFirstMembers?.(this.#now(), list);
-    this.#run();
+    this.#loop.run();
   }
 
   onMembers(listener: () => void): () => void {
@@ -270,9 +257,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   kill(): void {
     if (this.#isKilled) return;
     this.#isKilled = true;
-    if (this.#timer !== null) this.#runtime.clock.clearTimeout(this.#timer);
-    this.#timer = null;
-    this.#gated = [];
+    this.#loop.stop();
     this.#messenger.close();
     this.#removeReporter?.();
     this.#channel.close();
@@ -283,70 +268,29 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#listeners.clear();
   }
 
-  // ---- the loop: events in, effects out -------------------------------------------------------------------------------------
+  // ---- the loop's side ------------------------------------------------------------------------------------------------------
 
   #now(): number {
     return this.#runtime.clock.now();
   }
 
-  #step(event: ReplicaEvent<Q, A>): void {
-    try {
-      this.#core.step(this.#now(), event);
-    } catch (error) {
-      this.#failIfBroken(error);
-      // The core may have adopted a higher term before it refused the message, so its effects must still run.
-      this.#run();
-      throw error;
-    }
-    if (event.type === "request" || event.type === "tick") this.#sampleLag();
-    this.#run();
-  }
-
-  /** Stops this server on a broken invariant, so that the damage cannot spread. The caller rethrows the error. */
-  #failIfBroken(error: unknown): void {
-    if (error instanceof InvariantError) this.#fail(error);
-  }
-
-  #fail(error: Error): void {
-    if (this.#isKilled) return;
-    this.kill();
-    this.#onFailure?.(error);
-  }
-
-  #run(): void {
-    if (this.#isRunning) return; // Re-entered by a write that completed synchronously. The outer call runs the new effects.
-    this.#isRunning = true;
-    try {
-      while (this.#core.effects.length > 0 && !this.#isKilled) {
-        for (const effect of this.#core.takeEffects()) if (!this.#isKilled) this.#perform(effect);
-      }
-    } catch (error) {
-      // The core assumes that all its effects (writes, messages) run, but the rest are now lost. Stop the server.
-      this.#fail(error as Error);
-      throw error;
-    } finally {
-      this.#isRunning = false;
-    }
-    if (this.#isKilled) return;
-    this.#arm();
-    this.#members.update();
-    if (this.#stateChanged) {
-      this.#stateChanged = false;
-      this.#notifyListeners();
-    }
-  }
-
-  #perform(effect: ReplicaEffect<Q, A>): void {
+  #release(effect: Gated<Q, A>): void {
+    this.#observer?.released(effect, this.#core.state);
     switch (effect.type) {
-      case "persist":
-        this.#storage.write(effect, (error) => this.#onPersisted(effect.write, error));
-        break;
       case "send":
-      case "reply":
-      case "restore":
-        if (effect.after > this.#core.state.durableWrite) this.#gated.push(effect);
-        else this.#release(effect);
+        this.#messenger.send(effect.to, effect.message, effect.slice, effect.member);
         break;
+      case "reply":
+        this.#messenger.reply(effect.request, effect.message, effect.slice);
+        break;
+      case "restore":
+        this.#channel.restore(effect.snapshot);
+        break;
+    }
+  }
+
+  #notify(effect: Notice<Q, A>): void {
+    switch (effect.type) {
       case "commit":
         if (this.#core.state.isLeader()) this.#channel.wake();
         else this.#channel.wakeLast();
@@ -369,76 +313,27 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
-  #onPersisted(write: number, error: Error | null): void {
-    if (this.#isKilled) return;
-    if (error !== null) {
-      // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe.
-      const failure = new StorageFailedError(this.id, error);
-      this.#fail(failure);
-      // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.
-      if (this.#onFailure === undefined) void Promise.reject(failure);
-      return;
-    }
-    this.#step({ type: "persisted", write });
-    const durable = this.#core.state.durableWrite;
-    let count = 0;
-    while (count < this.#gated.length && (this.#gated[count] as Gated<Q, A>).after <= durable) count++;
-    if (count > 0) for (const effect of this.#gated.splice(0, count)) this.#release(effect);
-  }
-
-  #release(effect: Gated<Q, A>): void {
-    if (this.#isKilled) return;
-    this.#observer?.released(effect, this.#core.state);
-    switch (effect.type) {
-      case "send":
-        this.#messenger.send(effect.to, effect.message, effect.slice, effect.member);
-        break;
-      case "reply":
-        this.#messenger.reply(effect.request, effect.message, effect.slice);
-        break;
-      case "restore":
-        this.#channel.restore(effect.snapshot);
-        break;
+  #onSettled(): void {
+    this.#members.update();
+    if (this.#stateChanged) {
+      this.#stateChanged = false;
+      this.#notifyListeners();
     }
   }
 
-  /** Schedules one flush per event-loop tick, so that all commands and reads of the tick are sent as a batch. */
-  #scheduleFlush(): void {
-    if (this.#isFlushScheduled) return;
-    this.#isFlushScheduled = true;
-    if (this.#runtime.atTurnEnd !== undefined) this.#runtime.atTurnEnd(this.#flush);
-    else void MICROTASK.then(this.#flush);
+  #onWriteFailed(error: Error): void {
+    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe.
+    const failure = new StorageFailedError(this.id, error);
+    this.#fail(failure);
+    // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.
+    if (this.#onFailure === undefined) void Promise.reject(failure);
   }
 
-  readonly #flush = (): void => {
-    this.#isFlushScheduled = false;
+  #fail(error: Error): void {
     if (this.#isKilled) return;
-    try {
-      this.#core.flush(this.#now());
-    } catch (error) {
-      this.#failIfBroken(error);
-      throw error;
-    }
-    this.#run();
-  };
-
-  /** Keeps a single timer for the core's deadline. If the deadline moves later, the timer fires early and is then set again. */
-  #arm(): void {
-    const at = this.#core.deadline();
-    if (at >= this.#timerAt && this.#timer !== null) return;
-    const { clock } = this.#runtime;
-    if (this.#timer !== null) clock.clearTimeout(this.#timer);
-    this.#timerAt = at;
-    this.#timer = clock.setTimeout(this.#onTimer, Math.max(0, at - clock.now()));
+    this.kill();
+    this.#onFailure?.(error);
   }
-
-  readonly #onTimer = (): void => {
-    this.#timer = null;
-    if (this.#isKilled) return;
-    if (this.#now() >= this.#core.deadline()) this.#step({ type: "tick" });
-    else this.#arm();
-    if (!this.#isKilled) this.#removalPoll.tick(this.#now());
-  };
 
   #notLeader(): NotLeaderError {
     return new NotLeaderError(this.leaderHint());

@@ -10,16 +10,15 @@ import {
   realRuntime,
   resolveSettings,
   setting,
-  TimeoutError,
   withDeadline,
 } from "../runtime/index.js";
 import type { CallOptions, Runtime } from "../runtime/index.js";
 import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
-import { RefusedError, silentLogger } from "../transport/index.js";
-import type { TcpEnd } from "../transport/index.js";
+import { silentLogger } from "../transport/index.js";
 import { clientRoute, shardRoutes } from "./backup/client-route.js";
 import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
+import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
 import { Discovery } from "./client/discovery.js";
 import { OUTDATED } from "./client/link.js";
@@ -31,12 +30,12 @@ import { addressText } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { resolveSeeds, type Seeds } from "./config/seeds.js";
-import { DEFAULT_GROUP, NODE_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
+import { DEFAULT_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { Sample } from "./monitoring/rates.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./monitoring/readiness.js";
 import { refusalOf } from "./peers/local-end.js";
-import { NODE_SERVICE, type AdminReply } from "./protocol/admin.js";
+import type { AdminReply } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
 import { UnavailableError } from "./protocol/unavailable.js";
 import { ClusterShards } from "./shards/cluster-shards.js";
@@ -54,10 +53,6 @@ const DEFAULT_TIMEOUT_MS = 5000;
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
 const OWN_SETTINGS = { connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>") };
 const RETRY_MS = 50;
-/**
- * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
- */
-const CONNECT_MS = 1000;
 
 /** A client of a cluster. Close it, or the process does not exit. */
 export class KvClient implements AsyncDisposable {
@@ -356,40 +351,10 @@ export class KvClient implements AsyncDisposable {
     throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
   }
 
-  /** Sends an admin RPC to node `id`, directly or through another node. */
-  async #call(id: number, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
-    const router = this.#router;
-    const { clock } = this.#runtime;
-    const isRead = method === "Status" || method === "Users";
-    const late = (): Error => new TimeoutError(`no answer within ${Math.round(timeoutMs)} ms`, !isRead);
-    const deadline = clock.now() + timeoutMs;
-    const left = (): number => Math.max(0, deadline - clock.now());
-    const send = (): Promise<AdminReply | null> => {
-      const reply = router.call<AdminReply>(id, `${NODE_GROUP}/${NODE_SERVICE}.${method}`, args);
-      return withDeadline(clock, method, { timeoutMs: left() }, reply, late);
-    };
-    // A read can be repeated, so each node that could forward it gets a try.
-    for (let tries = isRead ? router.gateways.length : 0; tries > 0 && !router.isDirect(id); tries--) {
-      const reply = await send();
-      if (reply !== null) return reply;
-    }
-    const own = this.#discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted)?.end;
-    if (own !== undefined && !router.isDirect(id)) {
-      const connect = (ms: number): Promise<void> => own.ready({ timeoutMs: Math.min(Math.ceil(ms), CONNECT_MS) });
-      if (isRead || router.gateways.length === 0) await connect(left());
-      // A write is sent only once. After a restart, the node's own link is a better bet than a forwarder that is reconnecting too.
-      else if (wasReached(own)) await connect(left() / 2).catch(() => {});
-    }
-    const reply = await send();
-    if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
-    return reply;
+  #call(id: number, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
+    const route = { router: this.#router, discovery: this.#discovery, clock: this.#runtime.clock };
+    return callAdmin(route, id, method, args, timeoutMs);
   }
-}
-
-/** Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep waiting. */
-function wasReached(end: TcpEnd): boolean {
-  const { node, error } = end.state();
-  return node !== null || (error instanceof RefusedError && error.reason === "busy");
 }
 
 function accepted(reply: AdminReply): AdminReply & { ok: true } {

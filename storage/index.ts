@@ -14,6 +14,6 @@ export { nodeDisk } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";
 export { Persister } from "./persister.js";
 export type { LogWitness } from "./open.js";
-export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./storage.js";
+export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
 export { readStored } from "./read.js";

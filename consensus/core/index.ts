@@ -18,7 +18,8 @@ export { committedIndex, jointCommittedIndex, jointVoteResult, voteResult, type 
 export { Progress } from "./progress.js";
 export { ReadRounds } from "./reads.js";
 export { entryOf, snapshotOf, storedOf } from "./stored-entries.js";
-export { ServerCore, type Protocol } from "./server-core.js";
+export type { Protocol } from "./protocol.js";
+export { ServerCore } from "./server-core.js";
 export { Window, type InflightRequest } from "./window.js";
 export { chunkAt, IncomingSnapshot, type Chunk } from "./snapshots.js";
 export { ServerState } from "./server-state.js";

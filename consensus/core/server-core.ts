@@ -1,8 +1,10 @@
 import { assert, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
+import { confirmReads, openReadRound } from "./leader-reads.js";
 import type { Progress } from "./progress.js";
 import { isOutsideQuorum, defer } from "./deferred-replication.js";
 import { checkChange } from "./member-changes.js";
 import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
+import type { Protocol } from "./protocol.js";
 import type { ServerState } from "./server-state.js";
 import { statusOf } from "./status.js";
 import {
@@ -17,43 +19,6 @@ import {
 } from "./types.js";
 
 const NO_DATA = new Uint8Array(0);
-
-/** The lease lasts this fraction of the election timeout, which tolerates 10% clock drift (dissertation §6.4.1). */
-const LEASE_FRACTION = 0.9;
-
-/** The functions that differ between Raft and Paxos: how a leader is elected, and how it replicates. */
-export interface Protocol<Q extends RequestMessage, A extends Message, P extends Progress, S> {
-  /** The handlers by message type. A request handler must emit exactly one `reply` effect. */
-  readonly requests: { readonly [T in Q["type"]]: (state: S, request: number, message: Q & { type: T }) => void };
-  readonly replies: { readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void };
-  /** Optional extra handling of a lost request, before the common retry logic. */
-  handleUnanswered?(state: S, seq: number): void;
-
-  /** Starts a pre-vote or an election when the election timer fires. */
-  handleElectionTimeout(state: S): void;
-  /** Sends one server a vote request, or a pre-vote request. */
-  requestVote(state: S, voter: number): void;
-  /** Changes role if the current round of votes is decided. It runs after every event while this server campaigns. */
-  countVotes(state: S): void;
-
-  /** Appends an entry for each of `data` to the leader's log; returns the index of the first. */
-  append(state: S, type: EntryType, data: readonly Uint8Array[]): number;
-  /** Proposes a configuration entry that has passed the shared checks. By default it is appended like any other entry. */
-  proposeMembers?(state: S, data: Uint8Array): void;
-  /** Sends a follower the entries it lacks, up to the in-flight limits. Returns whether anything was sent. */
-  replicate(state: S, follower: P): boolean;
-  /** Sends a follower an empty message, regardless of the in-flight limits. */
-  sendHeartbeat(state: S, follower: P): void;
-  /** Sends each follower pending entries or an empty message. */
-  heartbeat(state: S): void;
-  /** Commits what a majority has stored. */
-  maybeCommit(state: S): void;
-
-  /** Drops the log up to `index`, which the snapshot holds. */
-  compactLog(state: S, index: number): void;
-  /** Builds the request that tells `target` to take over, or returns null if the target is not ready. */
-  transferRequest(state: S, target: number): Q | null;
-}
 
 /**
  * The deterministic step function that Raft and Multi-Paxos share.
@@ -134,7 +99,7 @@ export class ServerCore<
     if (state.isLeader()) {
       // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at heartbeats.
       if (state.transferTarget !== null && !state.leaseForfeited) this.#continueTransfer();
-      this.#confirmReads();
+      confirmReads(state);
       // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
       const isOwnWrite = event.type === "persisted" && !state.reads.hasWaiting;
       if (state.needsFlush && event.type !== "request" && !isOwnWrite) this.flush(now);
@@ -225,9 +190,9 @@ export class ServerCore<
     const state = this.#at(now);
     if (!state.needsFlush) return;
     state.needsFlush = false;
-    const isRound = this.#openReadRound();
+    const isRound = openReadRound(state);
     for (const follower of state.followers) this.#update(follower, isRound && follower.deferred === null);
-    if (isRound) this.#confirmReads();
+    if (isRound) confirmReads(state);
   }
 
   /** Sends a follower the entries it lacks, or at least a heartbeat during a read round. Returns whether anything was sent. */
@@ -345,45 +310,6 @@ export class ServerCore<
     return true;
   }
 
-  /**
-   * Starts a read round for the waiting reads and returns true, in which case the followers must be sent a message. Returns
-   * false if a round is in flight, if the lease covers the reads, or if the leader cannot serve reads yet.
-   */
-  #openReadRound(): boolean {
-    const { state } = this;
-    const { reads } = state;
-    if (!reads.hasWaiting || reads.isRoundOpen || !state.hasCommittedInTerm()) return false;
-    if (this.#hasLease()) {
-      state.effects.push({ type: "readReady", reads: reads.takeWaiting(), index: state.commitIndex });
-      return false;
-    }
-    reads.begin(state.commitIndex, state.now);
-    return true;
-  }
-
-  /** Releases the reads of every ReadIndex round that a majority has confirmed. */
-  #confirmReads(): void {
-    const { state } = this;
-    const { reads } = state;
-    if (reads.hasRounds) {
-      const context = state.members.majority(reads.context, state.voters, readContext);
-      for (const round of reads.confirm(context)) {
-        if (round.reads.length > 0) state.effects.push({ type: "readReady", reads: round.reads, index: round.index });
-      }
-    }
-    if (reads.hasWaiting && !reads.isRoundOpen) state.needsFlush = true;
-  }
-
-  /**
-   * Whether the leader holds a read lease. The lease starts when the messages that a majority acknowledged were sent, and a
-   * leadership transfer forfeits it.
-   */
-  #hasLease(): boolean {
-    const { config, leaseForfeited, now, reads } = this.state;
-    if (!config.leaseReads || leaseForfeited) return false;
-    return now - reads.confirmedStart < config.electionTimeoutMinMs * LEASE_FRACTION;
-  }
-
   // ---- leadership transfer (dissertation §3.10) --------------------------------------------------------------------------
 
   /**
@@ -441,4 +367,3 @@ export class ServerCore<
 }
 
 const lastReplyAt = (follower: Progress): number => follower.lastReplyAt;
-const readContext = (follower: Progress): number => follower.readContext;

@@ -1,29 +1,28 @@
 // The RPC handlers of a replicated service. Followers only redirect clients to the leader.
 //
-// The leader validates and authorizes commands, batches them (proposal-batcher.ts) and proposes them to the log (rsm.ts).
-// Client sessions (sessions.ts) deduplicate retries when the entries are applied. Queries pass a read barrier and then read the
-// local state (queries.ts). The leader also writes versions, its clock and its size limits into the log, so that all replicas
-// agree.
+// The leader validates and authorizes commands, batches them (proposal-batcher.ts) and proposes them (proposer.ts) to the log
+// (rsm.ts). Client sessions (registrar.ts, sessions.ts) deduplicate retries when the entries are applied. Queries pass a read barrier
+// and then read the local state (queries.ts). The leader also writes versions, its clock and its size limits into the log, so that
+// all replicas agree.
 
-import { RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
+import { RingMap, type CallOptions } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
-import { firstResults } from "../results.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
 import { needsUniqueIndexes } from "../deprecated-machine.js";
 import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER, RequestArgsAt } from "../entries.js";
 import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
-import { OverloadedError } from "../errors.js";
-import { LEAVE, Method, OkReplyAt, Status, type Denial, type InFlightRequest, type Reply } from "../messages.js";
+import { Method, Status, type Denial, type InFlightRequest, type Reply } from "../messages.js";
 import { otherEnds } from "./member-ends.js";
 import { checkServiceOptions, maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
+import { Proposer } from "./proposer.js";
 import { QueryHandler } from "./queries.js";
 import { authorize, refuseTooNew, replyToError } from "./refusals.js";
+import { Registrar } from "./registrar.js";
 import { Rsm } from "./rsm.js";
-import { SessionQueue } from "./session-queue.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
-import { NO_LIMITS, writtenLimits } from "../state-machine.js";
+import { NO_LIMITS } from "../state-machine.js";
 import type { StateLimits, StateMachine } from "../state-machine.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
 import type { Versions } from "../versions.js";
@@ -34,8 +33,6 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 /** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
 const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
-/** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
-const TIME_FRACTION = 1 / 6;
 
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {
@@ -50,21 +47,9 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #newestVersion: number;
   readonly #upgrader: Upgrader;
   readonly #lagLimitMs: number;
-  readonly #clock: Clock;
-  readonly #limits: StateLimits;
-  readonly #maxSessions: number;
-  readonly #idleMs: number;
-  /** The term and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
-  #settingsTerm = 0;
-  #settingsAtMs = 0;
-  /** The latest time seen in the log, and the local time at which it was seen. */
-  #logTimeMs = 0;
-  #logTimeSeenMs = 0;
   /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<InFlightRequest>();
-  /** The registrations in progress, by token. */
-  readonly #registrations = new Map<string, Promise<Reply>>();
-  readonly #queue: SessionQueue;
+  readonly #registrar: Registrar<C, R>;
   readonly #batcher: ProposalBatcher<C>;
   /** @internal Whether commands may share a log entry. */
   readonly isBatching: boolean;
@@ -85,10 +70,6 @@ export class ReplicatedService<C, R, Q, A> {
     this.#machine = stateMachine;
     this.#guard = guard;
     this.#newestVersion = stateMachine.followsClusterVersion ? CLUSTER_VERSION : newestRules;
-    this.#clock = runtime.clock;
-    this.#limits = limits;
-    this.#maxSessions = maxSessions;
-    this.#idleMs = idleMs;
     this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(old && { old }) });
     // §8: the no-op at the start of a term lets a new leader answer reads, and commit what it inherits, at once.
     const config = { ...options.config, noopOnElection: true };
@@ -110,16 +91,22 @@ export class ReplicatedService<C, R, Q, A> {
       readBarrier: () => this.#rsm.read(() => null),
       propose: ({ cluster, rules }) => this.#rsm.submit([EntryKind.rules, ...clusterTag(cluster), rules]),
     });
-    this.#queue = new SessionQueue(runtime.clock);
-    this.raft.onStateChange(() => this.#queue.callAll());
+    const shared = { state: this.#state, clock: runtime.clock, idleMs };
+    const proposer = new Proposer({ ...shared, rsm: this.#rsm, upgrader: this.#upgrader, limits });
+    this.#registrar = new Registrar({ ...shared, proposer, maxSessions });
+    this.raft.onStateChange(() => this.#registrar.queue.callAll());
     this.isBatching = !needsUniqueIndexes(stateMachine);
     const ticks = this.isBatching ? runtime : {};
-    this.#batcher = new ProposalBatcher(ticks, (entry, onResults) => this.#propose(entry, onResults), this.#replyTo);
+    this.#batcher = new ProposalBatcher(
+      ticks,
+      (entry, onResults) => proposer.propose(entry, onResults),
+      proposer.replyTo,
+    );
     const queryHandler = new QueryHandler<Q, A>({
       id: this.raft.id,
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
-      confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
+      confirm: () => (readMode === "log" ? proposer.propose([EntryKind.pass], () => null) : proposer.passBarrier()),
       prepare: (queries) => this.prepare?.(queries) ?? null,
       query: (query, caller) => this.answerQuery(query, caller),
       isHistorical: (query) => this.isHistoricalQuery(query),
@@ -129,12 +116,12 @@ export class ReplicatedService<C, R, Q, A> {
     this.service = makeService(name, {
       [Method.register]: (args) => {
         const [token] = parseFields(args, REGISTER) as [string];
-        return this.#refuseUnlessLeader() ?? this.#register(token);
+        return proposer.refuseUnlessLeader() ?? this.#registrar.register(token);
       },
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
         // Only the leader authorizes commands: a follower may not have applied the caller's latest permissions.
-        const refusal = this.#refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
+        const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
         if (refusal !== null) return refusal;
         const [session, token, firstSeq, sent] = request;
         const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
@@ -144,16 +131,17 @@ export class ReplicatedService<C, R, Q, A> {
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
         // A client's probe for the leader needs no log entry: see failover.ts.
-        if (session === NO_SESSION[0])
-          return this.#refuseUnlessLeader() ?? (await this.#passBarrier()) ?? this.#replyTo(null);
-        const reply = await this.#propose([EntryKind.end, session, this.#proofOf(session, token)], this.#replyTo);
-        this.#queue.callNext();
+        if (session === NO_SESSION[0]) {
+          return proposer.refuseUnlessLeader() ?? (await proposer.passBarrier()) ?? proposer.replyTo(null);
+        }
+        const reply = await proposer.propose([EntryKind.end, session, this.#proofOf(session, token)], proposer.replyTo);
+        this.#registrar.queue.callNext();
         return reply;
       },
       [Method.ask]: (args, caller) => {
         const [list, isLongPoll] = Array.isArray(args) ? (args as unknown[]) : [];
         const queries = parseList(list, isQuery) as readonly Q[];
-        const refusal = this.#refuseUnlessLeader() ?? this.#authorize(queries, caller, false);
+        const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(queries, caller, false);
         return refusal ?? queryHandler.handle(queries, isLongPoll === true, caller);
       },
       [Method.rules]: (args) => {
@@ -251,6 +239,7 @@ export class ReplicatedService<C, R, Q, A> {
   protected beginLog(): Promise<void> | null {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
+
   /** @internal Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
   protected isUrgent?(query: Q): boolean;
 
@@ -316,7 +305,9 @@ export class ReplicatedService<C, R, Q, A> {
         forget();
         // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
         const denials = this.screen?.(slots) ?? null;
-        return denials === null ? this.#withReleaseRequest(answer) : ([Status.denied, this.raft.id, denials] as const);
+        return denials === null
+          ? this.#registrar.withReleaseRequest(answer)
+          : ([Status.denied, this.raft.id, denials] as const);
       },
       (error: unknown) => {
         forget();
@@ -328,116 +319,12 @@ export class ReplicatedService<C, R, Q, A> {
     return reply;
   }
 
-  /** Marks a successful reply to ask the client to end its session, if other clients are waiting for one. */
-  #withReleaseRequest(reply: Reply): Reply {
-    if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;
-    return [reply[0], reply[OkReplyAt.server], reply[OkReplyAt.answers], LEAVE];
-  }
-
   /**
    * Returns the session token to put in a log entry, or null if the leader has verified it, which keeps the entry short. A new
    * leader may not know the session yet.
    */
   #proofOf(session: number, token: string): Proof {
     return this.#state.isOwner(session, token) ? null : token;
-  }
-
-  /**
-   * Proposes an entry, and turns its result or error into a reply. A request that was already applied goes through the log
-   * again and finds its cached results. Looking them up here would be a read of the replicated state, which needs a read
-   * barrier.
-   *
-   * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has waited. This
-   * uses callbacks instead of async functions, because every write passes here.
-   */
-  #propose<T>(entry: Entry<C>, onResults: (results: Results) => T, isFirst = true): Promise<T | Reply> {
-    const refusal = this.#refuseUnlessLeader();
-    if (refusal !== null) return Promise.resolve(refusal);
-    return this.#submit(entry, isFirst).then(onResults, (error: unknown) => {
-      if (!(error instanceof OverloadedError)) return replyToError(this.raft, error);
-      return this.#rsm.drained().then(() => this.#propose(entry, onResults, false));
-    });
-  }
-
-  readonly #replyTo = (results: Results): Reply => {
-    if (results === null) return [Status.expired, this.raft.id];
-    return [Status.ok, this.raft.id, firstResults(results, (answer) => answer)];
-  };
-
-  /**
-   * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one is due.
-   * `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not crowd it out again.
-   */
-  #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
-    if (this.#state.rules < FIRST_RULES) {
-      // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
-      return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));
-    }
-    const now = this.#clock.now();
-    const { term } = this.raft.getState();
-    const isLate = isFirst && now - this.#settingsAtMs >= this.#idleMs * TIME_FRACTION;
-    if (term !== this.#settingsTerm || isLate) {
-      this.#settingsTerm = term;
-      this.#settingsAtMs = now;
-      const settings = [EntryKind.settings, Math.floor(this.#logTime()), ...writtenLimits(this.#limits)] as const;
-      this.#rsm.submit(settings).catch(() => {});
-    }
-    return this.#rsm.submit(entry);
-  }
-
-  /** Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions. */
-  #logTime(): number {
-    const now = this.#clock.now();
-    if (this.#state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
-      this.#logTimeMs = this.#state.timeMs;
-      this.#logTimeSeenMs = now;
-    }
-    return this.#logTimeMs + now - this.#logTimeSeenMs;
-  }
-
-  // ---- sessions -----------------------------------------------------------------------------------------------------------
-
-  /** Opens a session. If all sessions are in use, clients queue for one in FIFO order. Retries share one registration. */
-  #register(token: string): Promise<Reply> {
-    const known = this.#registrations.get(token);
-    if (known !== undefined) return known;
-    const registration = this.#openSession(token).finally(() => this.#registrations.delete(token));
-    this.#registrations.set(token, registration);
-    return registration;
-  }
-
-  async #openSession(token: string): Promise<Reply> {
-    let isNext = false;
-    for (;;) {
-      const refusal = this.#refuseUnlessLeader();
-      if (refusal !== null) return refusal;
-      if ((isNext || this.#queue.isEmpty) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
-        const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
-        // Wake the next waiting client too, because many sessions may have become idle together.
-        if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
-        if (reply[0] === Status.ok)
-          return [reply[0], reply[OkReplyAt.server], [reply[OkReplyAt.answers][0], this.#idleMs]];
-        // "expired" means that another client took the free session first, so queue again.
-        if (reply[0] !== Status.expired) return reply;
-      }
-      await this.#queue.wait(isNext);
-      isNext = true;
-    }
-  }
-
-  // ---- queries ------------------------------------------------------------------------------------------------------------
-
-  #passBarrier(): Promise<Reply | null> {
-    return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.raft, error));
-  }
-
-  // ---- refusals -----------------------------------------------------------------------------------------------------------
-
-  /** Returns the refusal if this server has failed or is not the leader, and otherwise null. It avoids the cost of an Error. */
-  #refuseUnlessLeader(): Reply | null {
-    const { failure } = this.#rsm;
-    if (failure !== null) return replyToError(this.raft, failure);
-    return this.raft.getState().isLeader ? null : [Status.notLeader, this.raft.id, this.raft.leaderHint()];
   }
 }
 

@@ -10,7 +10,8 @@ import {
   type Runtime,
 } from "../../runtime/index.js";
 import { Pipe } from "../net/index.js";
-import { Inode, type Change } from "./file.js";
+import { Inode } from "./file.js";
+import { loseContent } from "./power-loss.js";
 
 /** The options of a simulated disk, such as its latency and the way in which a power loss tears writes. */
 export interface SimDiskOptions {
@@ -53,11 +54,6 @@ interface SimDirectory {
 }
 
 const AHEAD_BYTES = 64;
-
-/** The probabilities of what happens to an unsynced change on power loss. */
-const DROPPED = 0.3;
-const WHOLE = 0.6;
-const TORN = 0.85;
 
 /**
  * The disk of one simulated machine. A write is visible immediately and durable after a sync. A directory entry is durable after
@@ -125,7 +121,7 @@ export class SimDisk {
       this.#loseNames(directory);
       for (const inode of directory.durable.values()) inodes.add(inode);
     }
-    for (const inode of inodes) this.#loseContent(inode);
+    for (const inode of inodes) loseContent(inode, this.#blockBytes, this.#random);
   }
 
   /** Simulates a process crash without a power loss. All writes stay visible, whether or not they were synced. */
@@ -399,30 +395,6 @@ export class SimDisk {
     for (const change of pending.slice(0, count)) change(durable);
     directory.pending = [];
     directory.seen = new Map(durable);
-  }
-
-  #loseContent(inode: Inode): void {
-    for (const change of inode.pending) {
-      const asOne = change.kind === "truncate" || change.bytes.length <= this.#blockBytes || this.#random.next() < 0.5;
-      if (asOne) this.#loseChange(inode, change);
-      else for (const block of this.#blocksOf(change)) this.#loseChange(inode, block);
-    }
-    inode.restart();
-  }
-
-  *#blocksOf({ position, bytes }: Change & { kind: "write" }): Generator<Change> {
-    for (let at = 0; at < bytes.length; at += this.#blockBytes) {
-      yield { kind: "write", position: position + at, bytes: bytes.subarray(at, at + this.#blockBytes) };
-    }
-  }
-
-  #loseChange(inode: Inode, change: Change): void {
-    const roll = this.#random.next();
-    if (roll < DROPPED) return;
-    if (roll < WHOLE || change.kind === "truncate") return inode.durable.apply(change);
-    const { position, bytes } = change;
-    if (roll < TORN) inode.durable.write(bytes.subarray(0, this.#random.int(0, bytes.length)), position);
-    else inode.durable.grow(position + bytes.length);
   }
 }
 

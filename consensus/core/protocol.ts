@@ -1,0 +1,36 @@
+import type { Progress } from "./progress.js";
+import { EntryType, type Message, type RequestMessage } from "./types.js";
+
+/** The functions that differ between Raft and Paxos: how a leader is elected, and how it replicates. */
+export interface Protocol<Q extends RequestMessage, A extends Message, P extends Progress, S> {
+  /** The handlers by message type. A request handler must emit exactly one `reply` effect. */
+  readonly requests: { readonly [T in Q["type"]]: (state: S, request: number, message: Q & { type: T }) => void };
+  readonly replies: { readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void };
+  /** Optional extra handling of a lost request, before the common retry logic. */
+  handleUnanswered?(state: S, seq: number): void;
+
+  /** Starts a pre-vote or an election when the election timer fires. */
+  handleElectionTimeout(state: S): void;
+  /** Sends one server a vote request, or a pre-vote request. */
+  requestVote(state: S, voter: number): void;
+  /** Changes role if the current round of votes is decided. It runs after every event while this server campaigns. */
+  countVotes(state: S): void;
+
+  /** Appends an entry for each of `data` to the leader's log; returns the index of the first. */
+  append(state: S, type: EntryType, data: readonly Uint8Array[]): number;
+  /** Proposes a configuration entry that has passed the shared checks. By default it is appended like any other entry. */
+  proposeMembers?(state: S, data: Uint8Array): void;
+  /** Sends a follower the entries it lacks, up to the in-flight limits. Returns whether anything was sent. */
+  replicate(state: S, follower: P): boolean;
+  /** Sends a follower an empty message, regardless of the in-flight limits. */
+  sendHeartbeat(state: S, follower: P): void;
+  /** Sends each follower pending entries or an empty message. */
+  heartbeat(state: S): void;
+  /** Commits what a majority has stored. */
+  maybeCommit(state: S): void;
+
+  /** Drops the log up to `index`, which the snapshot holds. */
+  compactLog(state: S, index: number): void;
+  /** Builds the request that tells `target` to take over, or returns null if the target is not ready. */
+  transferRequest(state: S, target: number): Q | null;
+}

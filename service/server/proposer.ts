@@ -1,0 +1,120 @@
+// The leader's way into the log: it proposes entries, turns their outcomes into replies, and keeps the log's time and size limits
+// up to date.
+
+import type { Clock } from "../../runtime/index.js";
+import type { ReplicatedLog } from "../../consensus/index.js";
+import { firstResults } from "../results.js";
+import { EntryKind } from "../entries.js";
+import type { Entry } from "../entries.js";
+import { OverloadedError } from "../errors.js";
+import { Status, type Reply } from "../messages.js";
+import { replyToError } from "./refusals.js";
+import type { Rsm } from "./rsm.js";
+import type { Sessions, Results } from "./sessions.js";
+import { writtenLimits } from "../state-machine.js";
+import type { StateLimits } from "../state-machine.js";
+import { FIRST_RULES, type Upgrader } from "../versions.js";
+
+/** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
+const TIME_FRACTION = 1 / 6;
+
+interface ProposerOptions<C, R> {
+  readonly rsm: Rsm<Entry<C>, Results>;
+  readonly state: Sessions<C, R>;
+  readonly upgrader: Upgrader;
+  readonly clock: Clock;
+  readonly limits: StateLimits;
+  /** The session idle timeout. */
+  readonly idleMs: number;
+}
+
+export class Proposer<C, R> {
+  readonly #rsm: Rsm<Entry<C>, Results>;
+  readonly #log: ReplicatedLog;
+  readonly #state: Sessions<C, R>;
+  readonly #upgrader: Upgrader;
+  readonly #clock: Clock;
+  readonly #limits: StateLimits;
+  readonly #idleMs: number;
+  /** The term and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
+  #settingsTerm = 0;
+  #settingsAtMs = 0;
+  /** The latest time seen in the log, and the local time at which it was seen. */
+  #logTimeMs = 0;
+  #logTimeSeenMs = 0;
+
+  constructor({ rsm, state, upgrader, clock, limits, idleMs }: ProposerOptions<C, R>) {
+    this.#rsm = rsm;
+    this.#log = rsm.log;
+    this.#state = state;
+    this.#upgrader = upgrader;
+    this.#clock = clock;
+    this.#limits = limits;
+    this.#idleMs = idleMs;
+  }
+
+  /**
+   * Proposes an entry, and turns its result or error into a reply. A request that was already applied goes through the log
+   * again and finds its cached results. Looking them up here would be a read of the replicated state, which needs a read
+   * barrier.
+   *
+   * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has waited. This
+   * uses callbacks instead of async functions, because every write passes here.
+   */
+  propose<T>(entry: Entry<C>, onResults: (results: Results) => T, isFirst = true): Promise<T | Reply> {
+    const refusal = this.refuseUnlessLeader();
+    if (refusal !== null) return Promise.resolve(refusal);
+    return this.#submit(entry, isFirst).then(onResults, (error: unknown) => {
+      if (!(error instanceof OverloadedError)) return replyToError(this.#log, error);
+      return this.#rsm.drained().then(() => this.propose(entry, onResults, false));
+    });
+  }
+
+  readonly replyTo = (results: Results): Reply => {
+    if (results === null) return [Status.expired, this.#log.id];
+    return [Status.ok, this.#log.id, firstResults(results, (answer) => answer)];
+  };
+
+  /**
+   * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one is due.
+   * `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not crowd it out again.
+   */
+  #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
+    if (this.#state.rules < FIRST_RULES) {
+      // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
+      return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));
+    }
+    const now = this.#clock.now();
+    const { term } = this.#log.getState();
+    const isLate = isFirst && now - this.#settingsAtMs >= this.#idleMs * TIME_FRACTION;
+    if (term !== this.#settingsTerm || isLate) {
+      this.#settingsTerm = term;
+      this.#settingsAtMs = now;
+      const settings = [EntryKind.settings, Math.floor(this.logTime()), ...writtenLimits(this.#limits)] as const;
+      this.#rsm.submit(settings).catch(() => {});
+    }
+    return this.#rsm.submit(entry);
+  }
+
+  /** Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions. */
+  logTime(): number {
+    const now = this.#clock.now();
+    if (this.#state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
+      this.#logTimeMs = this.#state.timeMs;
+      this.#logTimeSeenMs = now;
+    }
+    return this.#logTimeMs + now - this.#logTimeSeenMs;
+  }
+
+  /** Resolves to null after a read barrier, or to the reply that says why it failed. */
+  passBarrier(): Promise<Reply | null> {
+    return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.#log, error));
+  }
+
+  /** Returns the refusal if this server has failed or is not the leader, and otherwise null. It avoids the cost of an Error. */
+  refuseUnlessLeader(): Reply | null {
+    const { failure } = this.#rsm;
+    if (failure !== null) return replyToError(this.#log, failure);
+    return this.#log.getState().isLeader ? null : [Status.notLeader, this.#log.id, this.#log.leaderHint()];
+  }
+}

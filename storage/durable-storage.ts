@@ -1,0 +1,74 @@
+// The contract of durable storage. storage.ts implements it.
+
+import type { DiskFailedError, DiskFullError } from "./errors.js";
+import type { Storage } from "./types.js";
+
+/** The health of the storage. Each change is passed to `onHealth`. */
+export type StorageHealth =
+  | { readonly state: "ok" }
+  /** Writes wait for space and resume automatically. A leader should step down, because it cannot acknowledge anything. */
+  | { readonly state: "full"; readonly error: DiskFullError }
+  /** The disk has failed, and so do all further writes. */
+  | { readonly state: "failed"; readonly error: DiskFailedError };
+
+/** The health, size and activity of a log's storage on disk, for monitoring. */
+export interface StorageStats {
+  readonly health: StorageHealth["state"];
+  /** The total size of the WAL segments in bytes. */
+  readonly logBytes: number;
+  readonly segments: number;
+  /** The index of the snapshot on disk, or 0 if there is none. */
+  readonly snapshotIndex: number;
+  readonly snapshotBytes: number;
+  /** Whether a newer snapshot is queued or being written. */
+  readonly isSavingSnapshot: boolean;
+  /** The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` the most in one. */
+  readonly syncs: number;
+  readonly writes: number;
+  readonly largestGroup: number;
+  readonly lastSyncMs: number;
+  readonly slowestSyncMs: number;
+  readonly waitingWrites: number;
+  /** The bytes of the group commit and the snapshot that are being written. */
+  readonly busyBytes: number;
+  /** The age of the oldest pending write, which reveals a hung disk. */
+  readonly oldestWaitMs: number;
+}
+
+/** The repairs that recovery made when the storage was opened. */
+export interface RecoveryReport {
+  /** The torn tail that was truncated, if any. It was never acknowledged. */
+  readonly cut: {
+    readonly file: string;
+    readonly offset: number;
+    readonly bytes: number;
+    readonly reason: string;
+  } | null;
+  /** Unfinished and superseded files that were removed. */
+  readonly removed: readonly string[];
+  /** Whether a crash interrupted the installation of a snapshot, which was therefore rolled back. */
+  readonly lostSnapshot: boolean;
+  /** @deprecated Use `lostSnapshot`. This is always false, because a snapshot is installed atomically. */
+  readonly finishedSnapshot: boolean;
+}
+
+/**
+ * Storage on a disk, with group commit: a write completes when it is durable, and waiting writes share one sync. A write
+ * with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background, and after a crash
+ * before that the log still holds its entries.
+ *
+ * After a disk failure, all pending and later writes fail with the same DiskFailedError. A full disk fails no write: pending
+ * writes resume when there is space.
+ */
+export interface DurableStorage extends Storage, AsyncDisposable {
+  readonly recovery: RecoveryReport;
+  readonly health: StorageHealth;
+  stats(): StorageStats;
+  /**
+   * Returns a copy of the snapshot that was found at opening, or null. Call it before the first write.
+   * @deprecated Use `load().snapshot`.
+   */
+  readSnapshot(): Uint8Array | null;
+  /** Waits until all pending writes are durable or have failed, then unlocks the directory. Later writes fail. */
+  close(): Promise<void>;
+}
