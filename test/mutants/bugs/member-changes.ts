@@ -4,6 +4,7 @@ const CHANGES = "consensus/core/member-changes.ts";
 const HISTORY = "consensus/core/member-history.ts";
 const MEMBERS = "consensus/core/member-state.ts";
 const CORE = "consensus/core/server-core.ts";
+const LEADER_READS = "consensus/core/leader-reads.ts";
 
 const caughtBy =
   (script: string) =>
@@ -61,7 +62,7 @@ export const memberChangeMutants: readonly Mutant[] = [
     "state.followers, matchIndex",
   ]),
   ofCore("learners-confirm-reads", "learners count for a read", [
-    CORE,
+    LEADER_READS,
     "state.voters, readContext",
     "state.followers, readContext",
   ]),

@@ -7,6 +7,7 @@ const LEARNER = "paxos/core/learner.ts";
 const PREPARE = "paxos/core/prepare.ts";
 const STATE = "consensus/core/server-state.ts";
 const CORE = "consensus/core/server-core.ts";
+const LEADER_READS = "consensus/core/leader-reads.ts";
 const PAXOS_STATE = "paxos/core/state.ts";
 
 const acceptor = ["test/paxos/acceptor.quick.test.ts"];
@@ -237,7 +238,7 @@ const learning: readonly Mutant[] = [
   {
     name: "paxos-reads-without-quorum",
     bug: "a leader serves reads without confirming its leadership",
-    edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
+    edits: [[LEADER_READS, "if (hasLease(state)) {", "if (state.isLeader()) {"]],
     sweep: 1000,
   },
   {

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.js";
 
-const CORE = "consensus/core/server-core.ts";
+const LEADER_READS = "consensus/core/leader-reads.ts";
 const LEADER = "raft/core/leader.ts";
 const CLIENT = "service/client/client.ts";
 const COMMANDS = "service/client/command-batcher.ts";
@@ -21,7 +21,7 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "leader-reads-locally",
     bug: "a leader serves reads without confirming its leadership",
-    edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
+    edits: [[LEADER_READS, "if (hasLease(state)) {", "if (state.isLeader()) {"]],
     scripts: reads,
     sweep: 3000,
   },
@@ -35,7 +35,7 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "reads-before-the-first-commit",
     bug: "a new leader answers reads before an entry of its term is committed",
-    edits: [[CORE, " || !state.hasCommittedInTerm()) return false;", ") return false;"]],
+    edits: [[LEADER_READS, " || !state.hasCommittedInTerm()) return false;", ") return false;"]],
     scripts: reads,
     sweep: 1500,
   },
@@ -84,7 +84,7 @@ export const readMutants: readonly Mutant[] = [
     bug: "a lease starts when its confirmation arrives, instead of when it was requested",
     edits: [
       [
-        CORE,
+        LEADER_READS,
         "    for (const round of reads.confirm(context)) {",
         "    const confirmed = reads.confirm(context);\n    if (confirmed.length > 0) reads.confirmedStart = state.now;\n    for (const round of confirmed) {",
       ],
@@ -95,7 +95,7 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "lease-too-long",
     bug: "a lease lasts as long as the maximum election timeout",
-    edits: [[CORE, "config.electionTimeoutMinMs * LEASE_FRACTION", "config.electionTimeoutMaxMs"]],
+    edits: [[LEADER_READS, "config.electionTimeoutMinMs * LEASE_FRACTION", "config.electionTimeoutMaxMs"]],
     scripts: reads,
     note: "needs lease reads, a leader cut off from all but a reader, and a write to its successor within a part of an election timeout",
   },
@@ -111,7 +111,13 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "lease-during-transfer",
     bug: "a leader keeps serving lease reads during a leadership transfer",
-    edits: [[CORE, "if (!config.leaseReads || leaseForfeited) return false;", "if (!config.leaseReads) return false;"]],
+    edits: [
+      [
+        LEADER_READS,
+        "if (!config.leaseReads || leaseForfeited) return false;",
+        "if (!config.leaseReads) return false;",
+      ],
+    ],
     scripts: reads,
     note: "needs lease reads, a transfer, and a reader that stays with the old leader for the few milliseconds before it learns",
   },

@@ -79,7 +79,7 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "storage-fails-in-silence",
     bug: "a server without onFailure just ends when its storage fails",
-    edits: [["consensus/driver.ts", "      if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
+    edits: [["consensus/driver.ts", "    if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
     scripts: ["test/consensus/driver-faults.quick.test.ts"],
   },
 ];
