@@ -1,6 +1,6 @@
 // The check of every options object in the public API, so that no argument is dropped silently.
-// A name that evidently asks for something is refused, because ignoring it would change what the call does. Any other
-// unknown name only causes a warning, because a program may pass an object that also holds data of its own.
+// A name is refused if ignoring it would lose what it asks for: a misspelling of one of the call's options, or an entry of
+// `NEVER_IGNORED`. Any other unknown name only causes a warning, because a program may pass one object to several calls.
 
 import { nearest, unknownField } from "./checks.js";
 import { InvalidArgumentError } from "./errors.js";
@@ -11,7 +11,7 @@ export const CALL_OPTIONS: readonly string[] = ["signal", "timeoutMs"];
 
 const words = (text: string): string[] => text.split(" ");
 
-/** Options of some of kvraft's calls. The calls that do not take one of them refuse it. */
+/** Options of some of kvraft's calls. In another call they are no typing errors, however close they are to one of its options. */
 const KVRAFT_OPTIONS = words(
   "signal timeoutMs ttlMs lease onRevision limit after before keysOnly at from progress offsetMs skipMissed onError " +
     "value dataDir secret secretFile tls readMode maxRaftState maxLogEntries maxSessions sessionIdleMs maxBytes " +
@@ -42,8 +42,43 @@ const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
 
 const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
-/** Maps each name that is refused, in lower case, to the options that may be meant. */
-const REFUSED = new Map<string, readonly string[]>([
+const KEY_READS = words("get getJSON read entry");
+const VALUE_WRITES = words("put putJSON putIf append increment set transaction compare tx.put").concat(
+  "the put step of compare",
+);
+const RANGE_DELETES = ["deleteRange", "the deleteRange step of compare"];
+const WRITES = [...VALUE_WRITES, ...RANGE_DELETES, "delete"];
+const RANGE_CALLS = [...RANGE_DELETES, ...words("list scan tx.list watch")];
+const LOCKS = words("lock tryLock withLock semaphore");
+const CLIENTS = words("makeClerk Clerks makeShardClerk ShardController Client makePaxosKV Proposer");
+const SERVERS = words(
+  "makeRaft makePaxos startAcceptor startKVServer startKVSrv startShardServer startService startRsm makeRsm",
+);
+
+/** Options, and the calls that refuse them unless they take them. An option stands for its names in other libraries too. */
+const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string[] | "all"])[] = [
+  // The key or the lock would never expire.
+  ["ttlMs lease KEEPTTL", VALUE_WRITES],
+  ["lease", [...LOCKS, "elect", "every"]],
+  // The write would be unconditional.
+  [`${CONDITIONS} revision rev`, WRITES],
+  // The call would return other data than the caller asks for, or delete other keys.
+  ["at version", [...KEY_READS, ...RANGE_CALLS, "observe"]],
+  ["limit after before from prefix reverse offset", RANGE_CALLS],
+  ["prefix before", [...KEY_READS, "delete"]],
+  ["prevKv", [...WRITES, "watch"]],
+  ["value", LOCKS],
+  // The work would go on for ever.
+  ["signal timeoutMs", [...CLIENTS, "call", "simulate"]],
+  ["signal", ["every"]],
+  // The data would not be on disk.
+  ["dataDir", SERVERS],
+  // The call would run without the credentials or the encryption.
+  ["secret secretFile tls", "all"],
+];
+
+/** Maps each name that means something to kvraft, in lower case, to the options that may be meant. */
+const MEANINGS = new Map<string, readonly string[]>([
   ...KVRAFT_OPTIONS.map((name) => [plain(name), []] as const),
   ...FOREIGN_OPTIONS.flatMap(([names, meant]) => words(names).map((name) => [plain(name), words(meant)] as const)),
 ]);
@@ -61,8 +96,9 @@ let warningCount = 0;
  * Checks the names in the options of `call`, which takes those in `known`. It does not check their values. Absent options
  * and options whose value is undefined always pass. A valid object costs one pass over its keys and no allocation.
  *
- * @throws InvalidArgumentError if `options` is not an object of options, or if it has an option of another call, a near
- * miss, or a usual name from another library. Any other unknown name causes one process warning per call and name.
+ * @throws InvalidArgumentError if `options` is not an object of options, or if it has a misspelling or another
+ * library's name of an option in `known`, or an option that the call cannot ignore safely. Any other unknown name causes one
+ * process warning per call and name.
  */
 export function checkOptions(call: string, options: unknown, known: readonly string[]): void {
   if (options === undefined) return;
@@ -119,7 +155,7 @@ function listOptions(known: readonly string[]): string {
 
 function reportUnknown(call: string, name: string, known: readonly string[]): void {
   if (warned.get(call)?.has(name)) return;
-  const hint = hintFor(name, known);
+  const hint = hintFor(call, name, known);
   if (hint !== undefined) throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
   if (warningCount === MAX_WARNINGS) return;
   warned.set(call, (warned.get(call) ?? new Set<string>()).add(name));
@@ -127,9 +163,9 @@ function reportUnknown(call: string, name: string, known: readonly string[]): vo
   emitWarning(`${call} ignores the unknown option ${name}; ${listOptions(known)}${last}`);
 }
 
-/** Returns what to write instead of `name`, or undefined if the name means nothing to kvraft. */
-function hintFor(name: string, known: readonly string[]): string | undefined {
-  const candidates = REFUSED.get(plain(name));
+/** Returns what to write instead of `name`, or undefined if the call loses nothing by ignoring it. */
+function hintFor(call: string, name: string, known: readonly string[]): string | undefined {
+  const candidates = MEANINGS.get(plain(name));
   const meant =
     candidates === undefined
       ? nearest(name, known)
@@ -137,7 +173,15 @@ function hintFor(name: string, known: readonly string[]): string | undefined {
         candidates.find((option) => known.includes(option)) ??
         known.find((option) => plain(option).startsWith(plain(name))));
   if (meant !== undefined) return `did you mean ${meant}${meant.endsWith("Ms") ? " (in milliseconds)" : ""}?`;
-  if (candidates === undefined) return undefined;
+  if (candidates === undefined || !isNeverIgnored(call, [name, ...candidates])) return undefined;
   const isCondition = words(CONDITIONS).some((condition) => plain(condition) === plain(name));
   return isCondition ? "for a conditional write, use putIf or a transaction" : listOptions(known);
+}
+
+function isNeverIgnored(call: string, meanings: readonly string[]): boolean {
+  const asked = meanings.map(plain);
+  return NEVER_IGNORED.some(
+    ([options, calls]) =>
+      (calls === "all" || calls.includes(call)) && words(options).some((option) => asked.includes(plain(option))),
+  );
 }

@@ -4,7 +4,7 @@ import { startKVServer } from "../../kvraft/index.js";
 import { Network } from "../../labrpc/index.js";
 import { Persister } from "../../raft/index.js";
 import { CALL_OPTIONS, checkOptions, checkSettingNames, InvalidArgumentError, refusal } from "../../runtime/index.js";
-import { PaxosNode } from "../../server/index.js";
+import { openStore, PaxosNode } from "../../server/index.js";
 import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
 
 const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
@@ -36,13 +36,10 @@ test.each([
   ["timeout", PUT, "did you mean timeoutMs"],
   ["timeotMs", PUT, "did you mean timeoutMs"],
   ["abortSignal", PUT, "did you mean signal?"],
-  ["NX", PUT, "for a conditional write, use putIf"],
-  ["limit", PUT, "valid options: signal, timeoutMs, ttlMs, lease"],
   ["from", LIST, "did you mean after?"],
   ["to", LIST, "did you mean before?"],
   ["revision", LIST, "did you mean at?"],
   ["revision", WATCH, "did you mean from?"],
-  ["to", CALL_OPTIONS, "valid options: signal, timeoutMs"],
   ["timeoutMs", [], "it takes no options"],
 ])("the option %s is refused with the right name", (name, known, hint) => {
   for (const options of [{ [name]: 1 }, Object.create({ [name]: 1 })]) {
@@ -50,6 +47,31 @@ test.each([
     expect(() => checkOptions("call", options, known)).toThrow(`call has no option ${name}; ${hint}`);
   }
 });
+
+test.each([
+  ["put", "NX", "for a conditional write, use putIf"],
+  ["append", "ttlMs", "valid options: signal, timeoutMs"],
+  ["append", "expireIn", "valid options"],
+  ["get", "at", "valid options"],
+  ["deleteRange", "limit", "valid options"],
+  ["get", "password", "valid options"],
+])("%s refuses %s, because ignoring it would lose something", (call, name, hint) => {
+  expect(() => checkOptions(call, { [name]: 1 }, CALL_OPTIONS)).toThrow(`${call} has no option ${name}; ${hint}`);
+});
+
+test("one object of options serves put, get and delete, with one warning for each call that ignores a part", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    await using kv = await openStore({ runtime });
+    const options = { timeoutMs: 20_000, ttlMs: 60_000 };
+    for (let round = 0; round < 2; round++) {
+      await kv.put("session", "open", options);
+      expect(await kv.get("session", options)).toBe("open");
+      expect(await kv.delete("session", options)).toBe(true);
+    }
+    expect(warnings).toEqual(
+      ["get", "delete"].map((call) => expect.stringContaining(`${call} ignores the unknown option ttlMs`)),
+    );
+  }));
 
 test.each([
   [5000, "5000; did you mean { ttlMs } or { timeoutMs }?"],
