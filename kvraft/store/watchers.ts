@@ -1,5 +1,15 @@
-import type { QueryResult, RevisionRow } from "../commands.js";
+import type { ChangeRow, QueryResult, RevisionRow } from "../commands.js";
 import type { Fanout, Subscriber } from "./fanout.js";
+import type { Item } from "./items.js";
+
+/** An item and a change as `Watchers.tell` takes them. Their keys are text. */
+type ToldItem = Omit<Item, "base">;
+interface ToldChange {
+  readonly revision: number;
+  readonly key: string;
+  readonly before: ToldItem | null;
+  readonly bytes: number;
+}
 
 /** One long poll. It is a class without closures, because there may be thousands. */
 class LongPoll implements Subscriber {
@@ -49,6 +59,27 @@ export class Watchers {
       this.#fanout.add(poll);
       if (this.size === 1) this.onFirst();
     });
+  }
+
+  /**
+   * Answers the polls of the keys that one command has changed. `backwards` has the newest change first, `next` is the revision
+   * after the command, and `now` returns a key's current item.
+   * @deprecated The store does this itself in `apply`.
+   */
+  tell(backwards: readonly ToldChange[], next: number, now: (key: string) => ToldItem | undefined): void {
+    const rows = new Map<string, ChangeRow | null>();
+    for (const { key, before } of backwards.toReversed()) {
+      if (rows.has(key)) continue;
+      const item = now(key);
+      if (item !== undefined) rows.set(key, [key, item.value, item.version, item.created, item.modified]);
+      // A key that was created and deleted again has not changed.
+      else rows.set(key, before === null ? null : [key]);
+    }
+    const changed = [...rows.values()].filter((row) => row !== null);
+    for (const poll of this.#polls) {
+      const own = changed.filter(([key]) => key.startsWith(poll.prefix));
+      if (own.length > 0 && poll.next < next) this.complete(poll, [next, [[next - 1, ...own]]]);
+    }
   }
 
   /**
