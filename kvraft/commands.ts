@@ -11,7 +11,7 @@ export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
 /** The kinds of writes. The kind is the first element of a write's tuple. */
 export const OpKind = {
-  /** @deprecated Use `QueryKind`. Only logs of 0.1.0 (39510c9) hold this kind, and it is not a write. */
+  /** @deprecated Use `QueryKind`. Only logs of 0.1.0 (format 1) hold this kind, and it is not a write. */
   read: 0,
   put: 1,
   append: 2,

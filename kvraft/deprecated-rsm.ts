@@ -1,4 +1,4 @@
-// `startRsm` and `makeRsm` of 0.1.0 (39510c9), on top of the `Rsm` class. They keep that release's stored format: each entry is
+// `startRsm` and `makeRsm` of 0.1.0 (format 1), on top of the `Rsm` class. They keep that release's stored format: each entry is
 // one bare command, and a snapshot is exactly the bytes that the state machine returned.
 
 import {

@@ -30,7 +30,7 @@ export type RequestArgs = service.RequestArgs<WriteOp>;
 export const MAX_REQUEST_OPS = 128;
 
 /**
- * The kinds of entries in a log that 0.1.0 (39510c9) wrote.
+ * The kinds of entries in a log that 0.1.0 (format 1) wrote.
  * @deprecated Use `EntryKind` of "kvraft/service". `oldFormat.entry` converts an old entry.
  */
 export const CommandKind = { register: 0, end: 1, request: 2, read: 3 } as const;

@@ -1,4 +1,4 @@
-// `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0 (39510c9).
+// `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0 (format 1).
 // A group is a prefix of the method name, as on a node (see group-routes.ts).
 
 import type { CallHint, Server } from "../labrpc/internal.js";

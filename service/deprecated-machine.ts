@@ -1,4 +1,4 @@
-// Support for state machines in the shape of 0.1.0 (39510c9), whose snapshot is one Uint8Array instead of a list of chunks.
+// Support for state machines in the shape of 0.1.0 (format 1), whose snapshot is one Uint8Array instead of a list of chunks.
 // Both shapes have the same method names, and `query` does not tell them apart: JavaScript allows it to be missing from a
 // current machine, and an old one may have a method of that name. So the shape is taken from what `snapshot()` returns. If a
 // restore comes before the first snapshot, `snapshot()` is called once to find out. An old snapshot is stored as a single
@@ -48,7 +48,7 @@ export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): voi
 }
 
 /**
- * Returns whether each command must get its own log entry. 0.1.0 (39510c9) did not batch commands, so an old machine that takes
+ * Returns whether each command must get its own log entry. 0.1.0 (format 1) did not batch commands, so an old machine that takes
  * the context of `apply` may use `index` as the id of a command.
  */
 export function needsUniqueIndexes(machine: Machine): boolean {

@@ -1,6 +1,6 @@
 import type { StoredState } from "./types.js";
 
-/** The fields that an inspection had in 0.1.0 (39510c9). */
+/** The fields that an inspection had in 0.1.0 (format 1). */
 export interface DeprecatedInspection {
   /** @deprecated Use `engine`. This is "journal" for Paxos, although both engines store a log. */
   readonly holds: "log" | "journal";

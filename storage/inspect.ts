@@ -60,7 +60,7 @@ interface Findings {
     readonly firstIndex: number;
     readonly lastIndex: number;
   } | null;
-  /** Whether the directory was written by version 0.1. */
+  /** Whether the directory was written by release 0.1.0 (format 1). */
   readonly isOld: boolean;
   /** The error with which recovery would fail, or null. */
   readonly problem: KvraftError | null;
@@ -150,7 +150,8 @@ export function formatInspection(inspection: Findings): string {
     if (torn) lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
   }
   for (const name of temporary) lines.push(`${name}  unfinished, will be removed`);
-  if (wasOld) lines.push("written by version 0.1: the next start converts it");
+  if (wasOld) lines.push("data format 1, written by release 0.1.0 (format 1): the next start converts it");
+  else if (state !== null) lines.push("data format 2, written by release 0.1.0 (format 2) or a later one");
   if (state !== null) {
     const { head, firstIndex, lastIndex } = state;
     const log =

@@ -94,7 +94,7 @@ test("makeRsm restores the given snapshot, and startService takes over its data"
     expect(() => make(broken)).toThrow(old.StateMachineError);
   }));
 
-test.each(["raft", "paxos"] as const)("makeRsm opens %s directories that 0.1.0 (39510c9) wrote", async (name) => {
+test.each(["raft", "paxos"] as const)("makeRsm opens %s directories that 0.1.0 (format 1) wrote", async (name) => {
   const dataDir = scratch();
   cpSync(join(ROOT, "test/fixtures/0.1", name), dataDir, { recursive: true });
   const runtime = stallFreeRuntime();

@@ -14,29 +14,32 @@ import { Counter } from "./counter.js";
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
-test.each(["raft", "paxos"] as const)("an old machine opens the %s data that 0.1.0 (39510c9) wrote", async (engine) => {
-  const dataDir = scratch();
-  cpSync(join(ROOT, "test/fixtures/0.1", engine), dataDir, { recursive: true });
-  const ports = await freePorts(3);
-  const nodes = [3, 5, 9].map((id, i) => ({ id, host: "127.0.0.1", port: ports[i] as number }));
-  const start = (myid: number): Promise<KvNode> => {
-    let [count, total] = [0, 0];
-    return startNode({
-      ...{ clusterId: "old", timeout: 300, learningInterval: 50, engine, nodes, myid, dataDir },
-      stateMachines: {
-        sum: {
-          apply: (value: number) => [++count, (total += value)],
-          snapshot: () => Buffer.from(JSON.stringify([count, total])),
-          // The parameter has no annotation: it must be inferred as a Uint8Array.
-          restore: (bytes) => void ([count, total] = JSON.parse(text(bytes)) as [number, number]),
+test.each(["raft", "paxos"] as const)(
+  "an old machine opens the %s data that 0.1.0 (format 1) wrote",
+  async (engine) => {
+    const dataDir = scratch();
+    cpSync(join(ROOT, "test/fixtures/0.1", engine), dataDir, { recursive: true });
+    const ports = await freePorts(3);
+    const nodes = [3, 5, 9].map((id, i) => ({ id, host: "127.0.0.1", port: ports[i] as number }));
+    const start = (myid: number): Promise<KvNode> => {
+      let [count, total] = [0, 0];
+      return startNode({
+        ...{ clusterId: "old", timeout: 300, learningInterval: 50, engine, nodes, myid, dataDir },
+        stateMachines: {
+          sum: {
+            apply: (value: number) => [++count, (total += value)],
+            snapshot: () => Buffer.from(JSON.stringify([count, total])),
+            // The parameter has no annotation: it must be inferred as a Uint8Array.
+            restore: (bytes) => void ([count, total] = JSON.parse(text(bytes)) as [number, number]),
+          },
         },
-      },
-    });
-  };
-  const running = await Promise.all(nodes.map(({ id }) => start(id)));
-  onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
-  expect(await running[0]!.rsm("sum").submit(1000)).toEqual([7, 1115]);
-});
+      });
+    };
+    const running = await Promise.all(nodes.map(({ id }) => start(id)));
+    onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
+    expect(await running[0]!.rsm("sum").submit(1000)).toEqual([7, 1115]);
+  },
+);
 
 test("an old machine takes new snapshots, installs the leader's, restarts, and can move to the current shape", () =>
   withNodes(

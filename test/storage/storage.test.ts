@@ -384,6 +384,7 @@ describe("inspect", () => {
         "data directory /data, engine raft",
         "snapshot-0000000000000001.data  up to entry 1 of term 1, 10 bytes of data",
         "wal-0000000000000001.log  128 bytes, 3 records, entries 1-3 of terms 1-3 (3 written)",
+        "data format 2, written by release 0.1.0 (format 2) or a later one",
         "usable: term 3, vote for 1, entries 2-3",
       ]);
 
