@@ -1,29 +1,35 @@
 // STORE_FULL comes before the heap ends only if the store counts what V8 takes, and if the default limits fit into the heap
 // together.
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { execFileSync } from "node:child_process";
+import { fileURLToPath } from "node:url";
+
 import { expect, test } from "vitest";
 
-import { DEFAULT_HISTORY_BYTES, KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
-import { rebasedSnapshot } from "../../kvraft/store/rebase.js";
+import { DEFAULT_HISTORY_BYTES, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { oldGenerationBytes } from "../../runtime/heap.js";
-import { decode, encode } from "../../runtime/index.js";
+import { encode } from "../../runtime/index.js";
 import { logLimitsOf, stateLimitsOf } from "../../server/config/state-limits.js";
-import { NO_LIMITS } from "../../service/index.js";
 
-setFlagsFromString("--expose-gc");
-const collectGarbage = runInNewContext("gc") as () => void;
 const MIB = 1 << 20;
 /**
- * The revisions of a restored store are too large for V8's small integers. Once one store has them, V8 boxes these fields in all
- * stores of the process. So each case uses a restored store, whatever has run before it, and subtracts the boxes.
+ * The revisions of a restored store are too large for V8's small integers, so V8 boxes them. Each case measures such a store, and
+ * subtracts the boxes to get the figure for an ordinary one.
  */
 const FLOOR = 1.8e15;
 const BOXED_NUMBER_BYTES = 16;
 
-function usedHeap(): number {
-  collectGarbage();
-  return process.memoryUsage().heapUsed;
+const COUNT = 5000;
+
+const METER = fileURLToPath(new URL("heap-meter.mjs", import.meta.url));
+/**
+ * V8 compiles and discards code whenever it likes, partly on other threads, and that moves the used heap by hundreds of kilobytes
+ * between two readings. These flags turn all of it off, which needs a new process. They do not change the layout of objects.
+ */
+const EXACT_HEAP = ["--expose-gc", "--single-threaded", "--no-opt", "--no-sparkplug", "--no-flush-bytecode"];
+
+function measure(writes: readonly WriteOp[], historyBytes: number) {
+  const input = encode([FLOOR, historyBytes, writes.map((write) => new Uint8Array(encode(write)))]);
+  return JSON.parse(execFileSync(process.execPath, [...EXACT_HEAP, METER], { input, encoding: "utf8" }));
 }
 
 const keyOf = (i: number): string => `key/${(Math.imul(i, 2654435761) >>> 0).toString(16)}`;
@@ -53,33 +59,15 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   ["the history of deleted keys", (i) => [put(i, "value"), [OpKind.delete, keyOf(i)]], Infinity],
   ["the history of byte values", (i) => [put(i % 10, new Uint8Array(64))], Infinity],
 ])("the store counts the heap of %s", (kind, writes, historyBytes = 0) => {
-  const by = { rules: 2, limits: { ...NO_LIMITS, historyBytes } };
-  const filled = (count: number): KvStore => {
-    const store = new KvStore();
-    void store.restore([...rebasedSnapshot(new KvStore(), FLOOR, new Set())]);
-    // Writes come from the log, so that no two share a value.
-    for (let i = 1; i <= count; i++) for (const op of writes(i)) store.apply(decode(encode(op)) as WriteOp, by);
-    return store;
-  };
-  // Compiled code takes heap too, so the measurement is of what freeing the store gives back.
-  const measure = () => {
-    const stores = [filled(5000)];
-    const counted = stores.map((store) => (store.history.index(), store.bytes + store.historyBytes))[0]!;
-    // An item has three revisions or versions, and a change in the history has one more.
-    const numbers = stores.map(({ size, revision }) => (historyBytes > 0 ? 3 * 5000 + revision - FLOOR : 3 * size))[0]!;
-    const before = usedHeap();
-    stores.pop();
-    const freed = before - usedHeap();
-    return { restored: freed / counted, ordinary: (freed - numbers * BOXED_NUMBER_BYTES) / counted };
-  };
+  const all = Array.from({ length: COUNT }, (_, i) => writes(i + 1)).flat();
+  const { counted, freed, keys, revisions } = measure(all, historyBytes);
+  // An item has three revisions or versions, and a change in the history has one more.
+  const boxes = historyBytes > 0 ? 3 * COUNT + revisions : 3 * keys;
+  const ordinary = (freed - boxes * BOXED_NUMBER_BYTES) / counted;
   // The limits leave room for twice the count. The count omits the list of a lease's keys and the index of the history.
-  const most = kind.includes("share") || historyBytes > 0 ? 1.7 : 1.4;
-  const isPlausible = ({ ordinary, restored }: ReturnType<typeof measure>): boolean =>
-    ordinary > 0.3 && ordinary < most && restored < 2;
-  // V8 may free or compile code between the two readings, which spoils that measurement.
-  let ratio = measure();
-  for (let tries = 1; tries < 4 && !isPlausible(ratio); tries++) ratio = measure();
-  expect(ratio).toSatisfy(isPlausible);
+  expect(ordinary).toBeGreaterThan(0.3);
+  expect(ordinary).toBeLessThan(kind.includes("share") || historyBytes > 0 ? 1.7 : 1.4);
+  expect(freed / counted).toBeLessThan(2);
 });
 
 test.each([

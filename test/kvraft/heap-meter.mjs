@@ -1,0 +1,34 @@
+// Fills a store with the writes on standard input, and prints what it counts and what freeing it gives back to the heap.
+// memory.test.ts runs this in a process of its own, and says why.
+import { buffer } from "node:stream/consumers";
+
+import { KvStore } from "../../dist/kvraft/index.js";
+import { rebasedSnapshot } from "../../dist/kvraft/store/rebase.js";
+import { decode } from "../../dist/runtime/index.js";
+import { NO_LIMITS } from "../../dist/service/index.js";
+
+const [floor, historyBytes, writes] = decode(await buffer(process.stdin));
+let store;
+
+function fill() {
+  store = new KvStore();
+  void store.restore([...rebasedSnapshot(new KvStore(), floor, new Set())]);
+  const context = { rules: 2, limits: { ...NO_LIMITS, historyBytes } };
+  // Each write is decoded by itself, as from the log, so that no two share a value.
+  for (const write of writes) store.apply(decode(write), context);
+  store.history.index();
+  return { counted: store.bytes + store.historyBytes, keys: store.size, revisions: store.revision - floor };
+}
+
+function usedHeap() {
+  globalThis.gc();
+  return process.memoryUsage().heapUsed;
+}
+
+// The first store and the first reading also allocate what later ones share, such as hidden classes.
+fill();
+usedHeap();
+const figures = fill();
+const before = usedHeap();
+store = undefined;
+console.log(JSON.stringify({ ...figures, freed: before - usedHeap() }));
