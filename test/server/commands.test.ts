@@ -9,7 +9,6 @@ import type { NodeAnswer } from "../../server/index.js";
 import { UNCREATABLE } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/process/nodes.js";
-import { repeatIfStalled } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 
 const lists = (nodes: TestNodes): string =>
@@ -132,15 +131,13 @@ describe("commands against a cluster", () => {
     expect(await canStop(9)).toMatchObject({ code: 2, err: expect.stringContaining("there is no node 9") });
     await nodes.stop(target);
     await nodes.leader();
-    await repeatIfStalled(async () => {
-      const refused = await canStop(leader.id, "--json", "--timeout", "300");
-      expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
-      const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
-      expect(without.code).toBe(1);
-      const answers = JSON.parse(without.out) as NodeAnswer[];
-      expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
-      expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
-    });
+    const refused = await canStop(leader.id, "--json", "--timeout", "300");
+    expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
+    const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
+    expect(without.code).toBe(1);
+    const answers = JSON.parse(without.out) as NodeAnswer[];
+    expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
+    expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
 
     const inspected = await kvraft(["inspect", nodes.dataDir]);
     expect(inspected).toMatchObject({ code: 0, err: "" });
@@ -178,11 +175,9 @@ describe("errors", () => {
   test("no node is reachable", async () => {
     const [port] = await freePorts(1);
     const args = ["put", "k", "v", "--nodes", `127.0.0.1:${port}`, "--timeout", "200"];
-    await repeatIfStalled(async () => {
-      expect(await kvraft(args)).toMatchObject({
-        code: 3,
-        err: expect.stringMatching(/no node can be reached.*ECONNREFUSED/) as string,
-      });
+    expect(await kvraft(args)).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/no node can be reached.*ECONNREFUSED/) as string,
     });
     const { code, out } = await kvraft([...args, "--json"]);
     expect(code).toBe(3);
@@ -194,19 +189,15 @@ describe("errors", () => {
   test("without a majority, the error says that the write may have been applied", async () => {
     const nodes = await TestNodes.prepare(3);
     await nodes.start(1);
-    await repeatIfStalled(async () => {
-      const failed = await kvraft(["put", "k", "v", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
-      expect(failed).toMatchObject({
-        code: 3,
-        err: expect.stringMatching(/put did not finish within 200 ms/) as string,
-      });
+    const failed = await kvraft(["put", "k", "v", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
+    expect(failed).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/put did not finish within 200 ms/) as string,
     });
-    await repeatIfStalled(async () => {
-      const bench = await kvraft(["bench", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
-      expect(bench).toMatchObject({
-        code: 3,
-        err: expect.stringMatching(/put did not finish within 200 ms/) as string,
-      });
+    const bench = await kvraft(["bench", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
+    expect(bench).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/put did not finish within 200 ms/) as string,
     });
   });
 

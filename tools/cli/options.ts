@@ -49,7 +49,7 @@ export interface ClientContext {
 /** Connects to the cluster that the flags name, calls `use`, and closes the connections. */
 export async function withClient(
   texts: Texts,
-  { environment, err }: Pick<Outside, "environment" | "err">,
+  { environment, err, runtime }: Pick<Outside, "environment" | "err" | "runtime">,
   use: (context: ClientContext) => Promise<number>,
 ): Promise<number> {
   const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
@@ -61,7 +61,7 @@ export async function withClient(
     if (!hasWarned) err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(reason)}\n`);
     hasWarned = true;
   };
-  const client = connect({ ...cluster, group, onWaiting });
+  const client = connect({ ...cluster, group, onWaiting, ...(runtime && { runtime }) });
   try {
     await client.ready({ timeoutMs });
     return await use({ client, group, limits: { timeoutMs } });

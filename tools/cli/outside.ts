@@ -1,6 +1,6 @@
 import { buffer } from "node:stream/consumers";
 
-import { KvraftError } from "../../runtime/index.js";
+import { KvraftError, type Runtime } from "../../runtime/index.js";
 import type { Environment } from "../../server/config/sources.js";
 import { jsonLogger } from "./json-logger.js";
 import { lossy, nonBlocking, writeFully } from "./output.js";
@@ -22,6 +22,8 @@ export interface Outside {
   readonly setExitCode: (code: number) => void;
   /** The command that was typed, if it is known. Only this one is added to the program. */
   readonly called?: string;
+  /** The clock and randomness of a command's client. Default: the real ones. */
+  readonly runtime?: Runtime;
 }
 
 export const processOutside: Outside = {

@@ -1,4 +1,5 @@
 import { main } from "../../../tools/cli/main.js";
+import { stallFreeRuntime } from "./stalls.js";
 
 export interface Outcome {
   readonly code: number;
@@ -20,6 +21,7 @@ export async function kvraft(
     err: (text) => (outcome.err += text),
     input: () => Promise.resolve(input),
     isTerminal,
+    runtime: stallFreeRuntime(),
     setExitCode: (code) => (outcome.code = code),
   });
   return outcome;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { repeatIfStalled, stallFreeClock } from "./stalls.js";
+import { stallFreeClock } from "./stalls.js";
 
 const stall = (ms: number): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
@@ -14,15 +14,4 @@ test("a stall neither advances the stall-free clock nor fires its timers", async
   await timeout;
   expect(order).toEqual(["next turn", "timeout"]);
   expect(stallFreeClock.now() - begun).toBeGreaterThan(49);
-});
-
-test("an attempt that fails during a stall is repeated, and a lasting failure is reported", async () => {
-  let attempts = 0;
-  await repeatIfStalled(async () => {
-    if (++attempts > 1) return;
-    stall(100);
-    throw new Error("late");
-  });
-  expect(attempts).toBe(2);
-  await expect(repeatIfStalled(() => Promise.reject(new Error("wrong")))).rejects.toThrow("wrong");
 });

@@ -6,20 +6,16 @@ import { realRuntime, sleepOn, type Clock, type Runtime } from "../../../runtime
 const TICK_MS = 5;
 /** The most time that can pass between two ticks, however long the process is stalled. */
 const MAX_STEP_MS = 10;
-/** A shorter delay of a tick does not count as a stall. */
-const STALL_MS = 50;
 
 /** Bound now, because a simulation replaces `performance.now` while it runs, and the ticks go on. */
 const wallMs = performance.now.bind(performance);
 let tickWallMs = wallMs();
 let tickMs = tickWallMs;
-let stalls = 0;
 
 const now = (): number => tickMs + Math.min(wallMs() - tickWallMs, MAX_STEP_MS);
 
 function tick(): void {
   const wall = wallMs();
-  if (wall - tickWallMs > STALL_MS) stalls++;
   tickMs += Math.min(wall - tickWallMs, MAX_STEP_MS);
   tickWallMs = wall;
 }
@@ -51,19 +47,3 @@ export const stallFreeClock: Clock = {
 
 /** The real runtime with `stallFreeClock`, for nodes and clients in the test's own process. */
 export const stallFreeRuntime = (): Runtime => ({ ...realRuntime(), clock: stallFreeClock });
-
-/**
- * Repeats a failed attempt if the process was stalled during it. Any other failure is final. This is for code that cannot be
- * given a clock, such as a command with a short `--timeout`.
- */
-export async function repeatIfStalled(attempt: () => Promise<void>): Promise<void> {
-  for (let left = 10; ; left--) {
-    const before = stalls;
-    try {
-      return await attempt();
-    } catch (error) {
-      tick();
-      if (stalls === before || left === 1) throw error;
-    }
-  }
-}

@@ -33,7 +33,7 @@ export function benchCommand(program: Command, outside: Outside): void {
       }
       const clerks = Array.from({ length: clients }, () => client.makeClerk());
       await fillKeys(clerks, plan);
-      const figures = await runLoad(clerks, plan, realRuntime());
+      const figures = await runLoad(clerks, plan, outside.runtime ?? realRuntime());
       await deleteKeys(clerks, plan);
       outside.out(texts["json"] ? `${JSON.stringify({ ...figures, keys, valueBytes })}\n` : `${describe(figures)}\n`);
       return Exit.ok;

@@ -54,7 +54,7 @@ export function operateCommands(program: Command, outside: Outside): void {
         isNo: !last.every(({ status: each }) => each !== null && notReady(each).length === 0),
       };
     }
-    const readiness = await checkReadiness(() => client.status(limits), realRuntime().clock);
+    const readiness = await checkReadiness(() => client.status(limits), (outside.runtime ?? realRuntime()).clock);
     const { samples } = readiness;
     const problems = samples.flatMap((sample) =>
       readiness.problemsOf(sample).map((problem) => `node ${sample.id}: ${problem}`),
