@@ -1,12 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { expect } from "vitest";
+
 import type { Random } from "../../runtime/index.js";
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
 
 const TIMEOUT_MS = 300;
 /** Longer than the longest election timeout, so that a fault has time to take full effect. */
 const FAULT_MS = 4 * TIMEOUT_MS;
-const ENDURED_TRIES = 3;
+/** An election timeout that no stall of a busy machine reaches. */
+const STEADY_TIMEOUT_MS = 4000;
 
 /** The leader cannot work, so another node takes over. The old leader steps down even if it receives no message. */
 async function deposed({ cluster, load, links }: Scene, cut: (leader: number) => void): Promise<void> {
@@ -18,29 +21,6 @@ async function deposed({ cluster, load, links }: Scene, cut: (leader: number) =>
   await load.progress();
   links.heal();
   await load.progress();
-}
-
-/**
- * This fault must not depose the leader, which keeps its term. On a busy machine a stalled leader may lose it anyway,
- * so a retry is allowed. A bug that deposes the leader every time still fails.
- */
-async function endured(
-  { cluster, load, links }: Scene,
-  disturb: (leader: number, followers: readonly number[]) => void,
-): Promise<void> {
-  for (let tries = ENDURED_TRIES; ; tries--) {
-    const before = await cluster.leader();
-    disturb(before.id, cluster.others(before.id));
-    await sleep(FAULT_MS);
-    await load.progress();
-    links.heal();
-    await sleep(FAULT_MS);
-    await load.progress();
-    const after = await cluster.leader();
-    if (after.term === before.term) return;
-    if (tries === 1)
-      throw new Error(`a disturbed follower deposed the leader ${ENDURED_TRIES} times, to term ${after.term}`);
-  }
 }
 
 /** Leadership may change under this fault, but clients must keep making progress. */
@@ -65,10 +45,6 @@ function faultsOf(scene: Scene): readonly (() => Promise<void>)[] {
     // If the leader cannot send, the followers get no heartbeat. If it cannot receive, it gets no acknowledgement.
     () => deposed(scene, (leader) => cluster.others(leader).forEach((other) => block(leader, other))),
     () => deposed(scene, (leader) => cluster.others(leader).forEach((other) => block(other, leader))),
-    // An isolated follower disrupts nothing, even when it returns. Nor does a cut link between two followers.
-    () => endured(scene, (leader, [follower]) => block(leader, follower as number)),
-    () => endured(scene, (_leader, [follower]) => links.isolate(follower as number)),
-    () => endured(scene, (_leader, [one, other]) => (block(one!, other!), block(other!, one!))),
     () => worked(scene, () => links.changeAll({ delayMs: random.int(5, 30), jitterMs: random.int(0, 40) })),
     () => worked(scene, (leader, [follower]) => links.change(leader, follower!, { bytesPerSecond: 2000 })),
     () => worked(scene, (leader, [follower]) => links.change(follower!, leader, { bytesPerSecond: 500 })),
@@ -92,5 +68,39 @@ crashTest(
   { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: 20_000 } },
   async (scene) => {
     for (const fault of shuffled(faultsOf(scene), scene.random)) await fault();
+  },
+);
+
+// A leader rightly steps down if it or its last follower stalls for an election timeout. So only the disturbed follower has a
+// short timeout here: it soon calls for an election, and nothing else can explain a new term.
+crashTest(
+  "a follower that is cut off does not depose the leader, even when it returns",
+  { settings: { timeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: 20_000 } },
+  async ({ cluster, links, load }) => {
+    const leader = await cluster.leader();
+    const [follower, other] = cluster.others(leader.id) as [number, number];
+    await cluster.terminate(follower);
+    await cluster.start(follower, "--timeout", String(TIMEOUT_MS));
+    const catchUp = async (): Promise<void> => {
+      const { commitIndex } = await cluster.until(leader.id, "replies", () => true);
+      await cluster.until(follower, "catches up", (group) => group.commitIndex >= commitIndex);
+    };
+    const block = (from: number, to: number): void => links.change(from, to, { isBlocked: true });
+    const faults = [
+      () => block(leader.id, follower),
+      () => links.isolate(follower),
+      () => (block(follower, other), block(other, follower)),
+    ];
+    await catchUp();
+    for (const fault of faults) {
+      fault();
+      await sleep(FAULT_MS);
+      await load.progress();
+      links.heal();
+      await catchUp();
+      await load.progress();
+      await cluster.until(follower, "is still in the first term", ({ term }) => term === leader.term);
+      expect(await cluster.leader()).toEqual(leader);
+    }
   },
 );
