@@ -11,10 +11,10 @@ import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
 import { finding, findingsTable, type Finding } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
+import { loadPackage, ROOT } from "./package.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn } from "./sides.js";
 import { measureWatches } from "./watches.js";
 
-const BUILD = fileURLToPath(new URL("..", import.meta.url));
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;
 /** Leaders let others hear from them this often, unless it is set otherwise. */
@@ -50,7 +50,7 @@ const MIXES = ["put", "lock", "transaction"] as const;
 /** Each round measures all three on both clusters, so that a machine that changes its speed favours none of them. */
 async function besideEtcd(): Promise<Finding[]> {
   if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not all installed`, "")];
-  await using own = await kvraftSide("kvraft", BUILD, options.dir);
+  await using own = await kvraftSide(await loadPackage("kvraft", ROOT), options.dir);
   await using etcd = await etcdSide(options.dir);
   for (const side of [own, etcd]) await warmUp(side, 2 * seconds);
   const turns = { put: [] as Turn[], lock: [] as Turn[], transaction: [] as Turn[] };

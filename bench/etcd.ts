@@ -4,16 +4,15 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import type { Expiry } from "./expiry.js";
 import { grouped, markdownTable, percentile } from "./figures.js";
+import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT } from "./package.js";
 import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 
-const BUILD = fileURLToPath(new URL("..", import.meta.url));
 const WATCHERS = 1000;
 const WAITERS = 500;
 const PORT_CLIENTS = 64;
@@ -26,7 +25,8 @@ const EXPIRIES = [
 const HELP = `npm run bench -- etcd [options]
 
   --rival etcd           needs Debian's ${PACKAGES};
-                         or the folder "build" of another version, made there with: node scripts/build.mjs build bench
+                         or a release (${RIVAL_VERSIONS}), which is built from the git history on first use;
+                         or the folder of another clone, after \`npm run build\` there
   --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;
                          beside another version the default is calls
                          or port, alone: the Go client on both sides, against kvraft's etcd port
@@ -167,11 +167,11 @@ async function main(): Promise<void> {
   const isPort = options.parts === "port";
   if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
   mkdirSync(dir, { recursive: true });
-  await using own = isPort ? await etcdSide(dir, BUILD) : await kvraftSide("kvraft", BUILD, dir, delayMs);
+  const kvraft = await loadPackage("kvraft", ROOT);
+  const version = rival === "etcd" ? undefined : await loadRival(rival);
+  await using own = isPort ? await etcdSide(dir, kvraft) : await kvraftSide(kvraft, dir, delayMs);
   await using other =
-    rival === "etcd" || isPort
-      ? await etcdSide(dir, rival === "etcd" ? undefined : rival)
-      : await kvraftSide("the other version", rival, dir, delayMs);
+    version === undefined || isPort ? await etcdSide(dir, version) : await kvraftSide(version, dir, delayMs);
   for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
   const describeHost = watchHost();

@@ -50,7 +50,7 @@ async function p99Of(clerks: readonly Clerk[], seconds: number): Promise<number>
 }
 
 function startHeavy(program: string, nodes: Nodes, load: readonly string[], seconds: number): ChildProcess {
-  const at = nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join();
+  const at = nodes.nodes.map(({ id, host, port }) => `${id}=${host}:${port}`).join();
   const timeoutSeconds = String(Math.ceil(3 * seconds + WARM_UP_MS / 1000));
   return spawn(process.execPath, [program, "bench", "--nodes", at, "--seconds", timeoutSeconds, ...load], {
     stdio: "ignore",

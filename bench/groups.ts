@@ -36,7 +36,9 @@ const { values: options } = parseArgs({
     buffer: { type: "string", default: "2000" },
     memory: { type: "boolean", default: false },
     dir: { type: "string", default: "build/bench" },
+    // The launcher starts a node with these two.
     node: { type: "string" },
+    json: { type: "boolean" },
     help: { type: "boolean", default: false },
   },
 });
@@ -67,7 +69,7 @@ async function runNode(config: PaxosConfig, engine: EngineName): Promise<void> {
     return items;
   };
   await startPaxosNode(config, { engine, groups: { [GROUP]: callback } });
-  process.send?.("ready");
+  console.log(JSON.stringify({ type: "ready" }));
   process.once("disconnect", () => process.exit(0));
 }
 
@@ -93,9 +95,9 @@ async function run(engine: EngineName): Promise<boolean> {
   const count = Number(options.items);
   await using nodes = await Nodes.prepare(fileURLToPath(import.meta.url), options.dir, IDS.length, (myid, cluster) => {
     const config: PaxosConfig = {
-      nodes: cluster.addresses,
+      nodes: cluster.nodes,
       myid,
-      dataDir: cluster.root,
+      dataDir: cluster.directory,
       timeout: 1000,
       enableDataPersistence: !options.memory,
     };
@@ -104,7 +106,7 @@ async function run(engine: EngineName): Promise<boolean> {
   await nodes.startAll();
   const signal = AbortSignal.timeout(END_MS);
   const ended = IDS.map((id) => once(nodes.process(id), "message", { signal }));
-  const client = new PaxosClient({ nodes: nodes.addresses, sendBufferSize: Number(options.buffer) });
+  const client = new PaxosClient({ nodes: nodes.nodes, sendBufferSize: Number(options.buffer) });
   await client.submit("warm up", GROUP);
   const { waits, totalMs } = await load(client, count);
   await client.close();

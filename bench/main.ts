@@ -15,7 +15,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "throughput, latency, failover and restart of three nodes",
     programs: [new URL("./cluster.js", import.meta.url)],
   },
-  etcd: { about: "the same loads on kvraft and on etcd", programs: [new URL("./etcd.js", import.meta.url)] },
+  etcd: {
+    about: "the same loads on kvraft and on etcd, or on a release: --rival 0.2.0",
+    programs: [new URL("./etcd.js", import.meta.url)],
+  },
   scale: {
     about: "cost per operation at a usual size and at ten times that",
     programs: [new URL("./scale.js", import.meta.url)],
@@ -34,7 +37,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./shards.js", import.meta.url)],
   },
   start: {
-    about: "start-up time of a command, and memory of an idle node",
+    about: "start-up time of a command and of the demo, and memory of an idle node",
     programs: [new URL("./start.js", import.meta.url)],
   },
   engines: {
@@ -63,7 +66,9 @@ const USAGE = [
   ...Object.entries(BENCHMARKS).map(([name, { about }]) => `  ${name.padEnd(14)}${about}`),
 ].join("\n");
 
-const [name = "--help", ...options] = process.argv.slice(2);
+const words = process.argv.slice(2);
+// Only one benchmark has a rival, so that flag needs no name before it.
+const [name = "--help", ...options] = /^--rival(=|$)/.test(words[0] ?? "") ? ["etcd", ...words] : words;
 const benchmark = Object.hasOwn(BENCHMARKS, name) ? BENCHMARKS[name] : undefined;
 if (name === "--help") console.log(USAGE);
 else if (benchmark === undefined) {

@@ -1,162 +1,114 @@
-import { fork, type ChildProcess } from "node:child_process";
-import { once } from "node:events";
-import { createServer, type AddressInfo } from "node:net";
-import { mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, statfsSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import type { ChildProcess } from "node:child_process";
+import { mkdirSync, readFileSync, statfsSync } from "node:fs";
 
 import type { Random } from "../runtime/index.js";
 import { connect, type KvClient, type NodeAddress, type NodeConfig, type NodeStatus } from "../server/index.js";
+import { addresses, LocalCluster, until } from "../tools/launcher/index.js";
+import type { LocalClusterOptions, ProgramOptions } from "../tools/launcher/index.js";
 import { Links } from "./links.js";
 
-const HOST = "127.0.0.1";
 const TMPFS = 0x01021994;
-const START_MS = 60_000;
-/** A snapshot of a large state takes its time. */
+const WAIT_MS = 60_000;
+const POLL_MS = 10;
+/** A snapshot of a large state takes a long time. */
 const RPC_TIMEOUT_MS = 120_000;
-/** Of the figures in /proc: always 100 a second on Linux. */
+/** The unit of the CPU times in /proc, which is the same on every Linux. */
 const TICK_MS = 10;
 
-/** The arguments with which the program runs node `id`. */
+/** Returns the arguments with which the program runs node `id`. */
 export type ArgumentsOf = (id: number, nodes: Nodes) => readonly string[];
 
-/** Those of `kvraft serve`. */
+/** Returns the arguments of `kvraft serve` with these settings. */
 export function serving(settings: Partial<NodeConfig> = {}): ArgumentsOf {
-  return (myid, nodes) => {
-    const file = join(nodes.root, `node-${myid}.json`);
-    const config: NodeConfig = { ...settings, myid, nodes: nodes.addressesFor(myid), dataDir: ".", logLevel: "warn" };
-    writeFileSync(file, JSON.stringify(config));
-    return ["serve", "--config", file];
+  return (id, nodes) => {
+    nodes.configure(id, { ...settings, nodes: nodes.addressesFor(id), logLevel: "warn" });
+    return ["serve", "--config", nodes.configOf(id)];
   };
 }
 
-/** A cluster of processes on this machine, under a new directory that goes with it. Each sends a message once it serves. */
-export class Nodes {
-  readonly root: string;
-  readonly addresses: readonly NodeAddress[];
-  readonly #program: string;
-  readonly #flags: readonly string[];
+/** The cluster of a benchmark. Its data are on a real disk, and its links can be slowed down. */
+export class Nodes extends LocalCluster {
   readonly #argumentsOf: ArgumentsOf;
-  readonly #children = new Map<number, ChildProcess>();
+  readonly #nodeFlags: readonly string[];
   #links: Links | null = null;
 
-  private constructor(
-    program: string,
-    root: string,
-    ports: readonly number[],
-    argumentsOf: ArgumentsOf,
-    flags: readonly string[],
-  ) {
-    this.#program = program;
-    this.#flags = flags;
-    this.root = root;
+  private constructor(options: LocalClusterOptions, argumentsOf: ArgumentsOf, nodeFlags: readonly string[]) {
+    super(options);
     this.#argumentsOf = argumentsOf;
-    this.addresses = ports.map((port, i) => ({ id: i + 1, host: HOST, port }));
-    // Whatever ends this process, nobody and nothing is left behind.
-    process.once("exit", this.#onExit);
+    this.#nodeFlags = nodeFlags;
   }
 
-  /** Starts none yet. `flags` are for Node.js. */
+  /** Starts no node yet. `nodeFlags` are flags for Node.js itself. */
   static async prepare(
-    program: string,
+    script: string,
     folder: string,
     count: number,
     argumentsOf: ArgumentsOf,
-    flags: readonly string[] = [],
+    nodeFlags: readonly string[] = [],
   ): Promise<Nodes> {
     mkdirSync(folder, { recursive: true });
     if (statfsSync(folder).type === TMPFS) {
       throw new Error(`${folder} is in memory, where a sync costs nothing; name a folder on a disk with --dir`);
     }
-    const ports = await freePorts(count);
-    return new Nodes(program, mkdtempSync(join(folder, "kvraft-bench-")), ports, argumentsOf, flags);
+    return new Nodes({ script, folder, nodes: await addresses(count) }, argumentsOf, nodeFlags);
   }
 
-  /** Nodes that start from now on reach each other over links that can be slow and long. */
+  /** Nodes that start from now on reach each other through proxies, which can add delay and limit bandwidth. */
   async link(random: Random): Promise<Links> {
-    return (this.#links = await Links.between(this.addresses, random));
+    return (this.#links = await Links.between(this.nodes, random));
   }
 
-  /** What node `id` is told of where the nodes are. */
+  /** Returns the addresses at which node `id` reaches the nodes. */
   addressesFor(id: number): readonly NodeAddress[] {
-    return this.#links?.addressesFor(id) ?? this.addresses;
-  }
-
-  readonly #onExit = (): void => {
-    for (const child of this.#children.values()) child.kill("SIGKILL");
-    rmSync(this.root, { recursive: true, force: true });
-  };
-
-  get ids(): number[] {
-    return this.addresses.map(({ id }) => id);
-  }
-
-  /** Ends when the node serves. */
-  async start(id: number): Promise<void> {
-    const log = openSync(join(this.root, `node-${id}.log`), "a");
-    const child = fork(this.#program, this.#argumentsOf(id, this), {
-      stdio: ["ignore", "ignore", log, "ipc"],
-      execArgv: [...this.#flags],
-    });
-    this.#children.set(id, child);
-    const ended = once(child, "exit").then(() => {
-      throw new Error(`node ${id} ended: ${readFileSync(join(this.root, `node-${id}.log`), "utf8")}`);
-    });
-    await Promise.race([once(child, "message"), ended]);
-    ended.catch(() => {});
-  }
-
-  async startAll(): Promise<void> {
-    await Promise.all(this.ids.map((id) => this.start(id)));
+    return this.#links?.addressesFor(id) ?? this.nodes;
   }
 
   process(id: number): ChildProcess {
-    return this.#children.get(id) as ChildProcess;
-  }
-
-  kill(id: number): Promise<unknown> {
-    this.process(id).kill("SIGKILL");
-    return once(this.process(id), "exit");
+    return this.running(id).process;
   }
 
   connect(): KvClient {
-    return connect({ nodes: this.addresses, limits: { rpcTimeoutMs: RPC_TIMEOUT_MS } });
+    return connect({ nodes: this.nodes, limits: { rpcTimeoutMs: RPC_TIMEOUT_MS } });
   }
 
-  /** Milliseconds of CPU time of each node so far, by id; null where the system does not say. */
+  /** Returns each node's CPU time so far in milliseconds, in the order of the ids. Null if a node is down, or without /proc. */
   cpuMs(): number[] | null {
-    const spent = this.ids.map((id) => cpuMsOf([this.process(id).pid as number]));
+    if (this.runningIds.length < this.nodes.length) return null;
+    const spent = this.ids.map((id) => cpuMsOf([this.running(id).pid]));
     return spent.includes(null) ? null : (spent as number[]);
   }
 
-  /** Waits until `fits` holds of some node; returns its status. */
-  async until(client: KvClient, fits: (status: NodeStatus) => boolean): Promise<NodeStatus> {
-    for (const end = performance.now() + START_MS; performance.now() < end;) {
-      for (const { status } of await client.status({ timeoutMs: 1000 }))
-        if (status !== null && fits(status)) return status;
-      await new Promise((resolve) => setTimeout(resolve, 10));
-    }
-    throw new Error("the cluster did not get there in a minute");
+  /** Resolves to the status of a node as soon as one fits. */
+  until(client: KvClient, fits: (status: NodeStatus) => boolean): Promise<NodeStatus> {
+    const find = async (): Promise<NodeStatus | null | undefined> => {
+      const samples = await client.status({ timeoutMs: 1000 });
+      return samples.find(({ status }) => status !== null && fits(status))?.status;
+    };
+    return until(WAIT_MS, "a node has the expected status", find, POLL_MS);
   }
 
-  /** Kills what runs and removes the data. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    process.off("exit", this.#onExit);
-    const running = [...this.#children].filter(
-      ([, { exitCode, signalCode }]) => exitCode === null && signalCode === null,
-    );
-    await Promise.all(running.map(([id]) => this.kill(id)));
+  override async close(): Promise<void> {
+    await super.close();
     await this.#links?.close();
-    rmSync(this.root, { recursive: true, force: true });
+  }
+
+  protected override argumentsOf(id: number): readonly string[] {
+    return this.#argumentsOf(id, this);
+  }
+
+  protected override optionsOf(): Partial<ProgramOptions> {
+    return { nodeFlags: this.#nodeFlags };
   }
 }
 
-/** Milliseconds of CPU time of these processes so far; null where the system does not say. */
+/** Returns the CPU time of these processes so far in milliseconds, or null on a system without /proc. */
 export function cpuMsOf(pids: readonly number[]): number | null {
   try {
     return pids.reduce((sum, pid) => {
       const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
       const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-      return sum + (Number(fields[11]) + Number(fields[12])) * TICK_MS;
+      const [userTicks, systemTicks] = fields.slice(11);
+      return sum + (Number(userTicks) + Number(systemTicks)) * TICK_MS;
     }, 0);
   } catch {
     return null;
@@ -164,12 +116,3 @@ export function cpuMsOf(pids: readonly number[]): number | null {
 }
 
 export const isLeader = ({ groups }: NodeStatus): boolean => groups["kv"]?.role === "leader";
-
-/** Ports that are free now, all different. */
-export async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, HOST));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
-  return ports;
-}

@@ -66,7 +66,7 @@ export async function measureRestart(nodes: Nodes, entries: number): Promise<Res
   };
 }
 
-const logOf = (nodes: Nodes, id: number): string => join(nodes.root, `node-${id}`, "kv");
+const logOf = (nodes: Nodes, id: number): string => join(nodes.dataOf(id), "kv");
 
 /** Goes on from what is there: opens a session and writes in it. Returns the bytes of the log. */
 async function appendEntries(dir: string, entries: number): Promise<number> {

@@ -1,15 +1,16 @@
 import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 
 import type { Clerk } from "../kvraft/index.js";
+import { realRuntime } from "../runtime/index.js";
 import type { KvClient } from "../server/index.js";
-import { keyOf } from "../tools/cli/cluster/load.js";
+import { fillKeys, keyOf, runLoad } from "../tools/cli/cluster/load.js";
 import { compileGo, EtcdCluster } from "./etcd/cluster.js";
 import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
 import { ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
 import { countElections } from "./goals.js";
+import { isLeader, Nodes, serving } from "./nodes.js";
+import type { Package } from "./package.js";
 import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 
 export interface SideLoad {
@@ -90,16 +91,12 @@ export async function warmUp(side: Side, seconds: number): Promise<void> {
 
 export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.perSecond;
 
-/** Runs three `kvraft serve` and their client from `build`, of this or another version. `delayMs`: between the nodes. */
-export async function kvraftSide(name: string, build: string, folder: string, delayMs = 0): Promise<Side> {
-  const load = async <T>(file: string): Promise<T> => (await import(pathToFileURL(join(build, file)).href)) as T;
-  const { Nodes, serving, isLeader } = await load<typeof import("./nodes.js")>("bench/nodes.js");
-  const { fillKeys, runLoad } = await load<typeof import("../tools/cli/cluster/load.js")>("tools/cli/cluster/load.js");
-  const { realRuntime } = await load<typeof import("../runtime/index.js")>("runtime/index.js");
-  const nodes = await Nodes.prepare(join(build, "tools/cli/main.js"), folder, NODES, serving());
+/** Runs the nodes and the client of one package, under this version's load generator. `delayMs` is added between the nodes. */
+export async function kvraftSide({ name, script, connect }: Package, folder: string, delayMs = 0): Promise<Side> {
+  const nodes = await Nodes.prepare(script, folder, NODES, serving());
   if (delayMs > 0) (await nodes.link(realRuntime().random)).changeAll({ delayMs });
   await nodes.startAll();
-  const first = nodes.connect();
+  const first = connect({ nodes: nodes.nodes });
   await nodes.until(first, isLeader);
   const plan = { ...PLAN, mix: "put" as const, seconds: 1, warmUpSeconds: 0 };
   const firstClerks = Array.from({ length: 64 }, () => first.makeClerk());
@@ -130,7 +127,7 @@ export async function kvraftSide(name: string, build: string, folder: string, de
         await using queue = await LockQueue.open(first, clients);
         return await afterWarmUp((ms) => queue.handOverFor(ms), seconds);
       }
-      const connections = connected.get(count) ?? Array.from({ length: count }, () => nodes.connect());
+      const connections = connected.get(count) ?? Array.from({ length: count }, () => connect({ nodes: nodes.nodes }));
       connected.set(count, connections);
       const clerks = Array.from({ length: clients }, (_, i) => (connections[i % count] as KvClient).makeClerk());
       const before = cpuMicrosSoFar();
@@ -150,16 +147,16 @@ export async function kvraftSide(name: string, build: string, folder: string, de
   };
 }
 
-/** Three nodes under the Go client of etcd/load.go: etcd itself, or the etcd ports of the kvraft in `build`. */
-export async function etcdSide(folder: string, build?: string): Promise<Side> {
+/** Three nodes under the Go client of etcd/load.go: etcd itself, or the etcd ports of `kvraft`. */
+export async function etcdSide(folder: string, kvraft?: Package): Promise<Side> {
   const program = await compileGo("bench/etcd/load.go", folder, ["bench/etcd/coordination.go"]);
-  const etcd = await EtcdCluster.start(folder, program, build && join(build, "tools/cli/main.js"));
+  const etcd = await EtcdCluster.start(folder, program, kvraft?.script);
   const shared = { clients: 256, connections: 1 };
   // Random puts, until nearly every key is there.
   for (let puts = 0; puts < 4 * PLAN.keys;)
     puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
   return {
-    name: build === undefined ? "etcd" : "kvraft's etcd port",
+    name: kvraft === undefined ? "etcd" : `etcd port of ${kvraft.name}`,
     measure: ({ mix, ...load }, seconds) => etcd.measure({ part: mix, ...load, seconds }),
     expire: (keys, keysPerLease) => etcd.measure({ ...shared, part: "expiry", keys, keysPerLease }),
     [Symbol.asyncDispose]: () => etcd[Symbol.asyncDispose](),

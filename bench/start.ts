@@ -1,20 +1,21 @@
 /** What somebody notices who runs kvraft once: how long a command takes, and the memory of a node at rest. Beside a bare Node. */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
-import { cpSync, readFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 
 import type { StoreOptions } from "../server/index.js";
+import { Child, until } from "../tools/launcher/index.js";
 import { percentile } from "./figures.js";
 import { finding, findingsTable, MB, megabytes } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
+import { ROOT } from "./package.js";
 
-const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const ROUNDS = 40;
 /** V8 gives memory back once it has had little to do for a while. */
 const REST_MS = 30_000;
 const GET_MS = 80;
 const FIRST_WRITE_MS = 50;
+const COLD_START_MS = 5000;
 const IDLE_BYTES = 25 * MB;
 
 /** Runs Node in its own process; milliseconds until it has ended. */
@@ -41,6 +42,23 @@ function firstWriteMs(optionsOf: (round: number) => StoreOptions): number {
   return percentile(times, 0.5);
 }
 
+/** Returns the time from `npm start` to the first leader on screen, in a copy of the sources in which nothing is compiled yet. */
+async function coldStartMs(copy: string): Promise<number> {
+  const generated = ["build", "dist", "node_modules", ".git"];
+  for (const name of readdirSync(ROOT)) {
+    if (!generated.includes(name)) cpSync(join(ROOT, name), join(copy, name), { recursive: true });
+  }
+  symlinkSync(join(ROOT, "node_modules"), join(copy, "node_modules"));
+  const started = performance.now();
+  const demo = new Child("npm", ["start", "--silent", "--", "--seed", "1"], { cwd: copy, hasGroup: true });
+  const hasLeader = (): boolean => demo.stdout.includes("leads term");
+  await until(60_000, "the demo shows a leader", () => hasLeader() || !demo.isRunning);
+  const elapsedMs = performance.now() - started;
+  await demo.kill();
+  if (!hasLeader()) throw new Error(`the demo has ended without a leader\n${demo.tail}`);
+  return elapsedMs;
+}
+
 const residentBytes = (pid: number): number =>
   Number(/VmRSS:\s+(\d+) kB/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024;
 
@@ -50,16 +68,17 @@ await using nodes = await Nodes.prepare(
   3,
   serving(),
 );
+const demoMs = await coldStartMs(join(nodes.directory, "clone"));
 await nodes.startAll();
 await using client = nodes.connect();
 await nodes.until(client, isLeader);
 await client.clerk.put("key", "value");
 
-const list = nodes.addresses.map(({ host, port }) => `${host}:${port}`).join(",");
+const list = nodes.nodes.map(({ host, port }) => `${host}:${port}`).join(",");
 // The command as it is installed: in a clone it first looks for sources that have changed.
 for (const file of ["package.json", "kvraft.cjs", "dist/tools/cli/kvraft.cjs"])
-  cpSync(join(ROOT, file), join(nodes.root, file));
-const get = [join(nodes.root, "kvraft.cjs"), "get", "key", "--nodes", list];
+  cpSync(join(ROOT, file), join(nodes.directory, file));
+const get = [join(nodes.directory, "kvraft.cjs"), "get", "key", "--nodes", list];
 run(get);
 // In turns: the machine may slow down meanwhile.
 const pairs = Array.from({ length: ROUNDS }, () => [run(["-e", "0"]), run(get)] as const);
@@ -71,7 +90,7 @@ const [bareMs, getMs] = [0, 1].map((side) =>
 ) as [number, number];
 
 const inMemoryMs = firstWriteMs(() => ({}));
-const durableMs = firstWriteMs((round) => ({ dataDir: resolve(nodes.root, `store-${round}`) }));
+const durableMs = firstWriteMs((round) => ({ dataDir: resolve(nodes.directory, `store-${round}`) }));
 
 const bare = spawn(process.execPath, ["-e", "setInterval(() => {}, 1e9)"]);
 await new Promise((done) => setTimeout(done, REST_MS));
@@ -82,6 +101,12 @@ const idleBytes = Math.max(...nodes.ids.map((id) => residentBytes(nodes.process(
 const beyond = { ms: getMs - bareMs, bytes: idleBytes - bareBytes };
 console.log(
   findingsTable([
+    finding(
+      "npm start in a new clone, until a leader shows",
+      `${demoMs.toFixed(0)} ms`,
+      `at most ${COLD_START_MS} ms`,
+      demoMs <= COLD_START_MS,
+    ),
     finding("node -e 0, the median of 40", `${bareMs.toFixed(0)} ms`),
     finding("kvraft get, longer by", `${beyond.ms.toFixed(0)} ms`, `at most ${GET_MS} ms`, beyond.ms <= GET_MS),
     finding(

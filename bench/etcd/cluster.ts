@@ -1,17 +1,16 @@
-import { execFile, spawn, type ChildProcess, type ChildProcessByStdio } from "node:child_process";
-import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { basename, join, resolve } from "node:path";
+import { execFile, spawn, type ChildProcessByStdio } from "node:child_process";
+import { basename, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import { promisify } from "node:util";
 
-import { cpuMsOf, freePorts } from "../nodes.js";
+import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../tools/launcher/index.js";
+import { cpuMsOf } from "../nodes.js";
 
 const run = promisify(execFile);
 /** Debian's golang-etcd-server-dev puts etcd's client and all that it needs here. */
 const DEBIAN_SOURCES = "/usr/share/gocode";
-const HOST = "127.0.0.1";
+const NODES = 3;
 
 export const PACKAGES = "etcd-server golang-go golang-etcd-server-dev";
 
@@ -54,50 +53,40 @@ export interface EtcdFigures {
 
 /** Three processes that serve etcd's API on loopback, and the load program of this folder, which runs as long as they do. */
 export class EtcdCluster {
-  readonly #root: string;
+  /** It owns the directory. If etcd is measured, none of its own nodes is started. */
+  readonly #cluster: LocalCluster;
+  readonly #servers: readonly Child[];
   readonly #load: ChildProcessByStdio<Writable, Readable, null>;
   readonly #lines: AsyncIterator<string>;
-  readonly #processes: readonly ChildProcess[];
 
-  private constructor(root: string, load: string, endpoints: string, nodes: readonly ChildProcess[]) {
-    this.#root = root;
-    this.#load = spawn(load, [endpoints], { stdio: ["pipe", "pipe", "inherit"] });
+  private constructor(cluster: LocalCluster, servers: readonly Child[], load: string, urls: readonly string[]) {
+    this.#cluster = cluster;
+    this.#servers = servers;
+    // The program ends when its input does, and thus with this process.
+    this.#load = spawn(load, [urls.join()], { stdio: ["pipe", "pipe", "inherit"] });
     // If the program has ended, #nextLine reports that.
     this.#load.stdin.on("error", () => {});
     this.#lines = createInterface({ input: this.#load.stdout })[Symbol.asyncIterator]();
-    this.#processes = [this.#load, ...nodes];
-    process.once("exit", this.#onExit);
   }
 
-  /** Starts etcd, or kvraft if `kvraft` names its command line. */
-  static async start(folder: string, load: string, kvraft?: string, count = 3): Promise<EtcdCluster> {
-    const root = mkdtempSync(join(folder, "etcd-bench-"));
-    const ports = await freePorts(2 * count);
-    const url = (i: number): string => `http://${HOST}:${ports[i]}`;
-    const names = Array.from({ length: count }, (_, i) => `n${i}`);
-    const members = names.map((name, i) => `${name}=${url(count + i)}`).join();
-    const processes = names.map((name, i) => {
-      if (kvraft !== undefined) {
-        const nodes = names.map((_, other) => `${other + 1}=${HOST}:${ports[count + other]}`).join();
-        const flags = ["--myid", `${i + 1}`, "--nodes", nodes, "--data-dir", root, "--etcd-port", `${ports[i]}`];
-        return spawn(process.execPath, [kvraft, "serve", ...flags], { stdio: "ignore" });
-      }
-      const client = url(i);
-      const peer = url(count + i);
-      const addresses = ["--listen-client-urls", client, "--advertise-client-urls", client]
-        .concat("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)
-        .concat("--initial-cluster", members, "--initial-cluster-state", "new");
-      const logging = ["--logger", "zap", "--log-level", "error"];
-      return spawn("etcd", ["--name", name, "--data-dir", join(root, name), ...addresses, ...logging], {
-        stdio: "ignore",
-      });
-    });
-    return new EtcdCluster(root, load, names.map((_, i) => url(i)).join(), processes);
+  /** Starts etcd, or kvraft if `script` is the script of its command. */
+  static async start(folder: string, load: string, script?: string): Promise<EtcdCluster> {
+    const cluster = new LocalCluster({ script: script ?? "", folder, nodes: await addresses(NODES) });
+    const ports = await freePorts(NODES);
+    const urls = ports.map((port) => `http://${LOOPBACK}:${port}`);
+    const servers = await Promise.all(
+      cluster.ids.map(async (id, i) => {
+        if (script === undefined) return startEtcd(cluster, id, urls[i] as string);
+        cluster.configure(id, { etcdPort: ports[i] as number });
+        return cluster.start(id);
+      }),
+    );
+    return new EtcdCluster(cluster, servers, load, urls);
   }
 
   /** Runs one load. Its setup and cleanup do not count towards the CPU time. */
   async measure(load: EtcdLoad): Promise<EtcdFigures> {
-    const cpuMs = (): number[] => this.#processes.map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
+    const cpuMs = (): number[] => [this.#load, ...this.#servers].map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
     this.#load.stdin.write(`${JSON.stringify(load)}\n`);
     await this.#nextLine();
     const before = cpuMs();
@@ -119,17 +108,26 @@ export class EtcdCluster {
     return line.value;
   }
 
-  readonly #onExit = (): void => {
-    for (const each of this.#processes) each.kill("SIGKILL");
-    rmSync(this.#root, { recursive: true, force: true });
-  };
-
   async [Symbol.asyncDispose](): Promise<void> {
-    process.off("exit", this.#onExit);
-    const running = this.#processes.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
-    const ended = running.map((each) => once(each, "exit"));
-    for (const each of running) each.kill("SIGKILL");
-    await Promise.all(ended);
-    rmSync(this.#root, { recursive: true, force: true });
+    this.#load.kill("SIGKILL");
+    await Promise.all(this.#servers.map((server) => server.kill()));
+    await this.#cluster.close();
   }
+}
+
+/** Starts a member of etcd with the address and the data directory of the cluster's node `id`. */
+function startEtcd(cluster: LocalCluster, id: number, clientUrl: string): Child {
+  const peerUrlOf = (member: number): string => `http://${cluster.addressOf(member)}`;
+  return new Child("etcd", [
+    `--name=n${id}`,
+    `--data-dir=${cluster.dataOf(id)}`,
+    `--listen-client-urls=${clientUrl}`,
+    `--advertise-client-urls=${clientUrl}`,
+    `--listen-peer-urls=${peerUrlOf(id)}`,
+    `--initial-advertise-peer-urls=${peerUrlOf(id)}`,
+    `--initial-cluster=${cluster.ids.map((member) => `n${member}=${peerUrlOf(member)}`).join()}`,
+    "--initial-cluster-state=new",
+    "--logger=zap",
+    "--log-level=error",
+  ]);
 }

@@ -13,6 +13,6 @@ export async function startNodes(folder: string): Promise<Nodes> {
   return nodes;
 }
 
-export function addressesOf({ addresses }: Nodes): string[] {
-  return addresses.map(({ host, port }) => `${host}:${port}`);
+export function addressesOf(nodes: Nodes): string[] {
+  return nodes.ids.map((id) => nodes.addressOf(id));
 }

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
+import type { Program } from "../../tools/launcher/index.js";
 import { addresses } from "../harness/process/nodes.js";
 import { Operator, STEP_MS } from "../harness/process/operator.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
-import type { Program } from "../harness/process/processes.js";
 import { SteadyClient } from "../harness/process/steady-client.js";
 import type { Size } from "../harness/runner/size.js";
 import { until, within } from "../harness/waiting.js";

@@ -1,19 +1,17 @@
 // The child processes and scratch directories of one judge file. Importing this module registers the hooks that remove them
 // after the file's last test, and that print the end of each running server's output if a test fails.
-import { spawn, type ChildProcess } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { afterAll, beforeEach } from "vitest";
 
+import { Child as LaunchedChild, until } from "../../../tools/launcher/index.js";
 import { findProgram, program } from "./programs.js";
 
 /** The deadline of every wait. It only ends tests that hang, so it leaves room for a machine that is overloaded. */
 export const DEADLINE_MS = 180_000;
 const POLL_MS = 250;
-const LAST_LINES = 12;
 
 export interface ChildOptions {
   /** The name in error messages. Default: the name of the program. */
@@ -29,18 +27,16 @@ export interface ChildOptions {
   readonly orphanSignal?: "KILL" | "TERM";
 }
 
-const running = new Set<Child>();
+const children: LaunchedChild[] = [];
 const directories: string[] = [];
 
-/** A child process whose output is collected. On Linux the kernel also kills it if the test's process dies. */
-export class Child {
-  readonly name: string;
-  /** Resolves to the exit code or the signal. */
-  readonly ended: Promise<number | string>;
-  stdout = "";
-  stderr = "";
-  readonly #process: ChildProcess;
+/** Has the hooks of this module report and kill a process. */
+export function adopt(child: LaunchedChild): void {
+  children.push(child);
+}
 
+/** A program of another project, in its own process group. On Linux the kernel also kills it if the test's process dies. */
+export class Child extends LaunchedChild {
   constructor(file: string, args: readonly string[], options: ChildOptions = {}) {
     const { name = basename(file), cwd, env, input, user, orphanSignal = "KILL" } = options;
     const setpriv = user === undefined ? findProgram("setpriv") : program("setpriv");
@@ -51,52 +47,13 @@ export class Child {
     const inherited = Object.entries(process.env).filter(
       ([key]) => !/^(ETCD|KVRAFT|PATRONI|PG|KUBE)|_proxy$/i.test(key),
     );
-    this.name = name;
-    this.#process = spawn(command, rest, { cwd, env: { ...Object.fromEntries(inherited), ...env }, detached: true });
-    this.#process.stdin?.on("error", () => {}).end(input);
-    this.#process.stdout?.setEncoding("utf8").on("data", (text: string) => (this.stdout += text));
-    this.#process.stderr?.setEncoding("utf8").on("data", (text: string) => (this.stderr += text));
-    running.add(this);
-    this.ended = new Promise<number | string>((resolve) => {
-      this.#process.on("error", (error) => resolve(error.message));
-      this.#process.on("close", (code, signal) => resolve(code ?? String(signal)));
-    }).finally(() => running.delete(this));
-  }
-
-  get isRunning(): boolean {
-    return running.has(this);
-  }
-
-  /** The last lines of its output, for the message of a failure. */
-  get tail(): string {
-    const lines = [this.stdout, this.stderr].flatMap((text) => text.trimEnd().split("\n").slice(-LAST_LINES));
-    return [`${this.name}:`, ...lines.filter(Boolean).map((line) => line.slice(0, 400))].join("\n  ");
-  }
-
-  /** Signals the process and its process group, and resolves once it has ended. */
-  kill(signal: NodeJS.Signals = "SIGKILL"): Promise<number | string> {
-    try {
-      if (this.isRunning && this.#process.pid !== undefined) process.kill(-this.#process.pid, signal);
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
-    }
-    return this.ended;
+    super(command, rest, { name, cwd, input, env: { ...Object.fromEntries(inherited), ...env }, hasGroup: true });
+    adopt(this);
   }
 
   /** Like `eventually`, but fails at once if this process ends first. */
-  async until<T>(what: string, probe: () => T | Promise<T>): Promise<Truthy<T>> {
-    const found = await eventually(what, async () => {
-      if (!this.isRunning)
-        return {
-          value: await Promise.resolve()
-            .then(probe)
-            .catch(() => undefined),
-        };
-      const value = await probe();
-      return value && { value };
-    });
-    if (!found.value) throw new Error(`the process ended (${await this.ended}) before ${what}\n${this.tail}`);
-    return found.value as Truthy<T>;
+  until<T>(what: string, probe: () => T | Promise<T>): Promise<Truthy<T>> {
+    return whileRunning(this, what, probe);
   }
 
   /** Resolves once its standard output contains `text`. */
@@ -117,18 +74,38 @@ type Truthy<T> = Exclude<NonNullable<T>, false | "" | 0>;
 
 /** Polls `probe` until it returns a truthy value, and returns that. An exception counts as "not yet". */
 export async function eventually<T>(what: string, probe: () => T | Promise<T>): Promise<Truthy<T>> {
-  const deadline = performance.now() + DEADLINE_MS;
   let cause: unknown;
-  while (performance.now() < deadline) {
+  const attempt = async (): Promise<T | undefined> => {
     try {
-      const value = await probe();
-      if (value) return value as Truthy<T>;
+      return (await probe()) || undefined;
     } catch (error) {
       cause = error;
+      return undefined;
     }
-    await sleep(POLL_MS);
-  }
-  throw new Error(`timed out after ${DEADLINE_MS} ms, waiting until ${what}`, { cause });
+  };
+  const found = await until(DEADLINE_MS, what, attempt, POLL_MS).catch((error: Error) => {
+    throw new Error(error.message, { cause });
+  });
+  return found as Truthy<T>;
+}
+
+/** Like `eventually`, but fails at once if `child` ends first. */
+export async function whileRunning<T>(
+  child: LaunchedChild,
+  what: string,
+  probe: () => T | Promise<T>,
+): Promise<Truthy<T>> {
+  const { value } = await eventually(what, async () => {
+    if (child.isRunning) {
+      const found = await probe();
+      return found && { value: found };
+    }
+    // The child may have done what is awaited just before it ended.
+    const last = Promise.resolve().then(probe);
+    return { value: await last.catch(() => undefined) };
+  });
+  if (!value) throw new Error(`the process ended (${await child.ended}) before ${what}\n${child.tail}`);
+  return value as Truthy<T>;
 }
 
 /** Creates a directory that is removed after the file's last test. */
@@ -139,10 +116,10 @@ export function scratchDirectory(): string {
 }
 
 beforeEach(({ onTestFailed }) => {
-  onTestFailed(() => console.error([...running].map((child) => child.tail).join("\n")));
+  onTestFailed(() => console.error(children.flatMap((child) => (child.isRunning ? child.tail : [])).join("\n")));
 });
 
 afterAll(async () => {
-  await Promise.all([...running].map((child) => child.kill()));
+  await Promise.all(children.map((child) => child.kill()));
   for (const directory of directories) rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
 });

@@ -3,9 +3,9 @@
 import { join } from "node:path";
 
 import type { NodeAddress } from "../../../server/index.js";
-import { addresses, freePorts } from "../../harness/process/nodes.js";
+import { addresses, freePorts, LocalCluster, type Child as Server } from "../../../tools/launcher/index.js";
 import { PROGRAM } from "../../harness/process/processes.js";
-import { Child, eventually, scratchDirectory } from "./children.js";
+import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
 import { program } from "./programs.js";
 
 export { Child, eventually, run, scratchDirectory } from "./children.js";
@@ -16,8 +16,6 @@ export type Engine = "raft" | "paxos";
 export interface ClusterOptions {
   /** Default: raft. */
   readonly engine?: Engine;
-  /** More flags for every `kvraft serve`. They override the harness's own. */
-  readonly flags?: readonly string[];
 }
 
 /** The election timeout is long, so that a busy machine causes no elections that a test has not asked for. */
@@ -36,30 +34,21 @@ export async function gateway<T>(url: string, path: string, request: object = {}
 }
 
 /** Resolves once a server answers a linearizable read, which needs a leader. */
-async function serves(server: Child, url: string): Promise<void> {
-  await server.until(`${server.name} serves a read`, () => gateway(url, "kv/range", { key: btoa("ready") }));
+async function serves(server: Server, url: string): Promise<void> {
+  await whileRunning(server, `${server.name} serves a read`, () => gateway(url, "kv/range", { key: btoa("ready") }));
 }
 
 /** Three nodes with the ids 1, 2 and 3. */
-export class Cluster {
-  readonly ids: readonly number[] = [1, 2, 3];
-  /** The addresses for kvraft's own clients. */
-  readonly nodes: readonly NodeAddress[];
+export class Cluster extends LocalCluster {
   /** The URLs for etcd's clients, in the order of the ids. */
   readonly urls: readonly string[];
-  readonly #flags: readonly string[];
-  readonly #running = new Map<number, Child>();
 
   private constructor(nodes: readonly NodeAddress[], etcdPorts: readonly number[], options: ClusterOptions) {
-    this.nodes = nodes;
+    super({ script: PROGRAM, nodes, folder: scratchDirectory() });
+    const { engine = "raft" } = options;
     this.urls = etcdPorts.map((port) => `http://127.0.0.1:${port}`);
-    this.#flags = [
-      `--nodes=${nodes.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",")}`,
-      `--data-dir=${scratchDirectory()}`,
-      `--engine=${options.engine ?? "raft"}`,
-      `--election-timeout=${ELECTION_TIMEOUT}`,
-      ...(options.flags ?? []),
-    ];
+    for (const [i, etcdPort] of etcdPorts.entries())
+      this.configure(i + 1, { engine, etcdPort, electionTimeout: ELECTION_TIMEOUT });
   }
 
   /** Starts the nodes, and resolves once each of them serves reads. */
@@ -76,29 +65,18 @@ export class Cluster {
   /** Starts nodes that are down on their old data, and resolves once they serve reads. That needs a majority. */
   async restart(...ids: readonly number[]): Promise<void> {
     await Promise.all(
-      ids.map((id) => {
-        const url = this.urlOf(id);
-        const args = [PROGRAM, "serve", `--myid=${id}`, `--etcd-port=${new URL(url).port}`, ...this.#flags];
-        const node = new Child(process.execPath, args, { name: `node ${id}` });
-        this.#running.set(id, node);
-        return serves(node, url);
+      ids.map(async (id) => {
+        const node = await this.start(id);
+        adopt(node);
+        await serves(node, this.urlOf(id));
       }),
     );
-  }
-
-  /** Kills a node with SIGKILL. Throws if it has already ended by itself. */
-  async kill(id: number): Promise<void> {
-    const node = this.#running.get(id);
-    if (node === undefined) throw new Error(`node ${id} is not running`);
-    this.#running.delete(id);
-    const how = await node.kill();
-    if (how !== "SIGKILL") throw new Error(`node ${id} has ended by itself (${how})\n${node.tail}`);
   }
 
   /** Resolves to the id of a running node that reports itself as the leader. */
   leader(): Promise<number> {
     return eventually("a node leads", async () => {
-      for (const id of this.#running.keys()) {
+      for (const id of this.runningIds) {
         const status = await gateway<{ header: { member_id: string }; leader?: string }>(
           this.urlOf(id),
           "maintenance/status",
@@ -119,7 +97,7 @@ export class Cluster {
 
   /** Kills all nodes. Throws if one has ended by itself. */
   async stop(): Promise<void> {
-    await Promise.all([...this.#running.keys()].map((id) => this.kill(id)));
+    await this.kill(...this.runningIds);
   }
 }
 

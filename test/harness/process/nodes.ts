@@ -1,5 +1,4 @@
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,49 +6,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 
 import { ConfigError, startNode, type KvNode, type NodeAddress, type NodeOptions } from "../../../server/index.js";
+import { addresses } from "../../../tools/launcher/index.js";
 import { stallFreeRuntime } from "./stalls.js";
+
+export { addresses, freePorts } from "../../../tools/launcher/index.js";
 
 /** Returns a temporary directory that is removed when the test ends. */
 export function scratch(): string {
   const path = mkdtempSync(join(tmpdir(), "kvraft-test-"));
   onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return path;
-}
-
-/** Test ports range from here up to the start of the ephemeral port range. */
-const FIRST_PORT = 10_000;
-const PORTS = 20_000;
-/** Test files run concurrently in processes that vitest numbers. Each process cycles through its own port range. */
-const PROCESSES = 16;
-const PORTS_OF_A_PROCESS = PORTS / PROCESSES;
-const OWN_PORTS = FIRST_PORT + (Number(process.env["VITEST_POOL_ID"] ?? 0) % PROCESSES) * PORTS_OF_A_PROCESS;
-
-/** The offset depends on the parent process, so that concurrent test runs rarely collide. */
-let portsGiven = process.ppid * 97;
-
-/**
- * Returns distinct free ports that stay free while their server is down. They are outside the ephemeral range, so unlike
- * ports chosen for port 0, they are never assigned to an outgoing connection.
- */
-export async function freePorts(count: number): Promise<number[]> {
-  const ports: number[] = [];
-  while (ports.length < count) {
-    const port = OWN_PORTS + (portsGiven++ % PORTS_OF_A_PROCESS);
-    if (await isFree(port)) ports.push(port);
-  }
-  return ports;
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once("error", () => resolve(false));
-    server.listen(port, "127.0.0.1", () => void server.close(() => resolve(true)));
-  });
-}
-
-export async function addresses(count: number): Promise<NodeAddress[]> {
-  return (await freePorts(count)).map((port, i) => ({ id: i + 1, host: "127.0.0.1", port }));
 }
 
 /** Nodes in this process, on loopback; closed with the test. */

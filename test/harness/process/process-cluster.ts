@@ -1,29 +1,23 @@
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { cpSync, existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 
 import { onTestFinished } from "vitest";
 
 import type { Links } from "../../../bench/links.js";
 import { concatBytes } from "../../../runtime/index.js";
-import { connect, type GroupStatus, type KvClient, type NodeAddress, type NodeConfig } from "../../../server/index.js";
+import { connect, type GroupStatus, type KvClient, type NodeConfig } from "../../../server/index.js";
 import { Directory } from "../../../storage/files.js";
 import { parseNames } from "../../../storage/format.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { openSnapshot } from "../../../storage/snapshots.js";
-import { until, within } from "../waiting.js";
-import { Program, PROGRAM, type Json, type ProgramOptions } from "./processes.js";
+import { LocalCluster, until, type Json, type ProgramOptions } from "../../../tools/launcher/index.js";
+import { PROGRAM } from "./processes.js";
 
-/** The startup timeout is long, because processes start slowly on a busy machine. */
-const START_MS = 20_000;
 const ELECTION_MS = 20_000;
 const SAME_MS = 30_000;
-const END_MS = 15_000;
 const STATUS_MS = 1000;
 const CHANGE_MS = 15_000;
 const GROUP = "kv";
-/** This many lines of a node's log go into the message of a failure. */
-const LAST_LINES = 8;
 
 export interface ProcessClusterOptions {
   readonly settings?: Partial<NodeConfig>;
@@ -41,87 +35,42 @@ interface Claim {
 }
 
 /**
- * A cluster of `kvraft serve` processes. Data and logs share one directory, which is kept if the test fails. The cluster
- * parses the nodes' logs to track the leader, and to detect two leaders in one term.
+ * The cluster of one test. It parses the nodes' logs to track the leader, and rejects `broken` if two nodes lead the same term.
  */
-export class ProcessCluster {
-  readonly directory: string;
-  readonly nodes: readonly NodeAddress[];
-  /** Rejects if a node exits unexpectedly, or if two nodes lead the same term. */
-  readonly broken: Promise<never>;
-  /** By node id, the script of another build that the node runs from its next start on. */
-  readonly scripts = new Map<number, string>();
+export class ProcessCluster extends LocalCluster {
   readonly #options: ProcessClusterOptions;
-  readonly #running = new Map<number, Program>();
+  readonly #client: KvClient;
+  /** The leader of each term. */
   readonly #claims = new Map<number, number>();
-  readonly #retiring = new Set<Program>();
   #leader: Claim | undefined;
   #generation = 0;
-  #break: (error: Error) => void = () => {};
-  #isKept = false;
-
-  readonly #client: KvClient;
 
   /** Starts none of the nodes yet. */
   constructor(options: ProcessClusterOptions) {
     const { settings, links } = options;
+    super({ script: PROGRAM, nodes: links.nodes });
     this.#options = options;
-    this.nodes = links.nodes;
     this.#client = this.connect();
-    this.directory = mkdtempSync(join(tmpdir(), "kvraft-crash-"));
-    this.broken = new Promise((_, reject) => {
-      this.#break = reject;
-    });
-    // The test races against this promise, so a rejection after the test has ended is ignored.
-    this.broken.catch(() => {});
     onTestFinished(async () => {
       await this.#client.close();
-      if (!this.#isKept) rmSync(this.directory, { recursive: true, force: true });
+      await this.close();
     });
     for (const id of this.ids) {
       mkdirSync(this.dataOf(id), { recursive: true });
-      const config: NodeConfig = {
-        timeout: 300,
-        ...settings,
-        nodes: links.addressesFor(id),
-        myid: id,
-        dataDir: "data",
-      };
-      writeFileSync(this.configOf(id), JSON.stringify(config, null, 2));
+      this.configure(id, { timeout: 300, ...settings, nodes: links.addressesFor(id) });
     }
   }
 
   /** Starts the nodes, and resolves once there is a leader. */
-  async startAll(): Promise<void> {
+  override async startAll(): Promise<void> {
     await Promise.all(this.others(...(this.#options.startsLater ?? [])).map((id) => this.start(id)));
     await this.leader();
-  }
-
-  get ids(): number[] {
-    return this.nodes.map(({ id }) => id);
-  }
-
-  /** Returns the ids of all other nodes. */
-  others(...ids: readonly number[]): number[] {
-    return this.ids.filter((id) => !ids.includes(id));
-  }
-
-  configOf(id: number): string {
-    return join(this.directory, `node-${id}.json`);
-  }
-
-  dataOf(id: number): string {
-    return join(this.directory, "data", `node-${id}`);
   }
 
   /** Returns the path to a node's data directory when that is on a file system private to its process. */
   liveDataOf(id: number): string {
     if (this.#options.starterFor === undefined) return this.dataOf(id);
     return join(`/proc/${this.running(id).pid}/root`, this.dataOf(id));
-  }
-
-  logOf(id: number): string {
-    return join(this.directory, `node-${id}.log`);
   }
 
   /** Returns a client of all nodes, or of `ids`. The caller must close it. */
@@ -132,72 +81,18 @@ export class ProcessCluster {
 
   // ---- processes ----------------------------------------------------------------------------------------------------------
 
-  /** Starts a node, and resolves once it is serving. */
-  async start(id: number, ...flags: readonly string[]): Promise<Program> {
-    const program = this.launch(id, flags);
-    this.#running.set(id, program);
-    void program.ended.then((how) => {
-      if (this.#running.get(id) !== program) return;
-      if (!this.#retiring.has(program)) return this.#break(new Error(`node ${id} has ended by itself (${how})`));
-      this.#running.delete(id);
-      this.leaderTaken(id);
-    });
-    await within(
-      START_MS,
-      `node ${id} serves`,
-      program.event(({ type }) => type === "ready"),
-    );
-    return program;
+  protected override optionsOf(id: number): Partial<ProgramOptions> {
+    return { starter: this.#options.starterFor?.(this.dataOf(id)), onErrorLine: (line) => this.#heard(id, line) };
   }
 
-  /** Starts a node's process, whose exit does not count as a failure. */
-  launch(id: number, flags: readonly string[] = []): Program {
-    const starter = this.#options.starterFor?.(this.dataOf(id));
-    const options: ProgramOptions = {
-      script: this.scripts.get(id) ?? PROGRAM,
-      logFile: this.logOf(id),
-      onErrorLine: (line) => this.#heard(id, line),
-      ...(starter !== undefined && { starter }),
-    };
-    return new Program(["serve", "--config", this.configOf(id), ...flags], options);
-  }
-
-  running(id: number): Program {
-    const program = this.#running.get(id);
-    if (program === undefined) throw new Error(`node ${id} is not running`);
-    return program;
-  }
-
-  /** SIGKILL, all of them at the same moment. Resolves once they are gone. */
-  async kill(...ids: readonly number[]): Promise<void> {
-    const programs = ids.map((id) => this.running(id));
-    for (const id of ids) {
-      this.#running.delete(id);
-      this.leaderTaken(id);
-    }
-    for (const program of programs) program.signal("SIGKILL");
-    const ends = await within(END_MS, `nodes ${ids.join(", ")} end`, Promise.all(programs.map(({ ended }) => ended)));
-    if (ends.some((how) => how !== "SIGKILL")) throw new Error(`killed, they ended with ${ends.join(", ")}`);
-  }
-
-  /** Sends SIGTERM to one node, which must exit with code 0. */
-  async terminate(id: number): Promise<void> {
-    const program = this.running(id);
-    this.#running.delete(id);
+  protected override onDown(id: number): void {
     this.leaderTaken(id);
-    program.signal("SIGTERM");
-    const how = await within(END_MS, `node ${id} ends after SIGTERM`, program.ended);
-    if (how !== 0) throw new Error(`after SIGTERM node ${id} ended with ${how}`);
   }
 
   /** Sends SIGTERM to all running nodes, which must exit cleanly. */
   async stop(): Promise<void> {
     await this.#client.close();
-    const programs = [...this.#running.values()];
-    this.#running.clear();
-    for (const program of programs) program.signal("SIGTERM");
-    const ends = await within(END_MS, "all nodes end after SIGTERM", Promise.all(programs.map(({ ended }) => ended)));
-    if (ends.some((how) => how !== 0)) throw new Error(`after SIGTERM the nodes ended with ${ends.join(", ")}`);
+    await this.terminate(...this.runningIds);
   }
 
   // ---- members ------------------------------------------------------------------------------------------------------------
@@ -205,23 +100,6 @@ export class ProcessCluster {
   /** The generation of the last change of members that a leader has logged as accepted. */
   get generation(): number {
     return this.#generation;
-  }
-
-  addressOf(id: number): string {
-    const { host, port } = this.nodes.find((node) => node.id === id) as NodeAddress;
-    return `${host}:${port}`;
-  }
-
-  /** Returns the nodes as the command line names them. */
-  listOf(...ids: readonly number[]): string {
-    return ids.map((id) => `${id}=${this.addressOf(id)}`).join(",");
-  }
-
-  /** Returns the process of a node that is about to be removed. Its exit no longer counts as a failure. */
-  retire(id: number): Program {
-    const program = this.running(id);
-    this.#retiring.add(program);
-    return program;
   }
 
   /** Deletes the data of a node that is not running. */
@@ -254,11 +132,10 @@ export class ProcessCluster {
       return;
     }
     const before = this.#claims.get(term);
-    if (before !== undefined && before !== id)
-      this.#break(new Error(`nodes ${before} and ${id} both lead term ${term}`));
+    if (before !== undefined && before !== id) this.fail(new Error(`nodes ${before} and ${id} both lead term ${term}`));
     this.#claims.set(term, id);
     // Ignore late log lines from a node that has since been killed.
-    if (!this.#running.has(id) || term <= (this.#leader?.term ?? 0)) return;
+    if (!this.runningIds.includes(id) || term <= (this.#leader?.term ?? 0)) return;
     this.#leader = { id, term };
   }
 
@@ -320,18 +197,15 @@ export class ProcessCluster {
 
   /** Stops all nodes and keeps their files for debugging. Returns the directory and the nodes' last log lines. */
   keep(): string {
-    this.#isKept = true;
-    for (const id of this.#running.keys()) {
+    this.isKept = true;
+    for (const id of this.runningIds) {
       const live = this.liveDataOf(id);
       if (live !== this.dataOf(id) && existsSync(live))
         cpSync(live, this.dataOf(id), { recursive: true, filter: isFile });
     }
-    for (const program of this.#running.values()) program.signal("SIGKILL");
-    const logs = this.ids.map((id) => {
-      const lines = this.#running.get(id)?.errors.split("\n").slice(-LAST_LINES) ?? ["(not running)"];
-      return [`node ${id}${existsSync(this.logOf(id)) ? `, ${this.logOf(id)}` : ""}:`, ...lines].join("\n  ");
-    });
-    this.#running.clear();
+    const programs = this.runningIds.map((id) => this.running(id));
+    for (const program of programs) program.signal("SIGKILL");
+    const logs = programs.map(({ tail }) => tail);
     return [`data, configurations and logs are kept in ${this.directory}`, ...logs].join("\n");
   }
 }

@@ -86,6 +86,8 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/labs",
     "server",
   ],
+  /** Starts real processes for the tests and the benchmarks. */
+  "tools/launcher": ["server"],
   /** The package's main entry point: index.ts at the top. */
   "": ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim"],
   get bench() {

@@ -1,0 +1,76 @@
+// The releases of kvraft, and how to build them from the git history. The release tests and `bench --rival` run these builds.
+
+import { execFile } from "node:child_process";
+import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+
+const run = promisify(execFile);
+
+export interface Release {
+  /** The name in the manual. */
+  readonly name: string;
+  /** What `kvraft --version` prints. */
+  readonly version: string;
+  readonly commit: string;
+  readonly dataFormat: number;
+  /** The highest cluster version that the release supports; 0 if it cannot join a cluster with later releases. */
+  readonly clusterVersion: number;
+}
+
+/** Every release whose data and programs must keep working, oldest first. */
+export const RELEASES: readonly Release[] = [
+  {
+    name: "0.1.0 (format 1)",
+    version: "0.1.0",
+    commit: "39510c9d6decef7b8ae99769df3b24fc4f53e75a",
+    dataFormat: 1,
+    clusterVersion: 0,
+  },
+  {
+    name: "0.1.0 (format 2)",
+    version: "0.1.0",
+    commit: "eee44109d20fd627d65f9cd331dd9c16552b1eee",
+    dataFormat: 2,
+    clusterVersion: 1,
+  },
+  {
+    name: "0.2.0",
+    version: "0.2.0",
+    commit: "1fe86d6db046e2c5174c72de70bf8e95b002b2f9",
+    dataFormat: 2,
+    clusterVersion: 2,
+  },
+];
+
+/** The releases that share a protocol with the current code. Their versions are distinct. */
+export const COMPATIBLE_RELEASES: readonly Release[] = RELEASES.filter(({ clusterVersion }) => clusterVersion > 0);
+
+/** Returns the folder that caches a release's build, in the clone at `root`. */
+export function releaseDirectory(root: string, { commit }: Release): string {
+  return join(root, "build/releases", commit);
+}
+
+/** Builds a release in the clone at `root` unless it is cached, and returns its folder. A build needs the npm registry. */
+export async function buildRelease(root: string, release: Release): Promise<string> {
+  const { name, commit } = release;
+  const directory = releaseDirectory(root, release);
+  if (existsSync(directory)) return directory;
+  await run("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: root }).catch((cause: unknown) => {
+    const advice = "in a shallow clone, run `git fetch --unshallow`; without a clone, use `git clone`";
+    throw new Error(`release ${name} is not in the git history of ${root}; ${advice}`, { cause });
+  });
+  console.error(`building release ${name} ...`);
+  // The rename at the end keeps an interrupted build out of the cache.
+  const cwd = `${directory}.partial`;
+  rmSync(cwd, { recursive: true, force: true });
+  mkdirSync(cwd, { recursive: true });
+  await run("git", ["archive", "--output", join(cwd, "sources.tar"), commit], { cwd: root });
+  await run("tar", ["-xf", "sources.tar"], { cwd });
+  await run("npm", ["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"], { cwd });
+  await run("npm", ["run", "build"], { cwd });
+  // With its build script beside it, the `kvraft` command would look for changed sources at every start.
+  for (const file of ["sources.tar", "compile.mjs", "scripts/build.mjs"]) rmSync(join(cwd, file), { force: true });
+  renameSync(cwd, directory);
+  return directory;
+}
