@@ -4,9 +4,10 @@ import { createRequire } from "node:module";
 import { join, posix } from "node:path";
 
 import type * as Server from "../../server/index.js";
+import { releaseDirectory, RELEASES, type Release } from "../../tools/launcher/index.js";
+import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/process/nodes.js";
-import { copyPackage, CURRENT_DIRECTORY, directoryOf, readManifest } from "./directories.js";
-import { LATEST, type Release } from "./releases.js";
+import { copyPackage, CURRENT_DIRECTORY, readManifest } from "./directories.js";
 
 /** A replacement in every file under `dist/` whose path matches `files`. */
 export interface Damage {
@@ -34,7 +35,7 @@ export class Build {
   }
 
   static of(release: Release): Build {
-    return new Build(directoryOf(release));
+    return new Build(releaseDirectory(ROOT, release));
   }
 
   /** Loads a module with Node's own loader, so that vitest does not transform it. */
@@ -79,6 +80,9 @@ export class Build {
 }
 
 export const current = new Build(CURRENT_DIRECTORY);
+
+export const [FORMAT_1, FORMAT_2, RELEASE_0_2] = RELEASES as readonly [Release, Release, Release];
+export const LATEST = RELEASES.at(-1)!;
 export const latest = Build.of(LATEST);
 
 /** Leaves the build no protocol version in common with any release. */

@@ -1,17 +1,9 @@
 import { expect, test } from "vitest";
 
-import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
+import type { EngineName } from "../../server/config/settings.js";
 import { connect } from "../../server/index.js";
-import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
-import {
-  awaitNewestClusterVersion,
-  codeOf,
-  LIMIT,
-  makeLeader,
-  MixedCluster,
-  SECRET,
-  takeSnapshots,
-} from "./cluster.js";
+import { Build, current, FORMAT_2, latest, OTHER_PROTOCOL, RELEASE_0_2 } from "./build.js";
+import { awaitClusterVersion, codeOf, LIMIT, makeLeader, MixedCluster, SECRET, takeSnapshots } from "./cluster.js";
 import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 
 /** Uses the library and the command line of one build against the nodes of another. */
@@ -20,10 +12,10 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await cluster.startWith(nodeBuild);
   const [client, native] = [cluster.clientOf(clientBuild), cluster.clientOf(nodeBuild)];
   await client.ready(LIMIT);
-  if (nodeBuild === current) await awaitNewestClusterVersion(native);
+  if (nodeBuild === current) await awaitClusterVersion(native);
 
   const sample = await writeSample(client.clerk, "sample/");
-  const [older, newer] = clientBuild === latest ? [client, native] : [native, client];
+  const [older, newer] = clientBuild === current ? [native, client] : [client, native];
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);
   for (const id of cluster.ids) await makeLeader(client, id);
@@ -40,12 +32,19 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   await cluster.awaitStatus(clientBuild);
 }
 
-test.each(ENGINE_NAMES)("the latest release's client works with current nodes (%s)", (engine) =>
-  checkClient(latest, current, engine),
+// A client does not know the engine, so each release meets one engine in each role.
+test.each([
+  [FORMAT_2.name, "raft", FORMAT_2],
+  [RELEASE_0_2.name, "paxos", RELEASE_0_2],
+] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
+  checkClient(Build.of(release), current, engine),
 );
 
-test.each(ENGINE_NAMES)("the current client works with the latest release's nodes (%s)", (engine) =>
-  checkClient(current, latest, engine),
+test.each([
+  [FORMAT_2.name, "paxos", FORMAT_2],
+  [RELEASE_0_2.name, "raft", RELEASE_0_2],
+] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
+  checkClient(current, Build.of(release), engine),
 );
 
 test("the check fails if the nodes refuse the release's protocol", async () => {
@@ -54,13 +53,12 @@ test("the check fails if the nodes refuse the release's protocol", async () => {
 
 test("a client without ids works with a mixed cluster, whichever node leads", async () => {
   const cluster = await MixedCluster.create({ engine: "raft", secret: SECRET });
-  await cluster.startWith(latest);
+  // Nodes of this release neither list the members nor forward calls.
+  await cluster.startWith(Build.of(FORMAT_2));
   const nodes = cluster.nodes.map(({ host, port }) => `${host}:${port}`);
   await using client = connect(nodes, { secret: SECRET });
   await client.clerk.put("k", "", LIMIT);
-  await cluster.terminate(1);
-  cluster.scripts.set(1, current.script);
-  await cluster.start(1);
+  await cluster.restartWith(1, current);
   for (const id of cluster.ids) {
     await makeLeader(client, id);
     await client.clerk.append("k", String(id), LIMIT);

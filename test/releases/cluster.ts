@@ -4,7 +4,6 @@ import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../serv
 import { CLUSTER_VERSION } from "../../service/versions.js";
 import { addresses, freePorts } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
-import type { Program } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
 
@@ -13,32 +12,28 @@ export const WAIT_MS = 40_000;
 export const LIMIT = { timeoutMs: WAIT_MS };
 export const SECRET = "the secret of the release tests";
 
-/** Three processes, each of which may run another build. */
+/** A cluster of processes, each of which may run another build. */
 export class MixedCluster extends ProcessCluster {
   #secret: NodeConfig["secret"];
   #httpPorts: readonly number[] = [];
-  readonly #launched: Program[] = [];
   readonly #clients: KvClient[] = [];
 
   /** Starts no node yet. */
-  static async create(settings: Partial<NodeConfig>): Promise<MixedCluster> {
-    const nodes = await addresses(3);
+  static async create(settings: Partial<NodeConfig>, size = 3): Promise<MixedCluster> {
+    const nodes = await addresses(size);
     const links = { nodes, addressesFor: () => nodes };
     const cluster = new MixedCluster({ links, settings: { timeout: 500, ...settings } });
     cluster.#secret = settings.secret;
     cluster.#httpPorts = await freePorts(nodes.length);
     onTestFinished(async ({ task }) => {
       if (task.result?.state === "fail") console.log(cluster.keep());
-      // The processes have been killed by now, but their last log lines must arrive before the directory is removed.
-      await Promise.all([cluster.closeClients(), ...cluster.#launched.map(({ ended }) => ended)]);
+      await cluster.closeClients();
     });
     return cluster;
   }
 
-  override launch(id: number, flags: readonly string[] = []): Program {
-    const program = super.launch(id, ["--http-port", String(this.#httpPorts[id - 1]), ...flags]);
-    this.#launched.push(program);
-    return program;
+  protected override argumentsOf(id: number): readonly string[] {
+    return [...super.argumentsOf(id), "--http-port", String(this.#httpPorts[id - 1])];
   }
 
   /** Sends a GET request to the node's HTTP server. */
@@ -53,6 +48,13 @@ export class MixedCluster extends ProcessCluster {
   async startWith(build: Build): Promise<void> {
     for (const id of this.ids) this.scripts.set(id, build.script);
     await this.startAll();
+  }
+
+  /** Stops a node gracefully, and starts it from another build. */
+  async restartWith(id: number, build: Build): Promise<void> {
+    await this.terminate(id);
+    this.scripts.set(id, build.script);
+    await this.start(id);
   }
 
   /** Returns a client of that build, which is closed after the test. */
@@ -122,9 +124,10 @@ export async function takeSnapshots(client: KvClient, ids: readonly number[]): P
   });
 }
 
-export async function awaitNewestClusterVersion(client: KvClient): Promise<void> {
-  await until(WAIT_MS, `all nodes are at cluster version ${CLUSTER_VERSION}`, async () =>
-    (await statuses(client)).every(({ clusterVersion }) => clusterVersion === CLUSTER_VERSION),
+/** Resolves once all nodes are at this cluster version, which by default is the newest. */
+export async function awaitClusterVersion(client: KvClient, version = CLUSTER_VERSION): Promise<void> {
+  await until(WAIT_MS, `all nodes are at cluster version ${version}`, async () =>
+    (await statuses(client)).every(({ clusterVersion }) => clusterVersion === version),
   );
 }
 

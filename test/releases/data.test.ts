@@ -3,10 +3,11 @@ import { describe, expect, test } from "vitest";
 import type { Clerk } from "../../kvraft/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
 import type { KvClient } from "../../server/index.js";
+import { RELEASES } from "../../tools/launcher/index.js";
 import { until } from "../harness/waiting.js";
 import { Build, current, latest } from "./build.js";
 import {
-  awaitNewestClusterVersion,
+  awaitClusterVersion,
   codeOf,
   LIMIT,
   makeLeader,
@@ -16,7 +17,6 @@ import {
   takeSnapshots,
   WAIT_MS,
 } from "./cluster.js";
-import { RELEASES } from "./releases.js";
 import { expectSample, readSample, useSample, writeSample, type Sample } from "./sample.js";
 
 const GROUPS = ["kv", "second"];
@@ -94,7 +94,7 @@ async function checkData(written: Awaited<ReturnType<typeof writeAndCrash>>): Pr
   const { cluster, groups, users, acknowledged } = written;
   await cluster.startWith(current);
   const admin = cluster.clientOf(current);
-  await awaitNewestClusterVersion(admin);
+  await awaitClusterVersion(admin);
   await expectOnEveryNode(cluster, groups);
   // The append that was in flight may have been committed too.
   expect(await admin.clerk.get("stream", LIMIT)).toMatch(new RegExp(`^${acknowledged}(\\d+,)?$`));
@@ -124,9 +124,14 @@ async function checkData(written: Awaited<ReturnType<typeof writeAndCrash>>): Pr
 
 for (const release of RELEASES) {
   test.each(ENGINE_NAMES)(
-    `the data of ${release.commit.slice(0, 7)} survives, and every feature works on it (%s)`,
+    `the data of ${release.name} survives, and every feature works on it (%s)`,
     async (engine) => {
-      await checkData(await writeAndCrash(Build.of(release), engine));
+      const written = await writeAndCrash(Build.of(release), engine);
+      // This is how an operator tells apart the two releases whose version is 0.1.0.
+      const { stdout } = await current.run("inspect", written.cluster.dataOf(1));
+      const firstOfFormat = RELEASES.find(({ dataFormat }) => dataFormat === release.dataFormat)!;
+      expect(stdout).toContain(`data format ${release.dataFormat}, written by release ${firstOfFormat.name}`);
+      await checkData(written);
     },
   );
 }

@@ -2,13 +2,8 @@ import { cpSync, existsSync, readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 
 import { ROOT } from "../harness/documents.js";
-import type { Release } from "./releases.js";
 
-const CACHE = join(ROOT, "build/releases");
-
-export const CURRENT_DIRECTORY = join(CACHE, "current");
-
-export const directoryOf = ({ commit }: Release): string => join(CACHE, commit);
+export const CURRENT_DIRECTORY = join(ROOT, "build/releases/current");
 
 export interface Manifest {
   readonly version: string;

@@ -6,20 +6,23 @@ import { Exit } from "../../tools/cli/outside.js";
 import { freePorts } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
 import { until, within } from "../harness/waiting.js";
-import { current, latest } from "./build.js";
-import { awaitNewestClusterVersion, codeOf, LIMIT, MixedCluster, SECRET, WAIT_MS } from "./cluster.js";
+import { Build, current, FORMAT_2 } from "./build.js";
+import { awaitClusterVersion, codeOf, LIMIT, MixedCluster, SECRET, WAIT_MS } from "./cluster.js";
+
+/** The last release with fixed members. */
+const old = Build.of(FORMAT_2);
 
 test.each([
   ["raft", "without a secret", undefined],
   ["paxos", "with a secret", SECRET],
 ] as const)(
-  "a cluster of the latest release can change its members once upgraded (%s, %s)",
+  "a cluster of cluster version 1 can change its members once upgraded (%s, %s)",
   async (engine, _, secret) => {
     const cluster = await MixedCluster.create({ engine, ...(secret && { secret }) });
-    await cluster.startWith(latest);
+    await cluster.startWith(old);
     const client = cluster.clientOf(current);
     await client.clerk.put("k", "from the old release", LIMIT);
-    const upgraded: Program[] = [];
+    const upgraded: ReturnType<MixedCluster["launch"]>[] = [];
     for (const id of cluster.ids) {
       expect(await codeOf(client.members.remove(3, LIMIT))).toBe("VERSION_TOO_LOW");
       await cluster.terminate(id);
@@ -27,9 +30,9 @@ test.each([
       // This node's exit is expected, so the cluster does not supervise it.
       upgraded.push(cluster.launch(id));
       await cluster.awaitStatus(current);
-      if (id < 3) await cluster.awaitStatus(latest);
+      if (id < 3) await cluster.awaitStatus(old);
     }
-    await awaitNewestClusterVersion(client);
+    await awaitClusterVersion(client);
     if (secret === undefined) for (const { errors } of upgraded) expect(errors).not.toContain("users");
 
     const [port] = (await freePorts(1)) as [number];

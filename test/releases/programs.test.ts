@@ -4,12 +4,12 @@ import { basename, join } from "node:path";
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";
+import { RELEASES } from "../../tools/launcher/index.js";
 import { readText } from "../harness/documents.js";
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
-import { Build, current, runNode } from "./build.js";
-import { FIRST, RELEASES } from "./releases.js";
+import { Build, current, FORMAT_1, runNode } from "./build.js";
 
-const first = Build.of(FIRST);
+const first = Build.of(FORMAT_1);
 
 /** A user's project with one program. Its folder, and thus its data, stays while the installed build changes. */
 class Project {
@@ -83,15 +83,12 @@ describe("programs of the first release", () => {
 });
 
 for (const release of RELEASES) {
-  test.each(ENGINE_NAMES)(
-    `a user's state machine keeps the data of ${release.commit.slice(0, 7)} (%s)`,
-    async (engine) => {
-      const project = fixture("state-machine", engine, release === FIRST ? "bytes" : "chunks", await nodesJson(3));
-      expect(await project.run(Build.of(release), "SIGKILL")).toBe("405");
-      expect(await project.run(current, "SIGKILL")).toBe("810");
-      expect(await project.run(current, "SIGKILL")).toBe("1215");
-    },
-  );
+  test.each(ENGINE_NAMES)(`a user's state machine keeps the data of ${release.name} (%s)`, async (engine) => {
+    const project = fixture("state-machine", engine, release === FORMAT_1 ? "bytes" : "chunks", await nodesJson(3));
+    expect(await project.run(Build.of(release), "SIGKILL")).toBe("405");
+    expect(await project.run(current, "SIGKILL")).toBe("810");
+    expect(await project.run(current, "SIGKILL")).toBe("1215");
+  });
 }
 
 test("the check fails if an export that a program uses is gone", async () => {

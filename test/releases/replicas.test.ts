@@ -6,22 +6,25 @@ import { expect, test } from "vitest";
 
 import { KvStore } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
+import type { Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
-import { latest } from "./build.js";
+import { Build, FORMAT_2, RELEASE_0_2 } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
-async function releasedStore(): Promise<KvStore> {
-  const url = pathToFileURL(join(latest.directory, "dist/kvraft/index.js")).href;
+async function releasedStore(release: Release): Promise<KvStore> {
+  const url = pathToFileURL(join(Build.of(release).directory, "dist/kvraft/index.js")).href;
   return new ((await import(url)) as { KvStore: typeof KvStore }).KvStore();
 }
 
-test.each([2, 3, 4, 6])(
-  "the latest release's store and the current one stay equal in cluster version 1 (seed %i)",
-  async (seed) => {
+const withSeeds = (release: Release, ...seeds: number[]) => seeds.map((seed) => [release.name, seed, release] as const);
+
+test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3)])(
+  "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
+  async (_, seed, release) => {
     const random = new SeededRandom(seed);
-    const stores = [await releasedStore(), new KvStore()] as const;
+    const stores = [await releasedStore(release), new KvStore()] as const;
     stores[1].onWork = () => {};
     const limits = {
       valueBytes: 200,
@@ -31,7 +34,7 @@ test.each([2, 3, 4, 6])(
     };
     for (let round = 0; round < 1500; round++) {
       for (const op of randomWrites(random)) {
-        const [was, is] = stores.map((store) => store.apply(op, { rules: 1, limits }));
+        const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
         expect(is, JSON.stringify(op)).toEqual(was);
       }
       const query = randomQuery(random, stores[0].revision, false);
@@ -46,15 +49,15 @@ test.each([2, 3, 4, 6])(
   },
 );
 
-test.each([1, 2])(
-  "keys of all planes have the latest release's order and size in cluster version 1 (seed %i)",
-  async (seed) => {
+test.each([...withSeeds(FORMAT_2, 1, 2), ...withSeeds(RELEASE_0_2, 1, 2)])(
+  "keys of all planes have the order and size that %s gives them (seed %i)",
+  async (_, seed, release) => {
     const random = new SeededRandom(seed);
-    const stores = [await releasedStore(), new KvStore()] as const;
+    const stores = [await releasedStore(release), new KvStore()] as const;
     const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
     for (let round = 0; round < 600; round++) {
       for (const op of randomKeyWrites(random)) {
-        const [was, is] = stores.map((store) => store.apply(op, { rules: 1, limits }));
+        const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
         expect(is, JSON.stringify(op)).toEqual(was);
       }
       const query = randomKeyQuery(random, stores[0].revision);

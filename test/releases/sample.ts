@@ -8,6 +8,9 @@ import { codeOf, LIMIT, WAIT_MS } from "./cluster.js";
 
 export const HOUR = { ...LIMIT, ttlMs: 3_600_000 };
 
+/** A sharded store needs to know the folder of a lease's keys. */
+const leaseIn = (prefix: string) => ({ ...HOUR, folder: prefix.split("/")[0] });
+
 export interface Sample {
   /** Every key of the sample begins with this. */
   readonly prefix: string;
@@ -61,7 +64,7 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
     LIMIT,
   );
   await clerk.put(key("ttl"), "stays", HOUR);
-  const [live, released] = [await clerk.lease(HOUR), await clerk.lease(HOUR)];
+  const [live, released] = [await clerk.lease(leaseIn(prefix)), await clerk.lease(leaseIn(prefix))];
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
   await clerk.put(key("released"), "goes", { ...LIMIT, lease: released });
   await released.release();
@@ -163,7 +166,7 @@ async function spendVoucherOnce(clerk: Clerk, key: string): Promise<void> {
 }
 
 async function useLeasesAndLocks(clerk: Clerk, { prefix, coordination }: Sample): Promise<void> {
-  const lease = await clerk.lease(HOUR);
+  const lease = await clerk.lease(leaseIn(prefix));
   await clerk.put(`${prefix}guarded`, "leased", { ...LIMIT, lease });
   await lease.release();
   expect(await clerk.entry(`${prefix}guarded`, LIMIT)).toBeNull();

@@ -1,30 +1,28 @@
 import { describe, expect, test } from "vitest";
 
-import { current, latest, type Build, type Damage } from "./build.js";
+import { COMPATIBLE_RELEASES, type Release } from "../../tools/launcher/index.js";
+import { Build, current, FORMAT_2, type Damage } from "./build.js";
 import { incompatibleDeclarations } from "./declarations.js";
 import { surfaceOf } from "./surface.js";
 
-/**
- * Members that the latest release declares but never offered, such as a class's inner state, as "Class.member". They may
- * change. Mark each one `@internal` in the source too, so that the next release needs no entry here.
- */
-const INTERNAL_MEMBERS: readonly string[] = ["KvStore.watchers"];
+const surfaces = new Map<string, Set<string>>();
 
-const isInternal = (line: string): boolean =>
-  INTERNAL_MEMBERS.some((member) => [".", "(", " "].some((next) => line.startsWith(`type: ${member}${next}`)));
-
-let released: Set<string> | undefined;
-
-/** Returns one line for each part of the latest release's surface that the build has lost or changed. */
-async function losses(build: Build): Promise<string[]> {
-  released ??= await surfaceOf(latest);
-  const surface = await surfaceOf(build);
-  const missing = [...released].filter((line) => !surface.has(line));
-  return [...missing, ...incompatibleDeclarations(latest, build).filter((line) => !isInternal(line))];
+async function cachedSurfaceOf(build: Build): Promise<Set<string>> {
+  if (!surfaces.has(build.directory)) surfaces.set(build.directory, await surfaceOf(build));
+  return surfaces.get(build.directory)!;
 }
 
-test("the current build has the whole public surface of the latest release", async () => {
-  expect(await losses(current)).toEqual([]);
+/** Returns one line for each part of a release's surface that the build has lost or changed. Nothing is exempt. */
+async function losses(release: Release, build: Build): Promise<string[]> {
+  const released = await cachedSurfaceOf(Build.of(release));
+  const surface = await cachedSurfaceOf(build);
+  const missing = [...released].filter((line) => !surface.has(line));
+  return [...missing, ...incompatibleDeclarations(Build.of(release), build)];
+}
+
+// The latest release alone is not enough: it may have lost a name, or marked as internal one that an earlier release offered.
+test.each(COMPATIBLE_RELEASES)("the current build has the whole public surface of $name", async (release) => {
+  expect(await losses(release, current)).toEqual([]);
 });
 
 const CODE = /\.c?js$/;
@@ -44,6 +42,7 @@ const DAMAGES: readonly (readonly [string, Damage])[] = [
   ["error code: STORE_FULL", { files: CODE, from: '"STORE_FULL"', to: '"FULL"' }],
   ["type: WatchOptions of kvraft/kvraft is gone", { files: TYPES, from: /\bWatchOptions\b/g, to: "WatchSettings" }],
   ["type: KvClient.whyNot is gone", { files: TYPES, from: "whyNot(): string;", to: "" }],
+  ["type: KvStore.watchers.tell is gone", { files: /watchers\.d\.ts$/, from: "tell(", to: "notify(" }],
   ["type: NodeConfig.httpHost is gone", { files: TYPES, from: /\bhttpHost\b/g, to: "webHost" }],
   ["type: connect(options).group is now required", { files: /^server.connect\.d\.ts$/, from: "group?:", to: "group:" }],
   ["type: KvNode.id can now be null", { files: /^server.node\.d\.ts$/, from: "id: number;", to: "id: number | null;" }],
@@ -57,7 +56,7 @@ describe("the check reports", () => {
   // One damaged copy serves all these tests. It is a copy of the release, so that later changes cannot outdate the damages.
   let reported: Promise<string[]> | undefined;
   test.each(DAMAGES)("%s", async (line) => {
-    reported ??= losses(latest.damaged(...DAMAGES.map(([, damage]) => damage)));
+    reported ??= losses(FORMAT_2, Build.of(FORMAT_2).damaged(...DAMAGES.map(([, damage]) => damage)));
     expect(await reported).toContain(line);
   });
 });

@@ -9,7 +9,13 @@ import { LIMIT, makeLeader, MixedCluster, takeSnapshots, WAIT_MS } from "./clust
 export async function surfaceOf(build: Build): Promise<Set<string>> {
   const manual = textOf(build.files("docs", /\.md$/));
   const [commands, node] = await Promise.all([commandsOf(build, []), nodeSurfaceOf(build, manual)]);
-  return new Set([...exportsOf(build), ...documentedNamesOf(build, manual), ...commands, ...node]);
+  return new Set([
+    ...exportsOf(build),
+    ...documentedNamesOf(build, manual),
+    ...commands,
+    ...node,
+    ...(await shardedSurfaceOf(build)),
+  ]);
 }
 
 const textOf = (files: readonly string[]): string => files.map((file) => readFileSync(file, "utf8")).join("\n");
@@ -83,6 +89,27 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
   ]) {
     const { stdout } = await build.run(...args, "--json");
     lines.push(...fieldsOf(JSON.parse(stdout), `kvraft ${args[0]} --json `));
+  }
+  await cluster.crash();
+  return lines;
+}
+
+/** Lists the JSON fields and metrics of a node that holds a shard map and all shards. */
+async function shardedSurfaceOf(build: Build): Promise<string[]> {
+  if (!build.declarations.has("kvraft/shards")) return [];
+  const cluster = await MixedCluster.create({}, 1);
+  await cluster.startWith(build);
+  const { clerk, shards } = cluster.clientOf(build);
+  await shards.init({ ...LIMIT, count: 2 });
+  await shards.join("only", cluster.addressOf(1), LIMIT);
+  await clerk.put("folder/key", "value", LIMIT);
+  const lines = [
+    ...fieldsOf(JSON.parse((await cluster.get(1, "/status")).body), "sharded /status"),
+    ...metricsOf((await cluster.get(1, "/metrics")).body),
+  ];
+  for (const words of [["shards"], ["shards", "where", "folder/key"]]) {
+    const { stdout } = await build.run(...words, "--config", cluster.configOf(1), "--json");
+    lines.push(...fieldsOf(JSON.parse(stdout), `kvraft ${words.join(" ")} --json `));
   }
   await cluster.crash();
   return lines;

@@ -2,10 +2,10 @@ import { describe, expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
 import { Exit } from "../../tools/cli/outside.js";
-import { until, within } from "../harness/waiting.js";
-import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
+import { until, within, type Release } from "../../tools/launcher/index.js";
+import { Build, current, FORMAT_2, LATEST, OTHER_PROTOCOL, RELEASE_0_2 } from "./build.js";
 import {
-  awaitNewestClusterVersion,
+  awaitClusterVersion,
   codeOf,
   LIMIT,
   makeLeader,
@@ -16,17 +16,17 @@ import {
   WAIT_MS,
 } from "./cluster.js";
 import { readManifest } from "./directories.js";
-import { LATEST } from "./releases.js";
 import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 import { Workload, WORKLOAD_PREFIXES } from "./workload.js";
 
-/** Starts a cluster of the latest release, and a workload on that release's client. */
-async function startUnderLoad(engine: EngineName, hasSecret: boolean) {
+/** Starts a cluster of a release, and a workload on that release's client. */
+async function startUnderLoad(release: Release, engine: EngineName, hasSecret: boolean) {
+  const old = Build.of(release);
   const cluster = await MixedCluster.create({ engine, ...(hasSecret && { secret: SECRET }) });
-  await cluster.startWith(latest);
-  const admin = cluster.clientOf(latest);
+  await cluster.startWith(old);
+  const admin = cluster.clientOf(old);
   const rights = { read: WORKLOAD_PREFIXES, write: WORKLOAD_PREFIXES };
-  const user = cluster.clientOf(latest, hasSecret ? { secret: (await admin.users.set("app", rights, LIMIT))! } : {});
+  const user = cluster.clientOf(old, hasSecret ? { secret: (await admin.users.set("app", rights, LIMIT))! } : {});
   const workload = await Workload.start(user);
   await workload.progress();
 
@@ -55,32 +55,38 @@ async function startUnderLoad(engine: EngineName, hasSecret: boolean) {
 
 const { version } = readManifest(current.directory);
 
+// Each release meets both engines, with and without users, across this test and the next.
 test.each([
-  ["raft", "with a restricted user", true],
-  ["paxos", "without a secret", false],
-] as const)("a rolling upgrade goes unnoticed by old clients (%s, %s)", async (engine, _, hasSecret) => {
-  const { cluster, admin, workload, replaceNode } = await startUnderLoad(engine, hasSecret);
-  const sample = await writeSample(admin.clerk, "sample/");
-  const view = await readSample(admin.clerk, sample);
-  for (const id of cluster.ids) {
-    await replaceNode(id, current);
-    await expectSample(admin.clerk, sample, view);
-  }
-  await awaitNewestClusterVersion(admin);
-  expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ release: version })));
-  await workload.progress();
-  await useSample(admin.clerk, sample);
-  await workload.finish();
-});
+  [FORMAT_2.name, "raft", "without a secret", FORMAT_2, false],
+  [RELEASE_0_2.name, "paxos", "with a restricted user", RELEASE_0_2, true],
+] as const)(
+  "a rolling upgrade from %s goes unnoticed by old clients (%s, %s)",
+  async (_, engine, __, release, hasSecret) => {
+    const { cluster, admin, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
+    const sample = await writeSample(admin.clerk, "sample/");
+    const view = await readSample(admin.clerk, sample);
+    for (const id of cluster.ids) {
+      // One old node is enough to hold the cluster version.
+      await awaitClusterVersion(admin, release.clusterVersion);
+      await replaceNode(id, current);
+      await expectSample(admin.clerk, sample, view);
+    }
+    await awaitClusterVersion(admin);
+    expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ release: version })));
+    await workload.progress();
+    await useSample(admin.clerk, sample);
+    await workload.finish();
+  },
+);
 
 test.each([
-  ["raft", "without a secret", false],
-  ["paxos", "with a restricted user", true],
+  [FORMAT_2.name, "paxos", "with a restricted user", FORMAT_2, true],
+  [RELEASE_0_2.name, "raft", "without a secret", RELEASE_0_2, false],
 ] as const)(
-  "while the cluster version is held back, a rollback is a restart (%s, %s)",
-  async (engine, _, hasSecret) => {
-    const { cluster, admin, workload, replaceNode } = await startUnderLoad(engine, hasSecret);
-    const { clusterVersion } = LATEST;
+  "while the cluster version is held back, a rollback to %s is a restart (%s, %s)",
+  async (_, engine, __, release, hasSecret) => {
+    const { cluster, admin, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
+    const { clusterVersion } = release;
     for (const id of cluster.ids) await replaceNode(id, current, "--max-cluster-version", String(clusterVersion));
 
     // The release must read both the snapshots and the log entries that the current build and its client write.
@@ -91,7 +97,7 @@ test.each([
     const views = await Promise.all(samples.map((sample) => readSample(admin.clerk, sample)));
     expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ clusterVersion })));
 
-    for (const id of cluster.ids) await replaceNode(id, latest);
+    for (const id of cluster.ids) await replaceNode(id, Build.of(release));
     for (const [i, sample] of samples.entries()) {
       await expectSample(admin.clerk, sample, views[i]!);
       await useSample(admin.clerk, sample);
@@ -101,56 +107,74 @@ test.each([
 );
 
 test.each([
-  ["raft", "log"],
-  ["raft", "snapshot"],
-  ["paxos", "log"],
-  ["paxos", "snapshot"],
-] as const)("after the cluster version has risen, an old node stops and says why (%s, %s)", async (engine, source) => {
-  const cluster = await MixedCluster.create({ engine });
-  await cluster.startWith(latest);
-  await cluster.clientOf(latest).clerk.put("key", "old", LIMIT);
-  await cluster.crash();
-  await cluster.startWith(current);
+  [FORMAT_2.name, "raft", "log", FORMAT_2],
+  [FORMAT_2.name, "paxos", "snapshot", FORMAT_2],
+  [RELEASE_0_2.name, "raft", "snapshot", RELEASE_0_2],
+  [RELEASE_0_2.name, "paxos", "log", RELEASE_0_2],
+] as const)(
+  "after the cluster version has risen, a node of %s stops and says why (%s, %s)",
+  async (_, engine, source, release) => {
+    const cluster = await MixedCluster.create({ engine });
+    await cluster.startWith(Build.of(release));
+    await cluster.clientOf(Build.of(release)).clerk.put("key", "old", LIMIT);
+    await cluster.crash();
+    await cluster.startWith(current);
+    const client = cluster.clientOf(current);
+    await awaitClusterVersion(client);
+    await client.clerk.append("key", ", new", LIMIT);
+    if (source === "snapshot") await takeSnapshots(client, cluster.ids);
+
+    await cluster.terminate(1);
+    cluster.scripts.set(1, Build.of(release).script);
+    const old = cluster.launch(1);
+    expect(await within(WAIT_MS, "the old node stops", old.ended)).toBe(Exit.node);
+    // An error during the start goes to standard output, and a later one to the log.
+    const startError = await old.event((event) => "error" in event).catch(() => ({}));
+    expect(JSON.stringify(startError) + old.errors).toContain("run the release that the others run");
+
+    // The attempt has done no harm to the node's data.
+    cluster.scripts.set(1, current.script);
+    await cluster.start(1);
+    await makeLeader(client, 1);
+    expect(await client.clerk.get("key", LIMIT)).toBe("old, new");
+  },
+);
+
+test("a new cluster with one node of the latest release starts at that release's cluster version", async () => {
+  const cluster = await MixedCluster.create({});
+  cluster.scripts.set(1, current.script).set(2, current.script).set(3, Build.of(LATEST).script);
+  await cluster.startAll();
   const client = cluster.clientOf(current);
-  await awaitNewestClusterVersion(client);
-  await client.clerk.append("key", ", new", LIMIT);
-  if (source === "snapshot") await takeSnapshots(client, cluster.ids);
-
-  await cluster.terminate(1);
-  cluster.scripts.set(1, latest.script);
-  const old = cluster.launch(1);
-  expect(await within(WAIT_MS, "the old node stops", old.ended)).toBe(Exit.node);
-  // An error during the start goes to standard output, and a later one to the log.
-  const startError = await old.event((event) => "error" in event).catch(() => ({}));
-  expect(JSON.stringify(startError) + old.errors).toContain("run the release that the others run");
-
-  // The attempt has done no harm to the node's data.
-  cluster.scripts.set(1, current.script);
-  await cluster.start(1);
-  await makeLeader(client, 1);
-  expect(await client.clerk.get("key", LIMIT)).toBe("old, new");
+  for (const id of cluster.ids) {
+    await client.clerk.append("key", String(id), LIMIT);
+    await makeLeader(client, id);
+  }
+  await awaitClusterVersion(client, LATEST.clusterVersion);
+  const { stdout, stderr } = await current.run("status", "--config", cluster.configOf(1));
+  const note = `node 3 holds the cluster version at ${LATEST.clusterVersion}, because of its release ${LATEST.version}`;
+  expect(stdout + stderr).toContain(note);
 });
 
 describe("the check fails", () => {
   test("if the upgraded node refuses the release's protocol", async () => {
-    const { replaceNode } = await startUnderLoad("raft", false);
+    const { replaceNode } = await startUnderLoad(LATEST, "raft", false);
     await expect(replaceNode(1, current.damaged(OTHER_PROTOCOL))).rejects.toThrow("node 1 cannot join");
   });
 
   test("if a write is lost", async () => {
-    const { admin, workload } = await startUnderLoad("raft", false);
+    const { admin, workload } = await startUnderLoad(LATEST, "raft", false);
     await admin.clerk.delete("load/000000", LIMIT);
     await expect(workload.finish()).rejects.toThrow("the store holds every acknowledged write");
   });
 
   test("if the watcher sees a write twice", async () => {
-    const { admin, workload } = await startUnderLoad("raft", false);
+    const { admin, workload } = await startUnderLoad(LATEST, "raft", false);
     await admin.clerk.put("load/000000", "value", LIMIT);
     await expect(workload.progress()).rejects.toThrow("the watcher sees each write once");
   });
 
   test("if the lock is lost", async () => {
-    const { admin, workload } = await startUnderLoad("raft", false);
+    const { admin, workload } = await startUnderLoad(LATEST, "raft", false);
     await admin.clerk.deleteRange("locks/", LIMIT);
     await expect(workload.progress()).rejects.toThrow("the lock was lost");
   });
