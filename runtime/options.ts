@@ -65,14 +65,14 @@ const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string
   // The call would return other data than the caller asks for, or delete other keys.
   ["at version", [...KEY_READS, ...RANGE_CALLS, "observe"]],
   ["limit after before from prefix reverse offset", RANGE_CALLS],
-  ["prefix before", [...KEY_READS, "delete"]],
+  ["prefix rangeEnd", [...KEY_READS, "delete"]],
   ["prevKv", [...WRITES, "watch"]],
   ["value", LOCKS],
   // The work would go on for ever.
   ["signal timeoutMs", [...CLIENTS, "call", "simulate"]],
   ["signal", ["every"]],
   // The data would not be on disk.
-  ["dataDir", SERVERS],
+  ["dataDir", [...SERVERS, "openStorage"]],
   // The call would run without the credentials or the encryption.
   ["secret secretFile tls", "all"],
 ];

@@ -1,4 +1,4 @@
-import { checkSettingNames, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
+import { checkOptions, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
 import { DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
@@ -58,7 +58,7 @@ export function openStorage(options: StorageOptions): Promise<DurableStorage> {
 
 /** Like `openStorage`, but with a custom checksum function. */
 export async function openWith(options: StorageOptions, check: Checksum): Promise<DurableStorage> {
-  checkSettingNames("openStorage", options, OPTION_NAMES);
+  checkOptions("openStorage", options, OPTION_NAMES);
   const {
     dir,
     disk = nodeDisk,

@@ -2,6 +2,7 @@
 // each release. The current code may refuse what a release ignored only if ignoring it loses something.
 
 import net from "node:net";
+import { basename } from "node:path";
 
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 
@@ -19,7 +20,50 @@ const OPTIONS = words(
 );
 
 /** What each call refuses although a release ignored it. docs/deprecated.md gives the reasons. */
-const LOSES_SOMETHING: Readonly<Record<string, string>> = {};
+const LOSES_SOMETHING: Readonly<Record<string, string>> = {
+  // The key or the lock would never expire.
+  "Clerk.append": "ttlMs lease",
+  "Clerk.compare": "ttlMs lease",
+  "Clerk.transaction": "ttlMs lease",
+  "PaxosKV.put": "ttlMs lease",
+  "PaxosKV.set": "ttlMs lease",
+  "Clerk.elect": "lease",
+  "Clerk.lock": "lease value",
+  "Clerk.semaphore": "lease value",
+  "Clerk.tryLock": "lease",
+  // The call would read or delete other data.
+  "Clerk.deleteRange": "limit after at",
+  "Clerk.entry": "at",
+  "Clerk.get": "at",
+  "Clerk.list": "from",
+  "Clerk.observe": "at",
+  "Clerk.read": "at",
+  "Clerk.watch": "limit after before at",
+  "GroupClient.read": "at",
+  "PaxosKV.get": "at",
+  "ReplicatedService.read": "at",
+  "Rsm.read": "at",
+  // The work could go on for ever.
+  "Clerk.every": "signal lease",
+  makeClerk: "signal timeoutMs",
+  makePaxosKV: "signal timeoutMs",
+  "new Clerks": "signal timeoutMs",
+  "new Client": "signal timeoutMs",
+  "new Proposer": "signal timeoutMs",
+  simulate: "signal timeoutMs limit",
+  // The data would not be in that directory. From here on, `limit` is a misspelling of the option `limits`.
+  makePaxos: "dataDir",
+  makeRaft: "dataDir",
+  makeRsm: "dataDir",
+  openStorage: "dataDir",
+  startAcceptor: "dataDir",
+  startRsm: "dataDir",
+  "new ReplicatedService": "limit dataDir",
+  startKVServer: "limit dataDir",
+  startService: "limit dataDir",
+  connectTo: "limit",
+  listen: "limit",
+};
 
 beforeAll(() => {
   // A call that drops its options falls back to its defaults, and those must not reach a real address.
@@ -32,16 +76,20 @@ beforeAll(() => {
 });
 afterAll(() => void vi.restoreAllMocks());
 
+const FOLDERS = words("kvraft labrpc paxos raft server service shards sim tools/labs");
+const pathOf = (folder: string): string => `../../${folder}/index.js`;
+const exported = await Promise.all(FOLDERS.map(async (folder) => Object.keys(await vi.importActual(pathOf(folder)))));
+
 /** Returns the table of calls on a release's modules. The rows of exports that the release lacks fail with a TypeError. */
 async function tableOf(build: Build): Promise<typeof TABLE> {
+  // Before `openStore`, a program got a clerk from a node. The table calls `firstConfig` as soon as it is loaded.
+  const substitutes = { openStore: (options) => clerkOfNode(build, options), firstConfig: () => ({}) };
   vi.resetModules();
-  for (const name of words("kvraft labrpc paxos raft server service sim")) {
-    const path = `../../${name}/index.js`;
-    const released = build.declarations.has(`kvraft/${name}`) ? { ...build.load(`kvraft/${name}`) } : {};
-    // Before `openStore`, a program got a clerk from a node.
-    if (name === "server") released["openStore"] ??= (options) => clerkOfNode(build, options);
-    const absent = Object.keys(await vi.importActual(path)).map((key) => [key, undefined]);
-    vi.doMock(path, () => ({ ...Object.fromEntries(absent), ...released }));
+  for (const [i, folder] of FOLDERS.entries()) {
+    const specifier = `kvraft/${basename(folder)}`;
+    const released = build.declarations.has(specifier) ? build.load(specifier) : {};
+    const members = exported[i]!.map((name) => [name, released[name] ?? substitutes[name]]);
+    vi.doMock(pathOf(folder), () => Object.fromEntries(members));
   }
   return (await import("../repo/options-table.js")).TABLE;
 }
@@ -65,7 +113,8 @@ async function select(table: typeof TABLE, name: string, options: readonly strin
     if (call === undefined) return;
     for (const option of options) {
       const attempt = async (): Promise<void> => {
-        const result = await call({ [option]: 1 } as never);
+        const value = option === "signal" ? new AbortController().signal : 1;
+        const result = await call({ [option]: value } as never);
         await result?.[Symbol.asyncIterator]?.().next();
       };
       const error = await Promise.race([attempt().catch((thrown) => thrown), runtime.clock.sleep(100)]);

@@ -10,6 +10,9 @@ import { within } from "./waiting.js";
 const START_MS = 90_000;
 const END_MS = 30_000;
 
+const unclosed = new Set<LocalCluster>();
+process.on("exit", () => unclosed.forEach(removeDirectory));
+
 export interface LocalClusterOptions {
   /** The script of the `kvraft` command. */
   readonly script: string;
@@ -46,7 +49,7 @@ export class LocalCluster {
     this.broken = new Promise((_, reject) => (this.fail = reject));
     // Only callers that race against this promise see the rejection.
     this.broken.catch(() => {});
-    process.once("exit", this.#removeDirectory);
+    unclosed.add(this);
   }
 
   get ids(): number[] {
@@ -147,8 +150,8 @@ export class LocalCluster {
   async close(): Promise<void> {
     this.#running.clear();
     await Promise.all(Array.from(this.#launched, (program) => program.kill()));
-    process.off("exit", this.#removeDirectory);
-    this.#removeDirectory();
+    unclosed.delete(this);
+    removeDirectory(this);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -182,9 +185,9 @@ export class LocalCluster {
       if (ends[i] !== expected) throw new Error(`after ${signal}, ${name} ended with ${ends[i]}\n${tail}`);
     }
   }
+}
 
-  readonly #removeDirectory = (): void => {
-    // A process that has just been killed may still create a file.
-    if (!this.isKept) rmSync(this.directory, { recursive: true, force: true, maxRetries: 10 });
-  };
+function removeDirectory({ directory, isKept }: LocalCluster): void {
+  // A process that has just been killed may still create a file.
+  if (!isKept) rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
 }
