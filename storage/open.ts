@@ -69,7 +69,9 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     ...given
   } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
-  const limits = resolveSettings(storageLimits, given);
+  // `checkOptions` has already warned of the other names.
+  const ownLimits = Object.entries(given).filter(([name]) => Object.hasOwn(storageLimits, name));
+  const limits = resolveSettings(storageLimits, Object.fromEntries(ownLimits));
   const random = forkRandom(runtime.random, "storage");
   const tools: WalTools = {
     now: () => runtime.clock.now(),

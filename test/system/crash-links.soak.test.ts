@@ -1,6 +1,5 @@
+import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-
-import { expect } from "vitest";
 
 import type { Random } from "../../runtime/index.js";
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
@@ -100,7 +99,7 @@ crashTest(
       await catchUp();
       await load.progress();
       await cluster.until(follower, "is still in the first term", ({ term }) => term === leader.term);
-      expect(await cluster.leader()).toEqual(leader);
+      assert.deepEqual(await cluster.leader(), leader);
     }
   },
 );
