@@ -69,8 +69,7 @@ const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string
   ["prevKv", [...WRITES, "watch"]],
   ["value", LOCKS],
   // The work would go on for ever.
-  ["signal timeoutMs", [...CLIENTS, "call", "simulate"]],
-  ["signal", ["every"]],
+  ["signal timeoutMs", [...CLIENTS, ...words("call simulate watch observe every")]],
   // The data would not be on disk.
   ["dataDir", [...SERVERS, "openStorage"]],
   // The call would run without the credentials or the encryption.
