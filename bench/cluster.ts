@@ -1,6 +1,6 @@
 /**
- * A real cluster: three `kvraft serve` processes with synced disks and this process as the load, on loopback. Keys of 8
- * bytes; throughput and latencies, failover, restart with a long log. See --help.
+ * Measures a real cluster's throughput, latency, failover time, and restart time with a long log. It runs three `kvraft serve`
+ * processes with synced disks on loopback, and this process generates the load, with keys of 8 bytes. See --help.
  */
 import { mkdirSync, statfsSync, writeFileSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";
@@ -57,9 +57,9 @@ const PLAN = { keys: 10_000, valueBytes: Number(options["value-bytes"]), timeout
 
 interface LoadLine extends LoadFigures {
   readonly round: number;
-  /** Processor time of an operation, in microseconds: of the nodes, the leader first, and of the load. */
+  /** The CPU time per operation in microseconds, for each node (the leader first) and for the load generator. */
   readonly cpuMicros: { readonly nodes: readonly number[]; readonly load: number } | null;
-  /** Of the leader's log; null where the leader changed. */
+  /** The rate of syncs of the leader's log, or null if the leader changed. */
   readonly syncsPerSecond: number | null;
 }
 
@@ -88,7 +88,7 @@ async function measureLoad(round: number): Promise<LoadLine[]> {
   return lines;
 }
 
-/** All keys are there, and all programs compiled: what is measured is a cluster that has run for a while. */
+/** Writes all keys and lets V8 compile the hot paths, so that the measurement sees a cluster in its steady state. */
 async function warmUp(client: KvClient): Promise<void> {
   const clerks = Array.from({ length: WARM_UP_CLIENTS }, () => client.makeClerk());
   const plan: LoadPlan = { ...PLAN, mix: "put", seconds: WARM_UP_SECONDS, warmUpSeconds: 0 };
@@ -115,7 +115,7 @@ async function measureLine(
   const syncsPerSecond = before.id === after.id ? (syncsOf(after) - syncsOf(before)) / seconds : null;
   const operations = figures.perSecond * seconds;
   const spent = cpuAfter?.map((ms, i) => ((ms - (cpuBefore as number[])[i]!) * 1000) / operations) ?? null;
-  // The leader first.
+  // Sort the leader first.
   const order = nodes.ids.toSorted((a, b) => Number(b === after.id) - Number(a === after.id));
   const cpuMicros = spent && {
     nodes: order.map((id) => spent[id - 1] as number),

@@ -1,6 +1,6 @@
 /**
- * Locks, transactions and watches on real clusters: three processes with synced disks on loopback, and this process as their
- * load. Beside etcd, where it is installed. Prints each figure beside its goal. See --help.
+ * Measures locks, transactions and watches, and prints each figure beside its goal. It runs three processes with synced disks
+ * on loopback, and this process generates the load. If etcd is installed, it is measured for comparison. See --help.
  */
 import { mkdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -17,7 +17,7 @@ import { measureWatches } from "./watches.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;
-/** Leaders let others hear from them this often, unless it is set otherwise. */
+/** The default heartbeat interval. */
 const HEARTBEAT_MS = 50;
 
 const HELP = `npm run bench -- coordination [options]
@@ -47,7 +47,10 @@ const prepare = (): Promise<Nodes> => Nodes.prepare(PROGRAM, options.dir, NODES,
 
 const MIXES = ["put", "lock", "transaction"] as const;
 
-/** Each round measures all three on both clusters, so that a machine that changes its speed favours none of them. */
+/**
+ * Compares with etcd. Each round measures all three mixes on both clusters, so that a change in the machine's speed favours
+ * none.
+ */
 async function besideEtcd(): Promise<Finding[]> {
   if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not all installed`, "")];
   await using own = await kvraftSide(await loadPackage("kvraft", ROOT), options.dir);
@@ -75,7 +78,7 @@ async function besideEtcd(): Promise<Finding[]> {
   });
 }
 
-/** From a release to the next holder. */
+/** Measures the time from a lock's release until the next holder has it. */
 async function handOver(): Promise<Finding[]> {
   await using nodes = await prepare();
   await nodes.startAll();

@@ -1,6 +1,6 @@
 /**
- * This version beside another cluster under the same loads, alternating about every second: shared machines change their speed from
- * minute to minute, and so both sides meet the same. See --help.
+ * Compares this version with etcd or another version under the same loads. The two sides alternate about every second, because
+ * a shared machine changes its speed from minute to minute. See --help.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -16,7 +16,10 @@ import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 const WATCHERS = 1000;
 const WAITERS = 500;
 const PORT_CLIENTS = 64;
-/** etcd revokes at most 1,000 leases a second, so its users let many keys share a lease. It runs both ways. */
+/**
+ * etcd revokes at most 1,000 leases a second, so its users let many keys share a lease. It is measured with and without
+ * sharing.
+ */
 const EXPIRIES = [
   { keys: 5000, keysPerLease: 1 },
   { keys: 100_000, keysPerLease: 1000 },
@@ -60,7 +63,7 @@ const { values: options } = parseArgs({
 
 async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Turn[]> {
   const seconds = Number(options.seconds);
-  // Nobody's first turn counts.
+  // Each side first gets a warm-up turn that is not counted.
   for (const side of sides) await side.measure(load, seconds / 2);
   const turns: Turn[] = [];
   for (let round = 0; round < Number(options.rounds); round++) turns.push(await takeTurn(sides, load, seconds, round));
@@ -146,7 +149,10 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
   },
 };
 
-/** Other programs, each in a session of its own: the system shares the processor among these. */
+/**
+ * Starts processes that compete for the CPU. Each is detached into its own session, because the scheduler shares CPU time by
+ * session.
+ */
 function startPrograms(count: number): ChildProcess[] {
   const apart = { detached: true, stdio: "ignore" } as const;
   const programs = Array.from({ length: count }, () => spawn(process.execPath, ["-e", "for (;;);"], apart));

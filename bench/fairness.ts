@@ -8,11 +8,14 @@ import { runSteadyLoad, type SteadyPlan } from "./steady-load.js";
 
 const LIGHT_CLIENTS = 8;
 const LIGHT: Omit<SteadyPlan, "seconds"> = { putsPerSecond: 200, keys: 100, valueBytes: 256 };
-/** The heavy one fills its keys first. */
+/** The time that the heavy client gets to write its keys before the measurement starts. */
 const WARM_UP_MS = 3000;
 const MOST = 5;
 
-/** What `kvraft bench` is told: a process of its own, so that its work delays no light client. */
+/**
+ * The heavy loads, as arguments of `kvraft bench`. It runs in its own process, so that it cannot delay the light clients'
+ * event loop.
+ */
 const HEAVY: Readonly<Record<string, readonly string[]>> = {
   "1,000 writes in flight": ["--mix", "put", "--clients", "1000"],
   "1,000 reads in flight": ["--mix", "get", "--clients", "1000"],
@@ -20,7 +23,7 @@ const HEAVY: Readonly<Record<string, readonly string[]>> = {
   "16 reads of 1 MB in flight": ["--mix", "get", "--clients", "16", "--value-bytes", "1000000", "--keys", "16"],
 };
 
-/** How long light clients wait beside a heavy one, and without it. */
+/** Measures the latency of light clients, alone and beside each heavy load. */
 export async function measureFairness(program: string, nodes: Nodes, seconds: number): Promise<Finding[]> {
   await nodes.startAll();
   const clients = Array.from({ length: LIGHT_CLIENTS }, () => nodes.connect());

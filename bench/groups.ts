@@ -1,7 +1,7 @@
 /**
- * The order run: integers from 1 on, then "end", from one client with a large send buffer through three nodes with the
- * callback of a group. Each node counts where an integer is not the one after the last. Four processes on loopback: the
- * nodes, and this one as the load. See --help.
+ * Measures the throughput of callback groups, and checks their order. One client with a large send buffer submits the integers
+ * from 1 on, and then "end". Each of three nodes counts the integers that arrive out of order. The nodes are separate
+ * processes on loopback, and this process is the client. See --help.
  */
 import { once } from "node:events";
 import { availableParallelism } from "node:os";
@@ -43,14 +43,14 @@ const { values: options } = parseArgs({
   },
 });
 
-/** What a node has seen when the "end" comes. */
+/** A node's report after it has received "end". */
 interface Seen {
   readonly id: number;
   readonly items: number;
   readonly orderBreaks: number;
 }
 
-/** One of the nodes, in its own process. */
+/** Runs one node. This is the main function of a child process. */
 async function runNode(config: PaxosConfig, engine: EngineName): Promise<void> {
   let items = 0;
   let last = 0;
@@ -73,7 +73,7 @@ async function runNode(config: PaxosConfig, engine: EngineName): Promise<void> {
   process.once("disconnect", () => process.exit(0));
 }
 
-/** Submits all items at once. Returns how long each waited for its answer, and the whole run, in milliseconds. */
+/** Submits all items at once. Returns the latency of each and the total time, in milliseconds. */
 async function load(client: PaxosClient, count: number): Promise<{ waits: number[]; totalMs: number }> {
   const waits: number[] = [];
   const started = performance.now();

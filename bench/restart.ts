@@ -7,15 +7,17 @@ import { EntryKind, type Entry } from "../service/index.js";
 import { NO_CHANGE, openStorage, type Row } from "../storage/index.js";
 import type { Nodes } from "./nodes.js";
 
-/** All in milliseconds, but for the sizes. */
+/** The results of the restart benchmark. */
 export interface Restart {
   readonly entries: number;
   readonly "log MB": number;
-  /** Writing the log, through the product's own storage, in writes of `BATCH` entries. */
+  /** The time to write the log through kvraft's storage layer, in writes of `BATCH` entries. */
   readonly "building the log, ms": number;
-  /** All nodes at once, from the start of the processes to the first answered read: they elect, and apply all of it. */
+  /**
+   * The time from starting all nodes at once to the first successful read. It includes an election and applying the whole log.
+   */
   readonly "whole cluster to its first read, ms": number;
-  /** One node, beside the others: from the start of its process to when it serves, and to when it has applied all. */
+  /** The times from restarting one node of a running cluster until it serves, and until it has applied the whole log. */
   readonly "one node until it serves, ms": number;
   readonly "one node until it has applied all, ms": number;
 }
@@ -26,9 +28,9 @@ const VALUE = "v".repeat(256);
 const KEYS = 10_000;
 const TOKEN = "t".repeat(22);
 
-/** Nodes with many entries and without snapshots: the entries are read, checked, and applied. */
+/** Measures restarts with a long log and no snapshot, so that every entry must be read, checked and applied. */
 export async function measureRestart(nodes: Nodes, entries: number): Promise<Restart> {
-  // Each gets an identity of its own, and knows the others.
+  // Run the cluster once, so that each node creates its identity and records those of its peers.
   await nodes.startAll();
   {
     await using client = nodes.connect();
@@ -68,7 +70,7 @@ export async function measureRestart(nodes: Nodes, entries: number): Promise<Res
 
 const logOf = (nodes: Nodes, id: number): string => join(nodes.dataOf(id), "kv");
 
-/** Goes on from what is there: opens a session and writes in it. Returns the bytes of the log. */
+/** Extends an existing log to `entries` entries, by opening a session and writing in it. Returns the log's size in bytes. */
 async function appendEntries(dir: string, entries: number): Promise<number> {
   await using storage = await openStorage({ dir });
   const { head, rows } = storage.load();

@@ -15,7 +15,7 @@ import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 
 export interface SideLoad {
   readonly mix: "put" | "get" | keyof typeof RECIPES | "fan-out" | "lock-queue";
-  /** Each makes a call, waits for its answer, and makes the next one. For the last two mixes they are watchers and waiters. */
+  /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
   readonly clients: number;
   /** The clients share this many connections to the leader. */
   readonly connections: number;
@@ -26,7 +26,7 @@ export interface SideLoad {
 export interface SideFigures {
   readonly perSecond: number;
   readonly p99Ms: number;
-  /** Processor time of an operation in microseconds, of all nodes and the load. */
+  /** The CPU time per operation in microseconds, for all nodes and the load generator together. */
   readonly cpuMicros: number;
   /** The part of `cpuMicros` that the nodes take. Only the Go client's loads report it. */
   readonly nodeCpuMicros?: number;
@@ -36,19 +36,19 @@ export interface SideFigures {
 export interface Side extends AsyncDisposable {
   readonly name: string;
   measure(load: SideLoad, seconds: number): Promise<SideFigures>;
-  /** Lets keys fall due together. Only etcd uses `keysPerLease`: in kvraft each key has a TTL of its own. */
+  /** Measures keys that expire together. Only etcd uses `keysPerLease`, because in kvraft each key has its own TTL. */
   expire(keys: number, keysPerLease: number): Promise<Expiry>;
 }
 
 const NODES = 3;
 const PLAN = { keys: 10_000, valueBytes: 256, timeoutMs: 10_000 };
-/** A part of what is measured; so that connections and clients are there. */
+/** The warm-up before each measurement, as a fraction of its length. It opens the connections and sessions. */
 const WARM_UP = 1 / 4;
 
 const VALUE = "v".repeat(PLAN.valueBytes);
 const anyKey = (): string => keyOf(Math.floor(Math.random() * PLAN.keys));
 
-/** Client i does this again and again; the same as in etcd/load.go. */
+/** The operations that client i repeats. etcd/load.go has the same ones. */
 const RECIPES = {
   async lock(clerk: Clerk, i: number): Promise<void> {
     await (await clerk.lock(`lock${i}`)).release();
@@ -82,7 +82,10 @@ export async function takeTurn(
   return [first ?? (await own.measure(load, seconds)), ofOther];
 }
 
-/** V8 optimizes the path of a message after a few thousand messages. A single client sends the most, one for each call. */
+/**
+ * Warms up V8, which optimizes a path after a few thousand messages. A single client sends the most, because its calls are not
+ * batched.
+ */
 export async function warmUp(side: Side, seconds: number): Promise<void> {
   if (seconds === 0) return;
   await side.measure({ mix: "get", clients: 1, connections: 1 }, seconds * 0.2);
@@ -101,7 +104,7 @@ export async function kvraftSide({ name, script, connect }: Package, folder: str
   const plan = { ...PLAN, mix: "put" as const, seconds: 1, warmUpSeconds: 0 };
   const firstClerks = Array.from({ length: 64 }, () => first.makeClerk());
   await fillKeys(firstClerks, plan);
-  /** By their count: they stay, so that each load finds them warm. */
+  /** The sets of connections, by their size. They stay open, so that each load finds them warm. */
   const connected = new Map<number, readonly KvClient[]>([[1, [first]]]);
   const cpuMicrosSoFar = (): number => (nodes.cpuMs()?.reduce((sum, ms) => sum + ms) ?? NaN) * 1000 + ownCpuMicros();
   const afterWarmUp = async (run: (ms: number) => Promise<Latencies>, seconds: number): Promise<SideFigures> => {
@@ -152,7 +155,7 @@ export async function etcdSide(folder: string, kvraft?: Package): Promise<Side> 
   const program = await compileGo("bench/etcd/load.go", folder, ["bench/etcd/coordination.go"]);
   const etcd = await EtcdCluster.start(folder, program, kvraft?.script);
   const shared = { clients: 256, connections: 1 };
-  // Random puts, until nearly every key is there.
+  // Put random keys until nearly all of them exist.
   for (let puts = 0; puts < 4 * PLAN.keys;)
     puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
   return {
@@ -163,18 +166,24 @@ export async function etcdSide(folder: string, kvraft?: Package): Promise<Side> 
   };
 }
 
-/** The time that all processors had so far, and how much of it the host gave to others; null where the system does not say. */
+/**
+ * Returns the total time of all CPUs so far and its steal time, which the hypervisor gave to others. Returns null without
+ * /proc.
+ */
 function processorTime(): { readonly all: number; readonly taken: number } | null {
   try {
     const [, ...times] = (/^cpu .*/.exec(readFileSync("/proc/stat", "utf8"))?.[0] ?? "").split(/\s+/).map(Number);
-    // The eighth; those after it are parts of the first two.
+    // Steal time is the eighth field. The later ones are already included in the first two.
     return { all: times.slice(0, 8).reduce((sum, time) => sum + time, 0), taken: times[7] as number };
   } catch {
     return null;
   }
 }
 
-/** Begins to measure. The returned function describes the machine, and how much of its CPU time the host has taken since. */
+/**
+ * Starts tracking steal time. The returned function describes the machine, and the share of its CPU time that was stolen
+ * since.
+ */
 export function watchHost(): () => string {
   const before = processorTime();
   return () => {

@@ -1,4 +1,7 @@
-/** What somebody notices who runs kvraft once: how long a command takes, and the memory of a node at rest. Beside a bare Node. */
+/**
+ * Measures what a first-time user notices: the startup time of a command, and the memory of an idle node. Both are compared
+ * with a bare Node process.
+ */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -11,14 +14,14 @@ import { isLeader, Nodes, serving } from "./nodes.js";
 import { ROOT } from "./package.js";
 
 const ROUNDS = 40;
-/** V8 gives memory back once it has had little to do for a while. */
+/** The idle time after which V8 has returned unused memory to the system. */
 const REST_MS = 30_000;
 const GET_MS = 80;
 const FIRST_WRITE_MS = 50;
 const COLD_START_MS = 5000;
 const IDLE_BYTES = 25 * MB;
 
-/** Runs Node in its own process; milliseconds until it has ended. */
+/** Runs Node in a new process, and returns the milliseconds until it exits. */
 function run(args: readonly string[]): number {
   const started = performance.now();
   const { status, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });
@@ -75,12 +78,12 @@ await nodes.until(client, isLeader);
 await client.clerk.put("key", "value");
 
 const list = nodes.nodes.map(({ host, port }) => `${host}:${port}`).join(",");
-// The command as it is installed: in a clone it first looks for sources that have changed.
+// Copy the command as it is installed, because in a clone it would first check for changed sources.
 for (const file of ["package.json", "kvraft.cjs", "dist/tools/cli/kvraft.cjs"])
   cpSync(join(ROOT, file), join(nodes.directory, file));
 const get = [join(nodes.directory, "kvraft.cjs"), "get", "key", "--nodes", list];
 run(get);
-// In turns: the machine may slow down meanwhile.
+// Alternate between the two, because the machine's speed may change.
 const pairs = Array.from({ length: ROUNDS }, () => [run(["-e", "0"]), run(get)] as const);
 const [bareMs, getMs] = [0, 1].map((side) =>
   percentile(

@@ -8,20 +8,23 @@ import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../tools
 import { cpuMsOf } from "../nodes.js";
 
 const run = promisify(execFile);
-/** Debian's golang-etcd-server-dev puts etcd's client and all that it needs here. */
+/** Debian's golang-etcd-server-dev installs etcd's client and its dependencies here. */
 const DEBIAN_SOURCES = "/usr/share/gocode";
 const NODES = 3;
 
 export const PACKAGES = "etcd-server golang-go golang-etcd-server-dev";
 
-/** What is needed beside Node is there. */
+/** Whether etcd and Go are installed. */
 export async function hasEtcd(): Promise<boolean> {
   return (await Promise.allSettled([run("etcd", ["--version"]), run("go", ["version"])])).every(
     ({ status }) => status === "fulfilled",
   );
 }
 
-/** Compiles a program of this folder, which imports parts of etcd, into `folder`, where it stays. `more` are its other files. */
+/**
+ * Compiles a Go program that imports parts of etcd, and returns the path of its binary in `folder`. `more` are its other
+ * source files.
+ */
 export async function compileGo(source: string, folder: string, more: readonly string[] = []): Promise<string> {
   const program = resolve(folder, `etcd-${basename(source, ".go")}`);
   const env = { ...process.env, GO111MODULE: "off", GOPATH: DEBIAN_SOURCES };
@@ -44,14 +47,14 @@ export interface EtcdFigures {
   readonly perSecond: number;
   readonly p99Ms: number;
   readonly maxMs: number;
-  /** The CPU time of all nodes and the load program for one operation. */
+  /** The CPU time per operation, for all nodes and the load program together. */
   readonly cpuMicros: number;
   /** The part of `cpuMicros` that the nodes take. */
   readonly nodeCpuMicros: number;
   readonly elections: number;
 }
 
-/** Three processes that serve etcd's API on loopback, and the load program of this folder, which runs as long as they do. */
+/** Three processes that serve etcd's API on loopback, and the Go program that generates their load. */
 export class EtcdCluster {
   /** It owns the directory. If etcd is measured, none of its own nodes is started. */
   readonly #cluster: LocalCluster;
