@@ -363,5 +363,7 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
 export function prefixEnd(prefix: string): string {
   let end = prefix.length;
   while (end > 0 && prefix.charCodeAt(end - 1) === 0xffff) end--;
-  return end === 0 ? "" : prefix.slice(0, end - 1) + String.fromCharCode(prefix.charCodeAt(end - 1) + 1);
+  if (end === 0) return "";
+  // Unlike `+`, `join` returns a flat string, which is faster to compare.
+  return [prefix.slice(0, end - 1), String.fromCharCode(prefix.charCodeAt(end - 1) + 1)].join("");
 }

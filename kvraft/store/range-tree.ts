@@ -19,6 +19,8 @@ interface Node<T> {
   height: number;
   /** The highest `to` in this subtree. */
   end: string;
+  /** The highest `to` of this node and its left subtree. It saves a search two string comparisons per level. */
+  leftEnd: string;
 }
 
 export class RangeTree<T extends Range> {
@@ -53,13 +55,15 @@ export class RangeTree<T extends Range> {
   }
 
   #collect(root: Node<T> | null, key: ByteString, found: T[]): void {
-    for (let node = root; node !== null && key < node.end; this.steps++) {
+    for (let node = root; node !== null; this.steps++) {
       if (key < node.range.from) {
         node = node.left;
         continue;
       }
-      this.#collect(node.left, key, found);
-      if (key < node.range.to) found.push(node.range);
+      if (key < node.leftEnd) {
+        if (node.left !== null && key < node.left.end) this.#collect(node.left, key, found);
+        if (key < node.range.to) found.push(node.range);
+      }
       node = node.right;
     }
   }
@@ -82,7 +86,7 @@ function compare(a: Range, b: Range): number {
 }
 
 function insert<T extends Range>(node: Node<T> | null, range: T): Node<T> {
-  if (node === null) return { range, left: null, right: null, height: 1, end: range.to };
+  if (node === null) return { range, left: null, right: null, height: 1, end: range.to, leftEnd: range.to };
   if (compare(range, node.range) < 0) node.left = insert(node.left, range);
   else node.right = insert(node.right, range);
   return rebalance(node);
@@ -125,7 +129,7 @@ function rotate<T extends Range>(node: Node<T>, up: "left" | "right", down: "lef
 function update<T extends Range>(node: Node<T>): Node<T> {
   const { left, range, right } = node;
   node.height = 1 + Math.max(heightOf(left), heightOf(right));
-  node.end = left !== null && left.end > range.to ? left.end : range.to;
-  if (right !== null && right.end > node.end) node.end = right.end;
+  node.leftEnd = left !== null && left.end > range.to ? left.end : range.to;
+  node.end = right !== null && right.end > node.leftEnd ? right.end : node.leftEnd;
   return node;
 }
