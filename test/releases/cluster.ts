@@ -124,10 +124,10 @@ export async function takeSnapshots(client: KvClient, ids: readonly number[]): P
   });
 }
 
-/** Resolves once all nodes are at this cluster version, which by default is the newest. */
+/** Resolves once all nodes are at this cluster version, which by default is the newest. Nodes of 0.1.0 report none, and have 1. */
 export async function awaitClusterVersion(client: KvClient, version = CLUSTER_VERSION): Promise<void> {
   await until(WAIT_MS, `all nodes are at cluster version ${version}`, async () =>
-    (await statuses(client)).every(({ clusterVersion }) => clusterVersion === version),
+    (await statuses(client)).every(({ clusterVersion = 1 }) => clusterVersion === version),
   );
 }
 
