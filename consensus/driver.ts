@@ -321,9 +321,9 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
-  #onWriteFailed(error: Error): void {
+  #onWriteFailed(cause: Error): void {
     // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe.
-    const failure = new StorageFailedError(this.id, error);
+    const failure = new StorageFailedError(this.id, cause);
     this.#fail(failure);
     // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.
     if (this.#onFailure === undefined) void Promise.reject(failure);
