@@ -152,12 +152,13 @@ export class Group {
       const service = observer === undefined ? this.kv.service : this.#timed(this.kv.service, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
     } else {
-      const { stateMachine, settings } = state;
+      const { stateMachine } = state;
+      const { isOpen, ...settings } = state.settings;
       this.kv = null;
       this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
       const { service } = this.own;
       this.servers.peer.addService(service);
-      if (settings.isOpen) this.servers.client.addService(forwarding(service, ends));
+      if (isOpen) this.servers.client.addService(forwarding(service, ends));
     }
     this.stateMachine = state.kind === "custom" ? state.stateMachine : undefined;
     // A node runs only the built-in engines, whose members can change.

@@ -2,6 +2,7 @@ import { spawn } from "node:child_process";
 import { readdirSync, writeFileSync } from "node:fs";
 import { once } from "node:events";
 import { dirname, join } from "node:path";
+import { text as readAll } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
 
 import { expect, test } from "vitest";
@@ -58,10 +59,12 @@ test("the example prints what the page shows", async () => {
       .replace('"kvraft/server"', JSON.stringify(pathToFileURL(join(dirname(PROGRAM), "../../server/index.js")).href));
   for (const name of readdirSync(`${ROOT}${FOLDER}`))
     writeFileSync(join(folder, name), adapt(readText(`${FOLDER}/${name}`)));
-  const child = spawn(process.execPath, [join(folder, "example.mjs")], { stdio: ["ignore", "pipe", "inherit"] });
+  const child = spawn(process.execPath, [join(folder, "example.mjs")], { stdio: ["ignore", "pipe", "pipe"] });
+  const warnings = readAll(child.stderr);
   let printed = "";
   child.stdout.setEncoding("utf8").on("data", (text: string) => (printed += text));
   const [code] = (await once(child, "exit")) as [number | null];
+  expect(await warnings).toBe("");
   expect(printed).toBe(block("text"));
   expect(code).toBe(0);
 });
