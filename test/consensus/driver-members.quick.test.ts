@@ -23,8 +23,18 @@ class Pool {
     this.runtime = runtime;
     this.cluster = new ServiceCluster(runtime, 4, ({ servers, me, persister }) =>
       startService<null, null, null, null>({
-        ...{ name: "Test", servers: [servers[me]!], ids: [me], me: 0, persister, maxRaftState: -1, runtime, engine },
-        ...{ endOf: ({ id }) => servers[id], incarnation: `disk${me}`, isJoining: me > 0, rules: this.rules[me]! },
+        name: "Test",
+        servers: [servers[me]!],
+        ids: [me],
+        me: 0,
+        persister,
+        maxRaftState: -1,
+        runtime,
+        engine,
+        endOf: ({ id }) => servers[id],
+        incarnation: `disk${me}`,
+        isJoining: me > 0,
+        rules: this.rules[me]!,
         stateMachine: { apply: () => null, query: () => null, snapshot: () => [encode(null)], restore: () => {} },
       }),
     );

@@ -11,7 +11,10 @@ import {
 import { SeededRandom } from "../../runtime/index.js";
 
 const voter = (id: number, more: Partial<DesiredMember> = {}): DesiredMember => ({
-  ...{ id, incarnation: `first-${id}`, address: `host${id}:7001`, isVoter: true },
+  id,
+  incarnation: `first-${id}`,
+  address: `host${id}:7001`,
+  isVoter: true,
   ...more,
 });
 const learner = (id: number, more: Partial<Member> = {}): Member => voter(id, { isVoter: false, ...more });
@@ -160,7 +163,8 @@ test("from any members to any target, the steps end, change one voter each, and 
         leader = next.to;
         continue;
       }
-      const [before, after] = [votersOf(members), votersOf(next.members)];
+      const before = votersOf(members);
+      const after = votersOf(next.members);
       const added = after.filter((name) => !before.includes(name));
       const removed = before.filter((name) => !after.includes(name));
       check(added.length + removed.length <= 1, "changes several voters");

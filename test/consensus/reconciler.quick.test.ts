@@ -130,12 +130,13 @@ test("a learner is promoted when it has what was committed an election timeout a
     };
     let changes = 0;
     const log = {
-      ...{ status, getState: () => ({ isLeader: true }), members: () => ({ committed, isChanging: false }) },
-      ...{
-        onStateChange: () => () => {},
-        onMembers: () => () => {},
-        changeMembers: () => new Promise(() => changes++),
-      },
+      status,
+      getState: () => ({ isLeader: true }),
+      members: () => ({ committed, isChanging: false }),
+
+      onStateChange: () => () => {},
+      onMembers: () => () => {},
+      changeMembers: () => new Promise(() => changes++),
     };
     const reconciler = new Reconciler({ log: log as never, clock, desired: () => ({ generation: 1, members }) });
     await clock.sleep(3000);

@@ -22,7 +22,8 @@ test.each([
     const network = new Network(runtime);
     const start = (me: number) => {
       const servers = [0, 1, 2].map((to) => network.makeEnd(`${me} to ${to}`, `server ${to}`));
-      const [persister, stateMachine] = [new Persister(), new Counter()];
+      const persister = new Persister();
+      const stateMachine = new Counter();
       const { rsm, raft } = startRsm({ servers, me, persister, maxRaftState: 1000, runtime, stateMachine, engine });
       network.addServer(`server ${me}`, new Server(raft.service));
       return { rsm, raft, persister, stateMachine };
@@ -107,7 +108,8 @@ test.each(["raft", "paxos"] as const)("makeRsm opens %s directories that 0.1.0 (
     const peers = [0, 1, 2].map((to) => network.makeEnd(`${me} to ${to}`, `server ${to}`));
     const log = (name === "raft" ? makeRaft : makePaxos)({ peers, me, persister, runtime });
     network.addServer(`server ${me}`, new Server(log.service));
-    let [count, total] = [0, 0];
+    let count = 0;
+    let total = 0;
     const stateMachine: old.StateMachine<number, number[]> = {
       apply: (value) => [++count, (total += value)],
       snapshot: () => Buffer.from(JSON.stringify([count, total])),

@@ -22,9 +22,16 @@ test.each(["raft", "paxos"] as const)(
     const ports = await freePorts(3);
     const nodes = [3, 5, 9].map((id, i) => ({ id, host: "127.0.0.1", port: ports[i] as number }));
     const start = (myid: number): Promise<KvNode> => {
-      let [count, total] = [0, 0];
+      let count = 0;
+      let total = 0;
       return startNode({
-        ...{ clusterId: "old", timeout: 300, learningInterval: 50, engine, nodes, myid, dataDir },
+        clusterId: "old",
+        timeout: 300,
+        learningInterval: 50,
+        engine,
+        nodes,
+        myid,
+        dataDir,
         stateMachines: {
           sum: {
             apply: (value: number) => [++count, (total += value)],

@@ -27,7 +27,10 @@ function nodeOn(replica: Replica, changes: Partial<AuthHost> = {}, known?: UserS
   const warn = (details: object, text: string): void => void lines.push(`${text} ${JSON.stringify(details)}`);
   const access = new Access(users, replica.runtime.clock, { ...silentLogger, warn });
   const { authenticate, identify } = authService(replica, {
-    ...{ clusterId: "kvraft", secret: SECRET, hasTls: false, users },
+    clusterId: "kvraft",
+    secret: SECRET,
+    hasTls: false,
+    users,
     operate: (...args) => access.operate(...args),
     logDenial: (...args) => access.logDenial(...args),
     ...changes,
@@ -76,7 +79,8 @@ describe("logging in", () => {
     "each secret logs in under its own name only",
     alone(async (start) => {
       const { logIn, as, add, lines } = start();
-      const [web, root] = [add("web"), add("root")];
+      const web = add("web");
+      const root = add("root");
       const logins = [
         ["root", SECRET.peer, ""],
         ["root", `${SECRET.peer}\n`, ""],
@@ -106,7 +110,9 @@ describe("logging in", () => {
     "a flood of logins is paced, and does not delay a secret that is already verified",
     alone(async (start, now) => {
       const { logIn, add } = start();
-      const [web, old] = [add("web"), add("other"), add("other")];
+      const web = add("web");
+      const old = add("other");
+      add("other");
       await logIn("web", web);
       const startedAt = now();
       const messageOf = (login: Promise<string>) => login.catch((error: Error) => error.message);
@@ -222,7 +228,8 @@ test(
     const { as, logIn } = start({ hasTls: true }, plain.users);
     for (const each of [node, web]) expect(() => as(undefined, each)).toThrow("user name is empty");
     await expect(logIn("root", SECRET.peer)).rejects.toThrow(FAILED);
-    const [token, ofDefault] = [await logIn("web", SECRET.client, web), await logIn("default", SECRET.client, other)];
+    const token = await logIn("web", SECRET.client, web);
+    const ofDefault = await logIn("default", SECRET.client, other);
     expect([as(token, web).user, await logIn("default", SECRET.client, web)]).toEqual(["web", token]);
     expect(() => as(token, other)).toThrow(INVALID);
     expect(() => as(ofDefault, web)).toThrow(INVALID);
@@ -261,7 +268,8 @@ test(
   "a lease takes the right to all its keys, also on a replica that lags",
   etcdStory(async ({ replica, cluster }) => {
     const { user, as, logIn } = nodeOn(replica(2));
-    const [a, b] = [await user("a", ["a/", "z/"]), await user("b", ["a/", "z/", "b/"], ["a/", "b/"])];
+    const a = await user("a", ["a/", "z/"]);
+    const b = await user("b", ["a/", "z/", "b/"], ["a/", "b/"]);
     const root = as(await logIn("root", SECRET.peer));
     const call = callOf();
     const attach = (...keys: string[]) =>

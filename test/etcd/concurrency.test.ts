@@ -14,7 +14,8 @@ const call = callOf();
 
 function nodeOf(replica: Replica) {
   const watches = watchService(replica, { memory: new Memory(64 << 20), maxWatches: 100 });
-  const [kv, leases] = [kvService(replica), leaseService(replica)];
+  const kv = kvService(replica);
+  const leases = leaseService(replica);
   return {
     ...concurrencyService(replica, watches),
     ...leases,
@@ -38,7 +39,8 @@ describe("the Lock service", () => {
   test(
     "and the Clerk exclude each other, with rising fencing tokens",
     etcdStory(async ({ clerk, replica, runtime }) => {
-      const [node, native] = [nodeOf(replica(1)), clerk()];
+      const node = nodeOf(replica(1));
+      const native = clerk();
       await node.grant(-255);
       const first = await native.lock("x");
       const second = tracked(node.lock({ name: "locks/x", lease: -255 }, call));
@@ -60,7 +62,8 @@ describe("the Lock service", () => {
   test(
     "waits for the holder of a nested lock as etcd does, while the Clerk does not",
     etcdStory(async ({ clerk, replica, runtime }) => {
-      const [node, native] = [nodeOf(replica(0)), clerk()];
+      const node = nodeOf(replica(0));
+      const native = clerk();
       const { key } = await node.lock({ name: "locks/a/b", lease: 0 }, call);
       await (await native.lock("a")).release();
       const outer = tracked(node.lock({ name: "locks/a", lease: 0 }, call));
@@ -77,7 +80,8 @@ describe("the Lock service", () => {
   test(
     "removes a cancelled waiter, fails one without a lease, and admits the next only after the holder",
     etcdStory(async ({ replica, runtime }) => {
-      const [node, stop] = [nodeOf(replica(2)), new AbortController()];
+      const node = nodeOf(replica(2));
+      const stop = new AbortController();
       await node.grant(1, 2, 3, 4);
       const waiters = [];
       for (const lease of [1, 2, 3, 4]) {
@@ -105,7 +109,9 @@ describe("the Lock service", () => {
   test(
     "keeps a lock that a retry has acquired before the cleanup of the cancelled call arrives",
     etcdStory(async ({ replica, runtime }) => {
-      const [slow, other, stop] = [nodeOf(replica(0)), nodeOf(replica(1)), new AbortController()];
+      const slow = nodeOf(replica(0));
+      const other = nodeOf(replica(1));
+      const stop = new AbortController();
       await other.grant(1, 2);
       await other.lock({ name: "x", lease: 1 }, call);
       tracked(slow.lock({ name: "x", lease: 2 }, callOf({ signal: stop.signal })));
@@ -126,8 +132,11 @@ describe("the Election service", () => {
   test(
     "elects in order, with the Clerk's candidates, and shows each leader and value to an observer",
     etcdStory(async ({ clerk, replica, runtime }) => {
-      const [node, observer, native] = [nodeOf(replica(0)), nodeOf(replica(1)), clerk()];
-      const [name, out] = ["locks/e", new RecordedStream<LeaderResponse>()];
+      const node = nodeOf(replica(0));
+      const observer = nodeOf(replica(1));
+      const native = clerk();
+      const name = "locks/e";
+      const out = new RecordedStream<LeaderResponse>();
       await expect(node.leader({ name }, call)).rejects.toThrow("election: no leader");
       const stream = observer.observe(out, call);
       stream.onRequest({ name });

@@ -19,7 +19,8 @@ function errorOf(request: TxnRequest): string {
   }
 }
 
-const [NO_KEY, TOO_MANY] = ["key is not provided", "too many operations in txn request"];
+const NO_KEY = "key is not provided";
+const TOO_MANY = "too many operations in txn request";
 const DUPLICATE = "duplicate key given in txn request";
 
 describe("the validation of a transaction", () => {
@@ -65,7 +66,8 @@ describe("the validation of a transaction", () => {
     const random = new SeededRandom(1);
     const key = (): string => "abcdefgh"[random.int(0, 7)] + "\0".repeat(random.int(0, 1));
     for (let i = 0; i < 4000; i++) {
-      const [deletes, target] = [times(random.int(1, 5), () => remove(key(), random.int(0, 3) ? key() : "")), key()];
+      const deletes = times(random.int(1, 5), () => remove(key(), random.int(0, 3) ? key() : ""));
+      const target = key();
       const isCovered = deletes.some((each) => each.key <= target && target < (each.rangeEnd || `${each.key}\0`));
       expect(errorOf(txn([...deletes, put(target)]))).toBe(isCovered ? DUPLICATE : "none");
     }

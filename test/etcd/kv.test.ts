@@ -17,7 +17,8 @@ describe("the KV service", () => {
   test(
     "shares keys, revisions, text and bytes with the Clerk",
     etcdStory(async ({ clerk, replica }) => {
-      const [kv, native] = [kvService(replica(0)), clerk()];
+      const kv = kvService(replica(0));
+      const native = clerk();
       expect((await kv.put(put("text", "é"), call)).header).toMatchObject({ clusterId: 7, memberId: 1, revision: 2 });
       await kv.put(put("bytes", Uint8Array.of(255)), call);
       expect(await native.get("text")).toBe("é");
@@ -57,7 +58,8 @@ describe("the KV service", () => {
   test(
     "serves a transaction without a leader only if it writes nothing and all its ranges are serializable",
     etcdStory(async ({ cluster, replica }) => {
-      const [kv, stale] = [kvService(replica(0)), range("a", { serializable: true })];
+      const kv = kvService(replica(0));
+      const stale = range("a", { serializable: true });
       await kv.put(put("a"), call);
       await replica(0).catchUp();
       const write = vi.spyOn(replica(0), "write");
@@ -79,7 +81,8 @@ describe("the KV service", () => {
         await kv.compact({ revision: i + 2, physical: false }, call);
         await expect(kv.range(range("a", { revision: i + 1, serializable: true }), call)).rejects.toThrow(COMPACTED);
       }
-      const [kv, negative] = [kvService(replica(2)), range("a", { revision: -1 })];
+      const kv = kvService(replica(2));
+      const negative = range("a", { revision: -1 });
       expect((await kv.range(negative, call)).count).toBe(1);
       await expect(kv.txn(txn([negative]), call)).rejects.toThrow(COMPACTED);
       await expect(kv.compact({ revision: -1, physical: false }, call)).rejects.toThrow(COMPACTED);
@@ -119,7 +122,8 @@ describe("the KV service", () => {
   test(
     "checks the rights for every comparison and step, whether it runs or not",
     etcdStory(async ({ replica }) => {
-      const [kv, ann] = [kvService(replica(0)), restrictedCall()];
+      const kv = kvService(replica(0));
+      const ann = restrictedCall();
       const hidden = (inner: TxnRequest): TxnRequest => txn([put("w")], [txn([], [inner])]);
       const steps = [range("w"), range("r", { rangeEnd: "\0" }), put("r"), put("w1", "", { prevKv: true })];
       const denied = [...steps, remove("r"), remove("w1", "x"), remove("w1", "", true)].map((step) => txn([step]));
@@ -166,7 +170,8 @@ describe("the KV service", () => {
 
   test("converts 100,000 keys in slices", async () => {
     const rows = Array.from({ length: 100_000 }, (_, i): EtcdRow => ["k", "", i, i, 1, 0]);
-    const [builder, pause] = [new ResponseBuilder(), vi.fn<Replica["pause"]>(() => Promise.resolve())];
+    const builder = new ResponseBuilder();
+    const pause = vi.fn<Replica["pause"]>(() => Promise.resolve());
     const response = builder.range({}, [1, rows, false, rows.length]);
     const { kvs = [] } = await builder.finish({ pause } as unknown as Replica, response);
     expect([kvs.length, kvs.every((kv, i) => kv.modRevision === i), pause.mock.calls.length]).toEqual([

@@ -35,7 +35,9 @@ describe("the Lease service", () => {
   test(
     "shares leases with the Clerk",
     etcdStory(async ({ clerk, replica, runtime }) => {
-      const [kv, leases, native] = [kvService(replica(0)), leaseService(replica(1)), clerk()];
+      const kv = kvService(replica(0));
+      const leases = leaseService(replica(1));
+      const native = clerk();
       const { id } = await leases.leaseGrant({ id: 0, ttl: 10 }, call);
       await native.put("b", "", { lease: { id: id as number } });
       await kv.put(put("a", "", { lease: id }), call);
@@ -56,7 +58,8 @@ describe("the Lease service", () => {
   test(
     "keeps a lease alive through a follower's stream, and ends the stream after its last answer",
     etcdStory(async ({ replica, runtime }) => {
-      const [leases, out] = [leaseService(replica(2)), new RecordedStream<LeaseResponse>()];
+      const leases = leaseService(replica(2));
+      const out = new RecordedStream<LeaseResponse>();
       const { id } = await leases.leaseGrant({ id: 2n ** 62n, ttl: 2 }, call);
       const stream = leases.leaseKeepAlive(out, call);
       for (let i = 0; i < 4; i++) {
@@ -112,7 +115,9 @@ describe("the Lease service", () => {
   );
 
   test("lists many leases and keys in slices", async () => {
-    const [store, count, pause] = [new KvStore(), 40_000, vi.fn<Replica["pause"]>(() => Promise.resolve())];
+    const store = new KvStore();
+    const count = 40_000;
+    const pause = vi.fn<Replica["pause"]>(() => Promise.resolve());
     const context = { rules: 2, limits: NO_LIMITS };
     for (let id = 1; id <= count; id++) {
       store.apply([OpKind.etcdGrant, id, 5000, ""], context);

@@ -7,7 +7,8 @@ import { decode, SeededRandom } from "../../runtime/index.js";
 import { SMALL } from "../harness/runner/size.js";
 import { chunksOf, contextOf, etcdPut, restored, sizedTests } from "./byte-keys.shared.js";
 
-const [V1, V2] = [contextOf(1), contextOf(2)];
+const V1 = contextOf(1);
+const V2 = contextOf(2);
 const keysOf = (store: KvStore): string[] => Array.from(store.entries(), ({ key }) => key);
 
 test("text and bytes convert one to one, and ordinary text is its UTF-8", () => {
@@ -27,7 +28,8 @@ test("text and bytes convert one to one, and ordinary text is its UTF-8", () => 
   const some = <T>(list: T[]): T[] =>
     Array.from({ length: random.int(0, 4) }, () => list[random.int(0, list.length - 1)]!);
   for (let i = 0; i < 8000; i++) {
-    const [text, bytes] = [some(texts).join(""), some(pieces).flat()];
+    const text = some(texts).join("");
+    const bytes = some(pieces).flat();
     expect(keyFromBytes(keyToBytes(text))).toBe(text);
     expect(keyToBytes(keyFromBytes(Uint8Array.from(bytes))).join()).toBe(bytes.join());
   }
@@ -45,7 +47,8 @@ test("the upgrade keeps dedicated and large leases, wait queues, and a snapshot 
   store.apply([OpKind.putFor, "locks/，/a", "", 2, 1000, "locks/，/"], V1);
   for (let i = 0; i < 600; i++) store.apply([OpKind.put, `gone/，${i}`, ""], V1);
   store.apply([OpKind.deleteRange, "gone/", "", ""], V1);
-  const [before, pending] = [chunksOf(store.snapshot()), store.snapshot()];
+  const before = chunksOf(store.snapshot());
+  const pending = store.snapshot();
   store.onRules(2);
   expect(store.apply([OpKind.putFor, "locks/，/b", "", 3, 1000, "locks/，/"], V2)).toEqual([store.revision, 1]);
   expect([store.leases.get(1)?.keyCount, store.leases.get(2)?.keys]).toEqual([2048, new Set(["locks/，/a"])]);
@@ -87,7 +90,9 @@ test("the public views of a store show lease ids as numbers", () => {
   const store = new KvStore();
   store.apply([OpKind.etcdGrant, 2n ** 60n, 1000, ""], V2);
   store.apply(etcdPut("a", 2n ** 60n), V2);
-  const [[item], [row], [pair]] = [[...store.entries()], store.leases.rows(), [...store.leases.all()]];
+  const [item] = [...store.entries()];
+  const [row] = store.leases.rows();
+  const [pair] = [...store.leases.all()];
   expect([item?.lease, row?.[0], pair?.[0], pair?.[1].id]).toEqual([2 ** 60, 2 ** 60, 2 ** 60, 2n ** 60n]);
 });
 

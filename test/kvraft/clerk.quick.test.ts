@@ -293,7 +293,8 @@ describe("clerk: many calls at once", () => {
       await clerk.put("x", "a");
       tap.onCall = ({ method }) => (method === "KVServer.Request" ? new Promise(() => {}) : undefined);
       const append = track(clerk.append("x", "b"));
-      const [same, other] = [track(clerk.get("x")), track(clerk.get("y"))];
+      const same = track(clerk.get("x"));
+      const other = track(clerk.get("y"));
       const later = track(clerk.put("y", "c"));
       await runtime.clock.sleep(500);
       expect([append, same, other, later].map(({ settled }) => settled)).toEqual([false, false, true, false]);

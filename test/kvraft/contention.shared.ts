@@ -18,7 +18,9 @@ export async function contend(
   total: number,
 ): Promise<{ fairWaits: number; attempts: number }> {
   for (const { clerk } of contenders) await clerk.put("warm", "");
-  let [commits, longest, attempts] = [0, 0, 0];
+  let commits = 0;
+  let longest = 0;
+  let attempts = 0;
   await Promise.all(
     contenders.map(async ({ clerk, keys }) => {
       while (commits < total) {

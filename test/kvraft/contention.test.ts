@@ -22,7 +22,8 @@ describe("transactions that contend for a key", () => {
   test("are not stopped by a function that hangs at the head of the queue", () =>
     forSeeds(1, async (runtime) => {
       const server = oneServer(runtime);
-      const [slow, quick] = [server.clerk(), server.clerk()];
+      const slow = server.clerk();
+      const quick = server.clerk();
       let isHung = false;
       void slow.transaction(async (tx) => {
         await increment(tx);
@@ -39,7 +40,8 @@ describe("transactions that contend for a key", () => {
   test("keep their position before a later deleteRange while they are queued", () =>
     forSeeds(1, async (runtime) => {
       const server = oneServer(runtime);
-      const [clerk, other] = [server.clerk(), server.clerk()];
+      const clerk = server.clerk();
+      const other = server.clerk();
       let attempts = 0;
       const body = async (tx: Transaction): Promise<void> => {
         await increment(tx);

@@ -49,8 +49,10 @@ describe("transaction", () => {
           const clerk = make();
           for (let round = 0; round < 5; round++) {
             await clerk.transaction(async (tx) => {
-              const [from, to] = [accounts[(i + round) % 3]!, accounts[(i + 2 * round + 1) % 3]!];
-              const [mine, theirs] = [Number(await tx.get(from)), Number(await tx.get(to))];
+              const from = accounts[(i + round) % 3]!;
+              const to = accounts[(i + 2 * round + 1) % 3]!;
+              const mine = Number(await tx.get(from));
+              const theirs = Number(await tx.get(to));
               if (from === to || mine < 10) return;
               tx.put(from, String(mine - 10));
               tx.put(to, String(theirs + 10));
@@ -135,7 +137,8 @@ describe("transaction: the body", () => {
       await expect(endless).rejects.toMatchObject({ code: "TIMEOUT" });
       expect(runtime.clock.now() - begun).toBe(300);
       const { signal } = new AbortController();
-      let [listeners, most] = [0, 0];
+      let listeners = 0;
+      let most = 0;
       const { addEventListener, removeEventListener } = signal;
       signal.addEventListener = (...args: [never, never]) => {
         most = Math.max(most, ++listeners);
@@ -186,7 +189,8 @@ describe("watch", () => {
   test(
     "delivers every change once and in order, grouped by revision, through a failover",
     story(async ({ runtime, cluster, clerk: make }) => {
-      const [writer, reader] = [make(), make()];
+      const writer = make();
+      const reader = make();
       const seen: Changes[] = [];
       const over = new AbortController();
       const watching = (async () => {
@@ -314,7 +318,8 @@ describe("lock", () => {
     "a semaphore has several permits, and a waiter that gives up leaves the queue",
     story(async ({ runtime, clerk: make }) => {
       const clerk = make();
-      const [one, two] = [await clerk.semaphore("s", 2), await clerk.semaphore("s", 2)];
+      const one = await clerk.semaphore("s", 2);
+      const two = await clerk.semaphore("s", 2);
       await expect(clerk.semaphore("s", 2, { timeoutMs: 1000 })).rejects.toMatchObject({ code: "TIMEOUT" });
       const third = clerk.semaphore("s", 2);
       await runtime.clock.sleep(1000);

@@ -6,7 +6,8 @@ describe("transaction: the body", () => {
   test(
     "sees one revision, even if its reads overlap",
     story(async ({ runtime, clerk: make }) => {
-      const [writer, reader] = [make(), make()];
+      const writer = make();
+      const reader = make();
       const over = new AbortController();
       const writing = (async () => {
         for (let i = 0; !over.signal.aborted; i++) {

@@ -27,7 +27,8 @@ describe("a watch", () => {
       const over = new AbortController();
       for (const server of [0, 1, 2]) cluster.isolate(server);
       clerk.watch("k", { signal: over.signal });
-      const [early, patient] = [track(clerk.put("k", "early", { timeoutMs: 100 })), clerk.append("k", "patient")];
+      const early = track(clerk.put("k", "early", { timeoutMs: 100 }));
+      const patient = clerk.append("k", "patient");
       await runtime.clock.sleep(200);
       expect(early.error).toMatchObject({ code: "TIMEOUT", maybeApplied: false });
       over.abort();
@@ -47,7 +48,8 @@ describe("a watch", () => {
     }));
 
   test("resumes from what a small snapshot has kept", async () => {
-    const [store, restored] = [new KvStore(5000), new KvStore()];
+    const store = new KvStore(5000);
+    const restored = new KvStore();
     const by = { rules: 1, limits: { ...NO_LIMITS, historyBytes: 1e6 } };
     for (let i = 0; i < 100; i++) store.apply([OpKind.put, "k", "v"], by);
     await restored.restore(Array.from(store.snapshot(), (chunk) => Uint8Array.from(chunk)));

@@ -106,7 +106,8 @@ describe("etcd's commands in the store", () => {
   });
 
   test("a logged transaction gives the same result whatever history a server has", () => {
-    const [full, none] = [new Store(), new Store()];
+    const full = new Store();
+    const none = new Store();
     none.limits = { ...none.limits, historyBytes: 0 };
     const results = [full, none].map((store) => {
       for (const value of ["2", "3"]) store.txn(put("k", value));
@@ -198,7 +199,8 @@ describe("work that is bounded per step", () => {
     const large = "x".repeat(1 << 20);
     store.txn(put("l", large));
     store.run([OpKind.putFor, "own", "v", 7, 1000]);
-    const [all, firstKey] = [remove("k", "l"), range("k", "m", { limit: 1 })];
+    const all = remove("k", "l");
+    const firstKey = range("k", "m", { limit: 1 });
     const fiveTimes = (step: EtcdStep) => Array.from({ length: 5 }, () => step);
     const cases: [EtcdStep[], number][] = [
       [[all, ...fiveTimes(firstKey)], Failure.readsTooMuch],
@@ -207,7 +209,8 @@ describe("work that is bounded per step", () => {
       [[all, put("own"), put("other", "v", 7)], Failure.leaseNotFound],
     ];
     const { items } = store.view;
-    const [cuts, deletes] = [vi.spyOn(items, "cut"), vi.spyOn(items, "delete")];
+    const cuts = vi.spyOn(items, "cut");
+    const deletes = vi.spyOn(items, "delete");
     for (const [steps, failure] of cases) expect(store.txn(...steps)).toEqual({ failure });
     expect([cuts.mock.calls.length, deletes.mock.calls.length]).toEqual([0, 0]);
     // Keys that an earlier step deletes are not charged.
@@ -221,7 +224,8 @@ describe("work that is bounded per step", () => {
   });
 
   test("the history records a bulk delete in slices, and reads see all of it meanwhile", () => {
-    const [eager, deferred] = [filled(5000), filled(5000)];
+    const eager = filled(5000);
+    const deferred = filled(5000);
     deferred.onWork = () => {};
     for (const store of [eager, deferred]) {
       store.txn(put(keyOf(1), "new"), remove("k", "\0"), put(keyOf(2), "again"));

@@ -224,7 +224,8 @@ describe("ranges of many pages", () => {
     "list returns all keys, or exactly its limit",
     story(async ({ clerk }) => {
       await fill(clerk);
-      const [all, some] = [await clerk.list("k/"), await clerk.list("k/", { limit: 25 })];
+      const all = await clerk.list("k/");
+      const some = await clerk.list("k/", { limit: 25 });
       expect([keysOf(all.entries), all.more]).toEqual([KEYS, false]);
       expect([keysOf(some.entries), some.more]).toEqual([KEYS.slice(0, 25), true]);
     }, SMALL_PAGES),

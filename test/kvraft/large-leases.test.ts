@@ -83,7 +83,9 @@ test.each([1])("replicas that purge at different times agree with one that delet
   const random = new SeededRandom(seed);
   const KEYS = 3 * LARGE_LEASE_KEYS;
   const keyOf = (i = random.int(0, KEYS)): string => `${i % 9 === 0 ? "locks/x" : "k"}/${10_000 + i}`;
-  const [never, sometimes, eager] = [lazyStore(), lazyStore(), lazyStore()];
+  const never = lazyStore();
+  const sometimes = lazyStore();
+  const eager = lazyStore();
   const apply = (op: WriteOp): void => {
     const [result, ...others] = [never, sometimes].map((store) => JSON.stringify(store.apply(op, BY)));
     // Cluster version 1 revokes a lease key by key.
@@ -94,7 +96,8 @@ test.each([1])("replicas that purge at different times agree with one that delet
   for (let round = 0; round < 8; round++) {
     const lease = random.int(1, 2);
     apply(random.next() < 0.5 ? [OpKind.grant, lease, 1000] : [OpKind.putFor, keyOf(), "", lease, 1000]);
-    const [first, step] = [random.int(0, 1500), random.int(1, 2)];
+    const first = random.int(0, 1500);
+    const step = random.int(1, 2);
     for (let i = 0; i < LARGE_LEASE_KEYS + 500; i++) apply([OpKind.put, keyOf(first + i * step), "", lease]);
     for (let i = 0; i < 40; i++) {
       const from = random.int(0, KEYS);

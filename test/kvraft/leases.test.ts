@@ -92,7 +92,8 @@ test("a waiter that is admitted late confirms its lease before it takes the lock
 
 test("a leader expires the leases of a snapshot that it restores after its election", () =>
   simulate({ seed }, async ({ clock }) => {
-    const [source, store] = [new KvStore(), new KvStore()];
+    const source = new KvStore();
+    const store = new KvStore();
     source.apply([OpKind.grant, 8, 1000], { rules: 2, limits: NO_LIMITS });
     const { ended, expiry } = leaderOf(clock, () => store.leases);
     store.leases.listener = expiry;

@@ -19,7 +19,8 @@ describe("locks", () => {
   test(
     "closing a client releases its locks, leaves its wait queues and ends its watches at once",
     story(async ({ runtime, clerk: make }) => {
-      const [one, other] = [make(), make()];
+      const one = make();
+      const other = make();
       const held = await one.lock("a");
       const otherHeld = await other.lock("b");
       const waiting = one.lock("b").catch((error: { code: string }) => error.code);
@@ -103,7 +104,8 @@ describe("leases", () => {
   test(
     "keys of a renewed lease survive a failover, and are deleted in one revision on release",
     story(async ({ runtime, cluster, clerk: make }) => {
-      const [clerk, other] = [make(), make()];
+      const clerk = make();
+      const other = make();
       const lease = await clerk.lease({ ttlMs: 5000 });
       await clerk.put("a", "1", { lease });
       await other.put("b", "1", { lease: { id: lease.id } });
@@ -148,7 +150,8 @@ describe("leases", () => {
   test(
     "a client that closes ends its leases at once",
     story(async ({ clerk: make }) => {
-      const [one, other] = [make(), make()];
+      const one = make();
+      const other = make();
       const lease = await one.lease({ ttlMs: 60_000 });
       await one.put("a", "1", { lease });
       const late = one.lease().catch((error: { code: string }) => error.code);

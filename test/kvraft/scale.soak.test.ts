@@ -11,7 +11,8 @@ test.each([1, 2, 3])(
   "writes, old reads and watches agree with the reference model, however garbage is collected (seed %i)",
   async (seed) => {
     const random = new SeededRandom(seed);
-    const [store, model] = [new KvStore(), new ModelStore()];
+    const store = new KvStore();
+    const model = new ModelStore();
     store.onWork = () => {};
     for (let round = 1; round <= 900; round++) {
       const waiting = watch(store, "a/");

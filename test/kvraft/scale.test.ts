@@ -55,7 +55,8 @@ test("no result exceeds the reply limit: a revision arrives whole, or the watch 
   const store = storeWith(300, (i) => `k/${String(i).padEnd(1000, "x")}`, new KvStore(Infinity, 100_000));
   expect(encode(store.query([QueryKind.list, "k/", "", "", 0, true, 0])).length).toBeLessThan(100_000);
   expect(encode(watch(store, "k/", 1)).length).toBeLessThan(100_000);
-  const [all, some] = [watch(store, "k/"), watch(store, "k/29")];
+  const all = watch(store, "k/");
+  const some = watch(store, "k/29");
   store.apply([OpKind.deleteRange, "k/", "", ""], BY);
   expect([await all, watch(store, "k/", 301)]).toEqual([[302], [302]]);
   expect(sorted(await some)[0]).toHaveLength(1 + 11);

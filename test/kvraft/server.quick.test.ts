@@ -58,15 +58,19 @@ describe("kv server: the RPCs", () => {
       const malformed: Readonly<Record<string, readonly unknown[]>> = {
         Request: [
           ...ops.map((slots) => [session, TOKEN, 1, slots]),
-          ...[null, {}, [], [session, TOKEN, 1], [session, TOKEN, 1, good, 1], [String(session), TOKEN, 1, good]],
-          ...[
-            [session, TOKEN, 1.5, good],
-            [session, TOKEN, 0, good],
-            [0, TOKEN, 1, good],
-            [-1, TOKEN, 1, good],
-            [session, TOKEN.slice(1), 1, good],
-            [session, 7, 1, good],
-          ],
+          null,
+          {},
+          [],
+          [session, TOKEN, 1],
+          [session, TOKEN, 1, good, 1],
+          [String(session), TOKEN, 1, good],
+
+          [session, TOKEN, 1.5, good],
+          [session, TOKEN, 0, good],
+          [0, TOKEN, 1, good],
+          [-1, TOKEN, 1, good],
+          [session, TOKEN.slice(1), 1, good],
+          [session, 7, 1, good],
         ],
         Ask: [null, {}, [], [[]], [[1]], ["x"], [[null]]],
         Register: [null, [], ["1"], [7], [TOKEN, 1]],
@@ -130,10 +134,8 @@ describe("kv server: the RPCs", () => {
       const ask = (...queries: unknown[]): Promise<Reply> => call(cluster, leader, "Ask", [queries]);
       await ask(entry(1));
       cluster.isolate(leader);
-      const [first, second] = [
-        ["x", "a", 1, 1, 1],
-        ["x", "b", 2, 1, 2],
-      ];
+      const first = ["x", "a", 1, 1, 1];
+      const second = ["x", "b", 2, 1, 2];
       const past = track(ask(entry(1), list(2), changes(2)));
       const ofNow = ["x", entry(0), entry(3), list(0), list(3), changes(0), [QueryKind.renewLease, 1]];
       const stuck = ofNow.map((query) => track(ask(entry(1), query)));

@@ -216,7 +216,9 @@ describe("kv store: sessions", () => {
   test("a new session evicts only an idle one, whose writes are then refused forever", () => {
     const replica = new Replica();
     const at = (timeMs: number): Results => replica.apply([EntryKind.settings, timeMs, 0, 0, 0]);
-    const [a, b, c] = [replica.register(3), replica.register(3), replica.register(3)];
+    const a = replica.register(3);
+    const b = replica.register(3);
+    const c = replica.register(3);
     expect(replica.apply([EntryKind.open, TOKEN, 3])).toBeNull();
     at(20_000);
     replica.request(a, 1, append("x", "a"));

@@ -44,7 +44,8 @@ describe.each([RAFT, PAXOS])("$name", ({ make }) => {
     clerkStory(3, engine, async (world) => {
       const { clerk, cluster, runtime } = world;
       const held = await otherClerk(world).lock("door");
-      const [order, cancel] = [[] as number[], new AbortController()];
+      const order = [] as number[];
+      const cancel = new AbortController();
       const waiters = Array.from({ length: 30 }, async (_, i) => {
         await using _lock = await clerk.lock("door", i % 3 === 0 ? { signal: cancel.signal } : {});
         order.push(i);
@@ -87,7 +88,9 @@ test.each([
   ["gets COMPACTED without a gap before it", 2 * MIB, 4],
 ])("on a slow link a busy watch %s, and a quiet one beside it is unharmed", (_, historyBytes, count) =>
   clerkStory(1, { size: 1, limits: { ...NO_LIMITS, historyBytes } }, async (world) => {
-    const [busy, quiet, writer] = [open(world.clerk, "blob"), open(world.clerk, "config/"), otherClerk(world)];
+    const busy = open(world.clerk, "blob");
+    const quiet = open(world.clerk, "config/");
+    const writer = otherClerk(world);
     await eventually(world.runtime, () => watchersIn(world) === 2);
     delayPolls(world, 300);
     await world.runtime.clock.sleep(450);

@@ -35,7 +35,8 @@ test.each([1, 5])("a waiter for one of %i permits costs the same in a queue of 2
   const costs: number[] = [];
   for (const count of [20, 1000]) {
     await clerkStory(1, { size: 1 }, async ({ clerk, runtime, tap }) => {
-      let [bytes, holders] = [0, 0];
+      let bytes = 0;
+      let holders = 0;
       tap.onReply = (reply, { args }) => ((bytes += encode([args, reply]).length), reply);
       const task = async () => {
         await using _lock = await clerk.semaphore("api", permits, { ttlMs: 600_000 });

@@ -76,7 +76,8 @@ describe("the order of one clerk's calls", () => {
 
   test.each([1, 7, 30])("keeps a later write behind a transaction for eight of its %i losses at most", (losses) =>
     story(async ({ clerk: make }) => {
-      const [clerk, rival] = [make(), make()];
+      const clerk = make();
+      const rival = make();
       let attempts = 0;
       const losing = clerk.transaction(async (tx) => {
         await tx.get("k");

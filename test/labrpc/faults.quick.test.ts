@@ -10,7 +10,8 @@ describe("labrpc: disconnections", () => {
   test("one way: a reaches b, b does not reach a", async () => {
     await simulate({ seed: 1 }, async (runtime) => {
       const network = new Network(runtime);
-      const [ab, ba] = [network.makeEnd("a to b"), network.makeEnd("b to a")];
+      const ab = network.makeEnd("a to b");
+      const ba = network.makeEnd("b to a");
       for (const name of ["a", "b"]) network.addServer(name, makeServer({ name: () => ({ name }) }));
       network.connect("a to b", "b");
       network.connect("b to a", "a");

@@ -41,11 +41,24 @@ class Acceptor {
 const value = (term: number, text: string): Entry => makeEntry(term, EntryType.command, new TextEncoder().encode(text));
 
 const prepare = (ballot: number, from = 1): Request => ({
-  ...{ type: "prepare", ballot, sender: proposerOf(ballot), seq: 1, from, probe: false, handover: 0 },
+  type: "prepare",
+  ballot,
+  sender: proposerOf(ballot),
+  seq: 1,
+  from,
+  probe: false,
+  handover: 0,
 });
 
 const accept = (ballot: number, first: number, entries: readonly Entry[], commitIndex = 0): Request => ({
-  ...{ type: "accept", ballot, sender: proposerOf(ballot), seq: 2, first, entries, commitIndex, readContext: 7 },
+  type: "accept",
+  ballot,
+  sender: proposerOf(ballot),
+  seq: 2,
+  first,
+  entries,
+  commitIndex,
+  readContext: 7,
 });
 
 test("a promise waits for the disk, and so does a vote", () => {

@@ -69,7 +69,9 @@ function isAccept(effect: Effect): effect is Effect & { message: Accept } {
 }
 
 const vote = (instance: number, ballot: number, text: string): InstanceVote => ({
-  ...{ instance, ballot, entry: value(ballot, text) },
+  instance,
+  ballot,
+  entry: value(ballot, text),
 });
 
 test("its own promise counts once it is durable", () => {
@@ -96,7 +98,10 @@ test("a hole between votes is filled with a no-op, and nothing moves to another 
   proposer.persisted();
   proposer.promise(1, [vote(2, 1, "b"), vote(4, 2, "d")]);
   expect(proposer.asked().map(({ instance, text }) => `${instance}: ${text}`)).toEqual([
-    ...["1: no-op", "2: b", "3: no-op", "4: d"],
+    "1: no-op",
+    "2: b",
+    "3: no-op",
+    "4: d",
   ]);
 });
 

@@ -18,7 +18,8 @@ test("ballots: a total order by n, then proposer; no two proposers share one; th
   const ballot = fc.record({ n: fc.nat(1e6), id: fc.nat(MAX_SERVER_ID) });
   holds(
     fc.property(ballot, ballot, (one, other) => {
-      const [a, b] = [ballotOf(one.n, one.id), ballotOf(other.n, other.id)];
+      const a = ballotOf(one.n, one.id);
+      const b = ballotOf(other.n, other.id);
       expect(Math.sign(a - b)).toBe(Math.sign(one.n - other.n) || Math.sign(one.id - other.id));
       expect(proposerOf(a)).toBe(one.id);
       const next = nextBallot(a, other.id);
@@ -64,7 +65,8 @@ test("from every crash state, an acceptor recovers a promise, votes and commit i
     fc.record({ type: fc.constantFrom("learn", "compact", "higher"), first: fc.constant(0), count: fc.constant(0) }),
   );
   const startFrom = (disk: Persister): PaxosCore => {
-    const [config, random] = [resolveReplicaConfig(), new SeededRandom(1)];
+    const config = resolveReplicaConfig();
+    const random = new SeededRandom(1);
     return new PaxosCore({ me: 0, members: [0, 1, 2], config, random, stored: disk.load(), now: 0 });
   };
   holds(
@@ -94,7 +96,8 @@ test("from every crash state, an acceptor recovers a promise, votes and commit i
             expect(startFrom(torn).state.term).toBe(core.state.term);
           }
           disk.write(effect, () => {});
-          const [found, known] = [mindOf(startFrom(disk).state), mindOf(core.state)];
+          const found = mindOf(startFrom(disk).state);
+          const known = mindOf(core.state);
           expect(found).toEqual({ ...known, commitIndex: found.commitIndex });
           expect(found.commitIndex).toBeLessThanOrEqual(known.commitIndex);
           core.step(0, { type: "persisted", write: effect.write });

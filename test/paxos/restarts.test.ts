@@ -8,7 +8,8 @@ test("a restarted acceptor has its promise and its votes", () => {
   const cluster = PaxosCluster.led();
   cluster.propose(0, "a");
   cluster.deliver({ to: 1 });
-  const [ballot, vote] = [cluster.ballot(1), cluster.vote(1, 1)];
+  const ballot = cluster.ballot(1);
+  const vote = cluster.vote(1, 1);
   cluster.restart(1);
   expect([cluster.ballot(1), cluster.vote(1, 1)]).toEqual([ballot, vote]);
   // A lower ballot is refused as before.

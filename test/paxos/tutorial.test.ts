@@ -126,7 +126,8 @@ describe("two proposers with the same id", () => {
   // The model lets both prepare (1,7) and finish phase 2, the one with 1 and the other with 2.
   test("a ballot is promised once: the second is refused at phase 1, and finishes the value of the first", () =>
     onStage(async ({ proposer }) => {
-      const [a, b] = [proposer(1, 7), proposer(1, 7)];
+      const a = proposer(1, 7);
+      const b = proposer(1, 7);
       expect(await a.phase1()).toMatchObject({ ok: true });
       expect(await b.phase1()).toEqual({ ok: false, highest: { n: 1, proposerId: 7 }, found: null });
       await expect(b.phase2(2)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
@@ -137,7 +138,8 @@ describe("two proposers with the same id", () => {
   test("in any order of delivery, at most one gets a quorum of promises", async () => {
     for (let first = 0; first < 8; first++) {
       await onStage(async ({ proposer, only }) => {
-        const [a, b] = [proposer(1, 7), proposer(1, 7)];
+        const a = proposer(1, 7);
+        const b = proposer(1, 7);
         const won: boolean[] = [];
         const early = [0, 1, 2].filter((i) => first & (1 << i));
         if (early.length > 0) won.push((await a.phase1(only(...early))).ok);

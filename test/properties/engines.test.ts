@@ -35,7 +35,8 @@ describe.each(SUBJECTS)("$name", (subject) => {
     const refused = (read: () => unknown): void => expect(outcome(read)).toBeInstanceOf(BadMessageError);
     holds(
       fc.property(request, anyReply, nonsense, fc.nat(), fc.anything(), (message, reply, junk, at, anything) => {
-        const [asked, answered] = [wire.encode(message), wire.encode(reply)];
+        const asked = wire.encode(message);
+        const answered = wire.encode(reply);
         refused(() => wire.decodeRequest(message.type, asked.with(at % asked.length, junk)));
         // Only an optional field may be null.
         const isFine = junk === null && "snapshot" in reply && at % answered.length === answered.length - 1;

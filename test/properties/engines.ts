@@ -66,9 +66,9 @@ const RAFT: Subject = {
         return { type: "appendEntriesReply", term, seq, ...reply };
       }
       case "installSnapshot":
-        return { type: "installSnapshotReply", term, seq, ...{ lastIncludedIndex: 0, offset: 0, done: false } };
+        return { type: "installSnapshotReply", term, seq, lastIncludedIndex: 0, offset: 0, done: false };
       case "timeoutNow":
-        return { type: "timeoutNowReply", ...{ term } };
+        return { type: "timeoutNowReply", term };
     }
   },
 };
@@ -107,9 +107,9 @@ const PAXOS: Subject = {
         return { type: "acceptReply", ballot, seq, ...reply };
       }
       case "learn":
-        return { type: "learnReply", ...{ seq, commitIndex: 0, chosen: [], snapshot: null } };
+        return { type: "learnReply", seq, commitIndex: 0, chosen: [], snapshot: null };
       case "takeOver":
-        return { type: "takeOverReply", ...{ ballot: m.ballot } };
+        return { type: "takeOverReply", ballot: m.ballot };
     }
   },
 };

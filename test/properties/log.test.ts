@@ -145,7 +145,8 @@ test("two logs with a common prefix diverge at or before the index that the conf
           0,
           terms.map((term, i) => entryOf(i + 1, term)),
         );
-      const [a, b] = [logOf(leader), logOf(follower)];
+      const a = logOf(leader);
+      const b = logOf(follower);
       let prev = a.lastIndex;
       let refusals = 0;
       while (b.termAt(prev) !== a.termAt(prev)) {

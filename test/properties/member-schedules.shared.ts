@@ -36,7 +36,8 @@ function randomList({ generation, members }: MemberList, size: number, random: S
 
 /** Makes each proposal of a schedule also try a change, and tolerates the calls that a leader may refuse. */
 function addChanges(cluster: Cluster, random: SeededRandom): { stop(): void } {
-  const [act, propose] = [cluster.act.bind(cluster), cluster.propose.bind(cluster)];
+  const act = cluster.act.bind(cluster);
+  const propose = cluster.propose.bind(cluster);
   cluster.act = (n, what, input) =>
     act(
       n,

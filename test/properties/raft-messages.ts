@@ -37,7 +37,8 @@ export function anyRequest(senders: readonly number[]): fc.Arbitrary<Request> {
     transfer: fc.boolean(),
   });
   const appendEntries = fc.tuple(figure, figure).chain(([a, b]) => {
-    const [prevLogTerm, term] = [Math.min(a, b), Math.max(a, b)];
+    const prevLogTerm = Math.min(a, b);
+    const term = Math.max(a, b);
     return fc.record({
       type: fc.constant("appendEntries"),
       term: fc.constant(term),

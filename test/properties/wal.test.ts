@@ -233,7 +233,8 @@ test("a snapshot file returns its bytes, and is rejected if truncated, extended 
       const bytes = disk.content(path);
       const found = await openSnapshot(directory, index);
       expect({ ...found.snapshot, data: concatBytes(found.snapshot.data.parts) }).toEqual({
-        ...{ index, about },
+        index,
+        about,
         data: concatBytes(parts),
       });
       const refuse = async (bad: Buffer, what: string): Promise<void> => {

@@ -97,7 +97,8 @@ describe.each([
   });
 
   test("when the time is over, the leader sends as few messages as if there had been no notices", () => {
-    const [cluster, plain] = [make(), make()];
+    const cluster = make();
+    const plain = make();
     announce(cluster);
     const [requests, plainRequests] = [cluster, plain].map((each) => {
       each.run(999);

@@ -17,7 +17,8 @@ class Server {
   core = this.#start();
 
   #start(): RaftCore {
-    const [config, random] = [defaultReplicaConfig, new SeededRandom(1)];
+    const config = defaultReplicaConfig;
+    const random = new SeededRandom(1);
     return new RaftCore({ me: 0, members: [0, 1, 2], config, random, stored: this.disk.load(), now: 0 });
   }
 

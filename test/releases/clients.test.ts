@@ -10,7 +10,8 @@ import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineName): Promise<void> {
   const cluster = await MixedCluster.create({ engine, secret: SECRET });
   await cluster.startWith(nodeBuild);
-  const [client, native] = [cluster.clientOf(clientBuild), cluster.clientOf(nodeBuild)];
+  const client = cluster.clientOf(clientBuild);
+  const native = cluster.clientOf(nodeBuild);
   await client.ready(LIMIT);
   if (nodeBuild === current) await awaitClusterVersion(native);
 

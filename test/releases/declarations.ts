@@ -101,7 +101,8 @@ class Comparison {
     if (nullable.depth > MAX_DEPTH || isUnconstrained(nullable.was) || isUnconstrained(nullable.is)) return;
     this.#compareKinds(nullable);
     const checker = this.#checker;
-    const [was, is] = [checker.getNonNullableType(nullable.was), checker.getNonNullableType(nullable.is)];
+    const was = checker.getNonNullableType(nullable.was);
+    const is = checker.getNonNullableType(nullable.is);
     // The package creates the instances of its own classes, even those that a caller passes back in.
     const direction = was.isClass() ? "output" : nullable.direction;
     const pair = { ...nullable, was, is, direction };
@@ -118,19 +119,22 @@ class Comparison {
 
     if (direction !== "output") this.#compareLiterals(pair);
     if (this.#isBuiltInGeneric(was) && was.symbol === is.symbol) {
-      const [olds, news] = [checker.getTypeArguments(was), checker.getTypeArguments(is as ts.TypeReference)];
+      const olds = checker.getTypeArguments(was);
+      const news = checker.getTypeArguments(is as ts.TypeReference);
       for (const [i, inner] of olds.entries())
         if (news[i] !== undefined) this.#enqueue(pair, inner, news[i], isPromise(was) ? path : `${path}[]`);
       return;
     }
-    const [oldValues, newValues] = [was.getStringIndexType(), is.getStringIndexType()];
+    const oldValues = was.getStringIndexType();
+    const newValues = is.getStringIndexType();
     if (oldValues !== undefined && newValues !== undefined) this.#enqueue(pair, oldValues, newValues, `${path}[name]`);
     this.#compareMembers(pair);
     for (const kind of [SignatureKind.Call, SignatureKind.Construct]) this.#compareSignatures(pair, kind);
   }
 
   #compareKinds({ was, is, path, direction }: Pair): void {
-    const [olds, news] = [variantsOf(was).map(kindOf), variantsOf(is).map(kindOf)];
+    const olds = variantsOf(was).map(kindOf);
+    const news = variantsOf(is).map(kindOf);
     if (direction === "input")
       for (const kind of olds) if (!news.includes(kind)) this.#report(`${path} no longer accepts ${kind}`);
     if (direction === "output" && !(was.flags & TypeFlags.Void))
@@ -146,7 +150,8 @@ class Comparison {
 
   #compareMembers(pair: Pair): void {
     const { was, is, path, direction } = pair;
-    const [olds, news] = [this.#membersOf(was, this.#release), this.#membersOf(is)];
+    const olds = this.#membersOf(was, this.#release);
+    const news = this.#membersOf(is);
     for (const [name, members] of olds) {
       const successors = news.get(name);
       if (successors === undefined) this.#report(`${path}.${name} is gone`);
@@ -183,7 +188,8 @@ class Comparison {
         else this.#enqueue(pair, this.#typeOf(parameter), this.#typeOf(successor), parameterPath, OPPOSITE[direction]);
       }
       if (kind === SignatureKind.Construct) continue;
-      const [oldResult, newResult] = [was.getReturnType(), is.getReturnType()];
+      const oldResult = was.getReturnType();
+      const newResult = is.getReturnType();
       if (direction !== "input" && isPromise(oldResult) !== isPromise(newResult))
         this.#report(`${path}() ${isPromise(newResult) ? "now returns" : "no longer returns"} a promise`);
       else this.#enqueue(pair, oldResult, newResult, `${path}()`);

@@ -64,7 +64,8 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
     LIMIT,
   );
   await clerk.put(key("ttl"), "stays", HOUR);
-  const [live, released] = [await clerk.lease(leaseIn(prefix)), await clerk.lease(leaseIn(prefix))];
+  const live = await clerk.lease(leaseIn(prefix));
+  const released = await clerk.lease(leaseIn(prefix));
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
   await clerk.put(key("released"), "goes", { ...LIMIT, lease: released });
   await released.release();

@@ -12,9 +12,11 @@ import { Workload } from "./workload.js";
 const beforeShards = Build.of(FORMAT_2);
 
 test("a sharded store tells a client of 0.1.0 why it fails, and refuses a cluster of 0.1.0 as a group", async () => {
-  const [home, old] = [await TestNodes.start(1), await MixedCluster.create({})];
+  const home = await TestNodes.start(1);
+  const old = await MixedCluster.create({});
   await old.startWith(beforeShards);
-  const [client, oldClient] = [connect({ nodes: home.addresses }), beforeShards.connect({ nodes: home.addresses })];
+  const client = connect({ nodes: home.addresses });
+  const oldClient = beforeShards.connect({ nodes: home.addresses });
   const atOld = connect({ nodes: old.nodes });
   onTestFinished(async () => void (await Promise.all([client, oldClient, atOld].map((each) => each.close()))));
   await client.shards.init(LIMIT);

@@ -20,8 +20,12 @@ const firstColumn = (title: string): string[] => tableOf(reference, title).map((
 
 /** The Record type makes the compiler report a missing hook. */
 const HOOKS: Readonly<Record<HookName, true>> = {
-  ...{ voteGranted: true, leaderElected: true, beforeReply: true },
-  ...{ appendReached: true, snapshot: true, write: true },
+  voteGranted: true,
+  leaderElected: true,
+  beforeReply: true,
+  appendReached: true,
+  snapshot: true,
+  write: true,
 };
 const FATES: Readonly<Record<MessageOutcome, true>> = { dead: true, cut: true, deaf: true, mute: true };
 

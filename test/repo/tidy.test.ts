@@ -30,7 +30,7 @@ describe("tidy", () => {
     expect(purityProblems(tree)).toEqual([]));
   test("no test is skipped, focused or expected to fail", () => expect(skippedTestProblems(tree)).toEqual([]));
   test("no bare tuple position in the product", () => expect(positionProblems(tree)).toEqual([]));
-  test("no packed declaration or spread in the product", () => expect(packingProblems(tree)).toEqual([]));
+  test("no packed declaration or spread", () => expect(packingProblems(tree)).toEqual([]));
   test("no file over 450 lines", () => expect(lengthProblems(tree)).toEqual([]));
 });
 

@@ -55,7 +55,12 @@ describe("a stalled frame is dropped with its connection", () => {
       const [{ sockets }, caller] = machines as [Process, Process];
       const at = { host: "s0", port: 7000 };
       await listen({
-        ...{ ...at, runtime: machines[0]!, sockets, clusterId: CLUSTER, nodeId: "n1", allowUnauthenticated: true },
+        ...at,
+        runtime: machines[0]!,
+        sockets,
+        clusterId: CLUSTER,
+        nodeId: "n1",
+        allowUnauthenticated: true,
         server: serverOf({ Echo: (args: unknown) => ({ args }) }),
       });
       const socket = caller.sockets.connect(at);

@@ -34,7 +34,8 @@ async function scene(protocol: EtcdClientOptions["protocol"] = "grpc", options: 
   const owner = closed(connect({ nodes: cluster.nodes.addresses, secret: SECRET.peer }));
   const secret = (await owner.users.set("web", { read: ["a/", "news/"], write: ["a/", "drop/"] })) as string;
   const client = (id = 1, token?: string) => closed(new EtcdClient({ port: cluster.port(id), protocol, token }));
-  const [root, web] = [client(), client()];
+  const root = client();
+  const web = client();
   await Promise.all([root.login("root", SECRET.peer), web.login("web", secret)]);
   const keys = async () => (await owner.clerk.list("", LIMIT)).entries.map(({ key }) => key);
   return { cluster, owner, secret, client, root, web, keys, lines };
@@ -153,8 +154,10 @@ describe("an open etcd stream delivers nothing after its permission has ended", 
     const { leader } = await root.call("campaign", { name: "news/boss", value: "1" });
     const { id } = await web.call("leaseGrant", { ttl: 60 });
     await web.call("put", { key: "a/1", lease: id });
-    const [news, own] = [web.stream("watch"), web.stream("watch")];
-    const [observe, keepAlive] = [web.stream("observe"), web.stream("leaseKeepAlive")];
+    const news = web.stream("watch");
+    const own = web.stream("watch");
+    const observe = web.stream("observe");
+    const keepAlive = web.stream("leaseKeepAlive");
     news.send({ createRequest: { key: "news/", rangeEnd: "news0" } });
     own.send({ createRequest: { key: "a/2" } });
     observe.send({ name: "news/boss" });

@@ -151,8 +151,10 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
       onTestFinished(async () => void (await Promise.all(ends.map((end) => end.close()))));
       return new Client({ name: "KVServer", servers: ends.map((end) => groupEnd(end, "kv")), runtime });
     };
-    const [theirs, mine] = [4711, 4712];
-    const [all, web] = [raw(SECRET), raw(secret)];
+    const theirs = 4711;
+    const mine = 4712;
+    const all = raw(SECRET);
+    const web = raw(secret);
     await all.submit([OpKind.putFor, "b", "1", theirs, 60_000], LIMIT);
     for (const attempt of [
       () => web.submit([OpKind.revoke, theirs], LIMIT),

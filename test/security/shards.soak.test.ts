@@ -13,7 +13,9 @@ test(
   shardedStory(async (nodes) => {
     const owner = await nodes.startStore();
     await owner.shards.join("home", nodes.addresses([1]));
-    const [home, east, west] = [owner, nodes.connect([2]), nodes.connect([3])];
+    const home = owner;
+    const east = nodes.connect([2]);
+    const west = nodes.connect([3]);
     const keys = await Promise.all(["home", "east", "west"].map(async (name) => `${await folderAt(owner, name)}/k`));
     const old = (await owner.users.set("ada", { role: "operator", write: [""] }))!;
     const secret = (await nodes.connect([1], { secret: old }).users.set("ada", { newSecret: true }))!;
@@ -61,7 +63,8 @@ test("certificates of one authority work in all clusters of a store", async () =
   };
   const start = async (options: Partial<NodeOptions>) => (await TestNodes.start(1, options)).node(1);
   const addressOf = ({ address }: KvNode) => `${address.host}:${address.port}`;
-  const [home, east] = [await start({ tls: tlsOf("1") }), await start({ tls: tlsOf("1"), clusterId: "east" })];
+  const home = await start({ tls: tlsOf("1") });
+  const east = await start({ tls: tlsOf("1"), clusterId: "east" });
   const foreign = await start({ tls: tlsOf("1", new Authority("another")) });
   const as = (name: string): KvClient => {
     const client = connect(addressOf(home), { tls: tlsOf(name) });

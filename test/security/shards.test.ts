@@ -26,7 +26,8 @@ test(
     const link = { runtime, sockets: socketsOf(cluster.client(99)), clusterId: "kvraft", secret };
     const routes = new StoreRoutes({ link, servers: () => [] });
     const groups = new Groups({ runtime, endsOf: (group) => routes.open(group).ends() });
-    const [west, member] = [placements[0]!.owner!, [store.id, "west"]] as const;
+    const west = placements[0]!.owner!;
+    const member = [store.id, "west"] as const;
     for (const command of [
       [ShardKind.enroll, member, 4, ""],
       [ShardKind.freeze, member, 0, 2],
@@ -53,7 +54,8 @@ test(
       const own = [`${folder}/${name}/`];
       return nodes.connect([1], { secret: (await owner.users.set(name, { read: own, write: own }))! }).clerk;
     };
-    const [ann, bob] = [await clerkOf("ann"), await clerkOf("bob")];
+    const ann = await clerkOf("ann");
+    const bob = await clerkOf("bob");
     const lease = await ann.lease({ folder, ttlMs: 60_000 });
     const key = `${folder}/ann/k`;
     await ann.put(key, "v", { lease });

@@ -198,7 +198,8 @@ test("a refusal survives a restart while the witness is down, and the refused no
 });
 
 test("the admission filter passes only messages between nodes that know each other's incarnation", async () => {
-  const [one, two] = [await identityOf(1), await identityOf(2)];
+  const one = await identityOf(1);
+  const two = await identityOf(2);
   const service = new AdmissionFilter(two).service(makeService("Raft", { Ask: (args: unknown) => ({ heard: args }) }));
   const handler = service.handlers.get("Ask")!;
   let caller = { role: "node", name: "1" } as const as Caller;
@@ -227,7 +228,8 @@ test("the admission filter passes only messages between nodes that know each oth
 });
 
 test("once the members have changed, a message reaches only the incarnation that the sender's list names", async () => {
-  const [one, two] = [await identityOf(1), await identityOf(2)];
+  const one = await identityOf(1);
+  const two = await identityOf(2);
   await two.meet(1, one.incarnation, false);
   await one.meet(2, two.incarnation, false);
   await Promise.all([one.admit(), two.admit({ joinedAt: 1 })]);

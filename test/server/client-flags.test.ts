@@ -20,13 +20,17 @@ test("the status page's command is accepted by a node with a name, a secret and 
   };
   const { ca, cert, key } = new Authority("test").issue("1");
   await using node = await startNode({
-    ...{ nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, enableDataPersistence: false, httpPort: 0 },
+    nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
+    myid: 1,
+    enableDataPersistence: false,
+    httpPort: 0,
     clusterId: "shop",
     secretFile: file("the secret", SECRET),
     tls: { caFile: file("ca", ca), certFile: file("cert", cert), keyFile: file("key", key) },
   });
   const get = async (path: string) => (await fetch(`http://127.0.0.1:${node.httpAddress!.port}/${path}`)).text();
-  const [samples, flags] = [await get("cluster"), await get("flags")];
+  const samples = await get("cluster");
+  const flags = await get("flags");
   expect(samples + flags).not.toMatch(/long enough|PRIVATE KEY/);
   const command = `${transferCommand(JSON.parse(samples) as Sample[], "kv")} ${(JSON.parse(flags) as ClientFlags).flags}`;
   const words = Array.from(command.matchAll(/(["'])(.*?)\1|\S+/g), ([word, , quoted]) => quoted ?? word);

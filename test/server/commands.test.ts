@@ -93,7 +93,8 @@ describe("commands against a cluster", () => {
     const bytes = Buffer.from("\uFEFFa\r\n\0 é \u{1F600} \uFFFD\n\n");
     const file = join(scratch(), "value");
     writeFileSync(file, bytes);
-    const [value, pipe] = [bytes.toString(), { isTerminal: false }];
+    const value = bytes.toString();
+    const pipe = { isTerminal: false };
     expect(await kvraft(["put", "k", "-"], environment, { input: bytes })).toMatchObject({ code: 0 });
     expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value, err: "" });
     expect(await kvraft(["append", "k", "--file", file], environment)).toMatchObject({ code: 0 });

@@ -29,8 +29,13 @@ describe("settings", () => {
 
   test.each(["KVRAFT", "KVRAFT_CLIENT", "KVRAFT_HTTP", "KVRAFT_BIND"])("the Service %s sets nothing", (service) => {
     const links = {
-      ...{ SERVICE_HOST: "127.0.0.1", SERVICE_PORT: "80", SERVICE_PORT_MY_HTTP: "80", PORT: "tcp://127.0.0.1:80" },
-      ...{ PORT_80_TCP: "tcp://127.0.0.1:80", PORT_80_TCP_PROTO: "tcp", PORT_80_TCP_PORT: "80" },
+      SERVICE_HOST: "127.0.0.1",
+      SERVICE_PORT: "80",
+      SERVICE_PORT_MY_HTTP: "80",
+      PORT: "tcp://127.0.0.1:80",
+      PORT_80_TCP: "tcp://127.0.0.1:80",
+      PORT_80_TCP_PROTO: "tcp",
+      PORT_80_TCP_PORT: "80",
       PORT_80_TCP_ADDR: "127.0.0.1",
     };
     const environment = Object.fromEntries(Object.entries(links).map(([name, value]) => [`${service}_${name}`, value]));
@@ -76,7 +81,8 @@ test.each([
   ["127.0.0.2", ["EADDRNOTAVAIL"], { outcome: "LISTEN_FAILED", attempts: 1, warnings: 0 }],
 ])("a node waits only for a name, and not forever: %s, %j", (host, codes, expected) =>
   simulate({ seed: 1 }, async ({ clock }) => {
-    let [attempts, warnings] = [0, 0];
+    let attempts = 0;
+    let warnings = 0;
     const logger = { ...silentLogger, warn: (): void => void warnings++ };
     const outcome = await awaitName({ host, timeoutMs: 1800, clock, logger }, async () => {
       const code = codes[attempts++];

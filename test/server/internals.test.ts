@@ -10,8 +10,19 @@ test("every file that docs/internals.md names exists", () => {
   expect(names.length).toBeGreaterThan(60);
   // A sentence may omit a file's folder if it has just named that folder.
   const rooms = [
-    ...["runtime", "labrpc", "transport", "storage", "consensus", "raft", "paxos", "service", "kvraft"],
-    ...["sim", "server", "tools", "test"],
+    "runtime",
+    "labrpc",
+    "transport",
+    "storage",
+    "consensus",
+    "raft",
+    "paxos",
+    "service",
+    "kvraft",
+    "sim",
+    "server",
+    "tools",
+    "test",
   ];
   const files = rooms.flatMap((room) => readdirSync(`${ROOT}${room}`, { recursive: true, encoding: "utf8" }));
   const known = new Set(files.map((file) => basename(file)));

@@ -51,7 +51,9 @@ test("a target is set only on top of the one that it was planned from", () => {
 });
 
 test("snapshots keep the format of earlier releases until the members change", () => {
-  const [state, users, copy] = [new SystemState(), new UserStore(), new SystemState()];
+  const state = new SystemState();
+  const users = new UserStore();
+  const copy = new SystemState();
   for (const each of [state, users]) each.apply(removeUser("default"));
   expect(state.snapshot()).toEqual(users.snapshot());
   state.apply(setTarget(targetOf(3)));

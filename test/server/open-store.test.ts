@@ -153,7 +153,10 @@ test("sizes take units", () =>
     await expect(kv.put("k", "v".repeat(1025))).rejects.toBeInstanceOf(server.ValueTooLargeError);
 
     const node = makeNode({
-      ...{ nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, enableDataPersistence: false, runtime },
+      nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
+      myid: 1,
+      enableDataPersistence: false,
+      runtime,
       stateMachines: { own: new kvraft.KvStore() },
       groupSettings: { own: { maxRaftState: "1KiB" as never } },
     });

@@ -28,7 +28,8 @@ describe("a node of a sharded store", () => {
     // One of these writes gets the revision that is also the number of the store's refusal.
     for (let i = 0; i < 10; i++) await etcd.call("put", { key: "a", value: "1" });
     await etcd.call("deleteRange", { key: "a" });
-    const [watch, keepAlive] = [etcd.stream("watch"), etcd.stream("leaseKeepAlive")];
+    const watch = etcd.stream("watch");
+    const keepAlive = etcd.stream("leaseKeepAlive");
     watch.send({ createRequest: { key: "a" } });
     keepAlive.send({ id: 1 });
     await Promise.all([watch.next(), keepAlive.next()]);

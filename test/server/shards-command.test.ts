@@ -50,7 +50,9 @@ describe("kvraft shards", () => {
       isHot: false,
     };
     const status: ShardsStatus = {
-      ...{ number: 3, current: 2, isPaused: false },
+      number: 3,
+      current: 2,
+      isPaused: false,
       groups: [
         { ...figures, name: "east", servers, shards: [0, 1], isLeaving: true, error: null },
         { ...unknown, name: "west", servers, shards: [], isLeaving: false, error: "no reply" },

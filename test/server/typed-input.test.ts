@@ -56,7 +56,11 @@ describe("units", () => {
       flags: { maxValueBytes: "1MB" },
     };
     expect(combine(nodeSettings, sources)).toEqual({
-      ...{ closeTimeout: 2000, maxHistoryBytes: 1024, electionTimeout: 1000, maxRaftState: -1, maxValueBytes: 1e6 },
+      closeTimeout: 2000,
+      maxHistoryBytes: 1024,
+      electionTimeout: 1000,
+      maxRaftState: -1,
+      maxValueBytes: 1e6,
     });
   });
 
@@ -80,7 +84,10 @@ describe("spelling", () => {
   test("letter case of choices, and blanks in lists", () => {
     const environment = { KVRAFT_LOG_LEVEL: "INFO", KVRAFT_GROUPS: "a, b ,", KVRAFT_NODES: "1 = a:1, 2=b:2\n" };
     expect(combine(nodeSettings, { file: { engine: "Paxos" }, environment })).toMatchObject({
-      ...{ logLevel: "info", engine: "paxos", groups: ["a", "b"], nodes: [{ host: "a" }, { id: 2, host: "b" }] },
+      logLevel: "info",
+      engine: "paxos",
+      groups: ["a", "b"],
+      nodes: [{ host: "a" }, { id: 2, host: "b" }],
     });
     expect(resolveNode({ myid: 2, nodes: "a:1, b:2" }).address).toEqual({ id: 2, host: "b", port: 2 });
     expect(() => resolveNode({ myid: 1, nodes: "http://a:8001" })).toThrow(/a URL names its HTTP port/);

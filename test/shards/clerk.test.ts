@@ -23,7 +23,8 @@ describe("the clerk of a sharded store", () => {
     "keeps pipelined appends exact and in order through joins and leaves on a lossy network",
     shardStory(async (scene) => {
       for (const group of Object.values(scene.groups)) group.network.reliable(false);
-      const [clerk, controller] = [scene.clerk(), scene.controller()];
+      const clerk = scene.clerk();
+      const controller = scene.controller();
       const keys = ["k0", "k1", "k2", "k3"];
       const calls = [];
       let isMoving = true;
@@ -47,7 +48,8 @@ describe("the clerk of a sharded store", () => {
   test(
     "runs transactions, lists and locks within a folder, and its tokens and revisions keep rising through a move",
     shardStory(async (scene) => {
-      const [clerk, other] = [scene.clerk(), scene.clerk()];
+      const clerk = scene.clerk();
+      const other = scene.clerk();
       await clerk.put("acme/a", "1");
       const lock = await clerk.lock("acme/billing");
       const waiting = other.lock("acme/billing");
@@ -173,7 +175,9 @@ describe("the clerk of a sharded store", () => {
       const { clock } = scene.runtime;
       let isCut = false;
       const tap = (group, _method, _args, send) => send().then((reply) => (isCut && group === "a" ? null : reply));
-      const [patient, hasty, idle] = [scene.clerk(tap), scene.clerk(tap, { inDoubtMs: 1000 }), scene.clerk(tap)];
+      const patient = scene.clerk(tap);
+      const hasty = scene.clerk(tap, { inDoubtMs: 1000 });
+      const idle = scene.clerk(tap);
       for (const clerk of [patient, hasty]) await clerk.put("acme/x", "");
       await idle.get("acme/x");
       isCut = true;
@@ -239,7 +243,8 @@ describe("the clerk of a sharded store", () => {
   test(
     "opens a new session at another group that has taken the name of one that has left",
     shardStory(async (scene) => {
-      const [clerk, controller] = [scene.clerk(), scene.controller()];
+      const clerk = scene.clerk();
+      const controller = scene.controller();
       await scene.move("acme", "b");
       await clerk.append("acme/x", "1");
       await controller.changeTo(leaveGroups(await controller.query(), ["b"]));

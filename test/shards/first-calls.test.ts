@@ -10,7 +10,8 @@ describe("the first call of a clerk", () => {
   test(
     "may be a scan of all shards",
     shardStory(async (scene) => {
-      const [writer, keys] = [scene.clerk(), ["a/1", "b/1", "c/1", "d/1"]];
+      const writer = scene.clerk();
+      const keys = ["a/1", "b/1", "c/1", "d/1"];
       for (const key of keys) await writer.put(key, "v");
       const found = [];
       for await (const { key } of scene.clerk().scan("")) found.push(key);
@@ -22,7 +23,8 @@ describe("the first call of a clerk", () => {
     "is redirected by a leader that takes it before it has applied the creation of the map",
     shardStory(async (scene) => {
       const { runtime } = scene;
-      const [holder, owner] = [scene.groups["b"]!, scene.groups["c"]!];
+      const holder = scene.groups["b"]!;
+      const owner = scene.groups["c"]!;
       const endsOf = ({ name }: { name: string }) => (name === "b" ? holder : owner).clientEnds();
       const options = { runtime, endsOf, map: makeMapClerk(holder.clientEnds(), { runtime }) };
       // Each write is held back until the leader has proposed the map, but has not applied it.

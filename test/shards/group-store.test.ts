@@ -68,7 +68,8 @@ describe("the state machine of a group with shards", () => {
 
   test("takes the parts of one export only, and another only with a higher attempt", () => {
     const { group, install } = groupWith();
-    const [x, y] = [streamWith("x".repeat(50)), streamWith("y".repeat(50))];
+    const x = streamWith("x".repeat(50));
+    const y = streamWith("y".repeat(50));
     const at = x.length - 30;
     const head = (bytes, source, attempt) => install(2, 2, bytes.subarray(0, at), { source, attempt, isLast: false });
     const tail = (bytes, source, attempt) => install(2, 2, bytes.subarray(at), { source, attempt, offset: at });

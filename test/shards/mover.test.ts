@@ -51,7 +51,8 @@ describe("the mover", () => {
       async (scene) => {
         const { clock } = scene.runtime;
         const { clerk } = await fill(scene, 6);
-        let [expected, isComplete] = ["", false];
+        let expected = "";
+        let isComplete = false;
         const late = [];
         for (let requests = 0; ; requests++) {
           if (isComplete) break;
@@ -191,7 +192,8 @@ describe("the mover", () => {
     "does not send a shard to a group that has left while the mover was slow",
     shardStory(async (scene) => {
       await scene.propose("acme", "b");
-      const [held, released] = [latch(), latch()];
+      const held = latch();
+      const released = latch();
       const slow = scene.controller(async (group, method, args, send) => {
         if (group === "map" && method.endsWith("Request")) held.resolve();
         if (group === "map" && method.endsWith("Request")) await released.promise;

@@ -12,7 +12,9 @@ const apply = (group: GroupStore, ...op: unknown[]) => group.apply(op as never, 
 
 /** Returns a store with one shard, after `steps` steps of its move from east to west. The group north has yet to be admitted. */
 function stoppedAfter(steps: number) {
-  const [map, east, west] = [new GroupStore(), new GroupStore(), new GroupStore()];
+  const map = new GroupStore();
+  const east = new GroupStore();
+  const west = new GroupStore();
   const put = (key: string, value: unknown) =>
     apply(map, ShardKind.routed, MAP_SHARD, 1, [OpKind.put, key, JSON.stringify(value)]);
   const install = (group: GroupStore, name: string, epoch: number, chunks: Iterable<Uint8Array>) =>

@@ -14,12 +14,16 @@ test(
       // The value is larger than one part of a move.
       const bytes = Uint8Array.from({ length: 5000 }, (_, i) => i * 7);
       await first.put("acme/é😀", bytes);
-      const [runs, leaders, elected] = [[], [], []];
+      const runs = [];
+      const leaders = [];
+      const elected = [];
       for (const clerk of clerks) clerk.every("acme/job", 500, ({ dueMs }) => void runs.push(dueMs));
       const observing = (async () => {
         for await (const holder of first.observe("acme/leader")) if (holder !== null) leaders.push(holder.value);
       })();
-      let [holders, mostHolders, isWorking] = [0, 0, true];
+      let holders = 0;
+      let mostHolders = 0;
+      let isWorking = true;
       const work = async (clerk, n) => {
         for (let round = 0; round < ROUNDS; round++) {
           await clerk.increment("acme/count");

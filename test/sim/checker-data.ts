@@ -47,8 +47,12 @@ export function bruteForce(history: readonly HistoryEvent[]): boolean {
     const list = calls.get(event.key) ?? [];
     calls.set(event.key, list);
     list.push({
-      ...{ f: event.f, input: event.value, output: end?.value, call },
-      ...{ outcome: open ? "open" : end.type, ret: open ? Infinity : ret },
+      f: event.f,
+      input: event.value,
+      output: end?.value,
+      call,
+      outcome: open ? "open" : end.type,
+      ret: open ? Infinity : ret,
     });
   });
   const hasDeletes = [...calls.values()].some((list) => list.some(deletes));

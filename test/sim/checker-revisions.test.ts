@@ -39,10 +39,16 @@ const put = (value: string, revision?: number, key = "x"): Told => ({
 });
 const get = (out: string | null, revision: number, key = "x"): Told => ({ f: "get", key, out, revision });
 const txn = (revision: number, ...out: (readonly ["r" | "w", string, string | null])[]): Told => ({
-  ...{ f: "txn", key: "", out, revision },
+  f: "txn",
+  key: "",
+  out,
+  revision,
 });
 const list = (revision: number, ...entries: (readonly [string, string, number])[]): Told => ({
-  ...{ f: "list", key: "", out: { entries, more: false }, revision },
+  f: "list",
+  key: "",
+  out: { entries, more: false },
+  revision,
 });
 const putFor = (value: string, revision: number, key = "x"): Told => ({
   f: "putfor",
@@ -51,27 +57,37 @@ const putFor = (value: string, revision: number, key = "x"): Told => ({
   revision,
 });
 const putIf = (value: string, version: number, after: number, revision: number): Told => ({
-  ...{ f: "putif", in: { value, version }, out: { ok: true, version: after }, revision },
+  f: "putif",
+  in: { value, version },
+  out: { ok: true, version: after },
+  revision,
 });
 const remove = (out: boolean, revision: number, key = "x"): Told => ({ f: "delete", key, out, revision });
 
 const GOOD: Record<string, HistoryEvent[]> = {
   "a transaction of two keys is seen whole": tell([
-    ...[put("1", 1), txn(2, ["r", "x", "1"], ["w", "x", null], ["w", "y", "1"]), list(2, ["y", "1", 2])],
+    put("1", 1),
+    txn(2, ["r", "x", "1"], ["w", "x", null], ["w", "y", "1"]),
+    list(2, ["y", "1", 2]),
   ]),
   "an unanswered transaction may have made a revision": tell([
     {
-      ...{ f: "txn", key: "", type: "info" },
+      f: "txn",
+      key: "",
+      type: "info",
       out: [
         ["w", "x", "1"],
         ["w", "y", "2"],
       ],
     },
-    ...[put("3", 2, "z"), get("1", 2), get("2", 2, "y")],
+    put("3", 2, "z"),
+    get("1", 2),
+    get("2", 2, "y"),
   ]),
   "an unanswered transaction may never have happened": tell([
-    { ...{ f: "txn", key: "", type: "info" }, out: [["w", "x", "1"]] },
-    ...[put("3", 1, "z"), get(null, 1)],
+    { f: "txn", key: "", type: "info", out: [["w", "x", "1"]] },
+    put("3", 1, "z"),
+    get(null, 1),
   ]),
   "a key expires without a client's operation": tell([putFor("1", 1), get("1", 1), put("2", 3, "y"), get(null, 3)]),
   "a later result reveals which of two unanswered writes happened": tell([
@@ -88,21 +104,36 @@ const GOOD: Record<string, HistoryEvent[]> = {
     get(null, 2),
   ]),
   "an old revision may be listed at any time": tell([
-    ...[put("1", 1), put("2", 2), { ...list(1, ["x", "1", 1]), in: { at: 1 } }, get("2", 2)],
+    put("1", 1),
+    put("2", 2),
+    { ...list(1, ["x", "1", 1]), in: { at: 1 } },
+    get("2", 2),
   ]),
   "an unrecorded client writes other keys": tell([
-    ...[{ f: "others", key: "locks/" } as const, put("1", 5), list(7, ["locks/a", "?", 9], ["x", "1", 1])],
+    { f: "others", key: "locks/" } as const,
+    put("1", 5),
+    list(7, ["locks/a", "?", 9], ["x", "1", 1]),
   ]),
   "a failed list over an unrecorded client's keys": tell([
-    ...[{ f: "others", key: "locks/" } as const, put("1", 5)],
+    { f: "others", key: "locks/" } as const,
+    put("1", 5),
     { f: "list", key: "", in: { before: "" }, out: { before: "" }, type: "fail" },
   ]),
   "the versions that an unrecorded client deleted are unknown": tell([
-    ...[{ f: "others", key: "locks/" } as const, put("1", 5), putIf("2", 7, 8, 6), remove(true, 7), put("3", 9)],
-    ...[list(9, ["x", "3", 12]), putIf("4", 12, 13, 10)],
+    { f: "others", key: "locks/" } as const,
+    put("1", 5),
+    putIf("2", 7, 8, 6),
+    remove(true, 7),
+    put("3", 9),
+    list(9, ["x", "3", 12]),
+    putIf("4", 12, 13, 10),
   ]),
   "a new key begins above all deleted versions": tell([
-    ...[put("1", 1, "y"), put("2", 2, "y"), remove(true, 3, "y"), put("1", 4), list(4, ["x", "1", 3])],
+    put("1", 1, "y"),
+    put("2", 2, "y"),
+    remove(true, 3, "y"),
+    put("1", 4),
+    list(4, ["x", "1", 3]),
   ]),
 };
 

@@ -39,13 +39,20 @@ const cas = (
   from: number,
   to: number,
   type?: "ok" | "fail" | "info",
-): Told => ({ ...{ f: "cas", in: [expected, value], from, to, ...(type && { type }) } });
+): Told => ({ f: "cas", in: [expected, value], from, to, ...(type && { type }) });
 const del = (out: boolean | null, from: number, to: number): Told => ({ f: "delete", out, from, to });
 const read = (value: string, version: number, from: number, to: number): Told => ({
-  ...{ f: "read", out: { value, version }, from, to },
+  f: "read",
+  out: { value, version },
+  from,
+  to,
 });
 const putIf = (value: string, version: number, ok: boolean, now: number, from: number, to: number): Told => ({
-  ...{ f: "putif", in: { value, version }, out: { ok, version: now }, from, to },
+  f: "putif",
+  in: { value, version },
+  out: { ok, version: now },
+  from,
+  to,
 });
 
 const GOOD: Record<string, Told[]> = {
@@ -77,16 +84,30 @@ const GOOD: Record<string, Told[]> = {
   "versions count writes": [put("a", 0, 1), append("b", 2, 3), read("ab", 2, 4, 5), putIf("c", 2, true, 3, 6, 7)],
   "versions go on after a delete": [put("a", 0, 1), del(true, 2, 3), putIf("b", 0, true, 2, 4, 5), read("b", 2, 6, 7)],
   "versions jump after a delete of another key": [
-    ...[put("a", 0, 1), { ...del(true, 2, 3), key: "y" }, { ...put("a", 0, 1), key: "y" }, del(true, 4, 5)],
-    ...[putIf("b", 0, true, 9, 6, 7), putIf("c", 9, true, 10, 8, 9), read("c", 10, 10, 11)],
+    put("a", 0, 1),
+    { ...del(true, 2, 3), key: "y" },
+    { ...put("a", 0, 1), key: "y" },
+    del(true, 4, 5),
+    putIf("b", 0, true, 9, 6, 7),
+    putIf("c", 9, true, 10, 8, 9),
+    read("c", 10, 10, 11),
   ],
   "the first result that reports a version fixes it": [
-    ...[put("a", 0, 1), del(true, 2, 3), put("b", 4, 5), append("c", 6, 9), read("b", 5, 7, 8), read("bc", 6, 10, 11)],
+    put("a", 0, 1),
+    del(true, 2, 3),
+    put("b", 4, 5),
+    append("c", 6, 9),
+    read("b", 5, 7, 8),
+    read("bc", 6, 10, 11),
   ],
   "a delete that may have happened is enough for a jump": [{ f: "delete", from: 0 }, putIf("a", 0, true, 3, 1, 2)],
   "a refused putif tells the version": [put("a", 0, 1), putIf("b", 0, false, 1, 2, 3), putIf("b", 7, false, 1, 4, 5)],
   "a hidden put may need an unanswered one after it": [
-    ...[put("ab", 0), cas(null, "ab", 1, 2), put("", 4, 7), cas("ab", "a", 5, 6), get("a", 11, 12)],
+    put("ab", 0),
+    cas(null, "ab", 1, 2),
+    put("", 4, 7),
+    cas("ab", "a", 5, 6),
+    get("a", 11, 12),
   ],
   "keys are independent": [put("1", 0, 1), { ...put("2", 2, 3), key: "y" }, get("1", 4, 5)],
 };

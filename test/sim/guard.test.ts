@@ -25,7 +25,9 @@ function globals(): unknown[] {
   return [
     ...guarded.map(([holder, key]) => Reflect.get(holder, key) as unknown),
     ...[globalThis, performance, crypto].map((holder) => Object.getOwnPropertyNames(holder).length),
-    ...[randomUUID, namedSetTimeout, sleepReally],
+    randomUUID,
+    namedSetTimeout,
+    sleepReally,
   ];
 }
 

@@ -73,7 +73,8 @@ describe("the real disk", () => {
   });
 
   test("preallocated zeros are neither data nor corruption", async () => {
-    const [dir, copy] = [join(root, "data"), join(root, "copy")];
+    const dir = join(root, "data");
+    const copy = join(root, "copy");
     await using storage = await openStorage({ dir });
     for (let i = 1; i <= 50; i++) await append(storage, i, i * 97);
     // What a killed process leaves.

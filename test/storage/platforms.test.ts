@@ -111,7 +111,8 @@ function failNext(operation: "rename" | "unlink", ...codes: string[]): void {
 
 test("only on Windows, a file that another program has open is renamed and removed a moment later", async () => {
   const dir = scratch();
-  const [from, to] = [join(dir, "a"), join(dir, "b")];
+  const from = join(dir, "a");
+  const to = join(dir, "b");
   fs.writeFileSync(from, "");
   pretendPlatform("linux");
   failNext("rename", "EPERM", "EPERM", "EBUSY", "EACCES");

@@ -72,7 +72,9 @@ test(
   storageStory(
     async (story) => {
       // The log goes on in a second file, and there is a snapshot: three files were made under other names and renamed.
-      const [first, second, third] = [story.append(1, "a".repeat(2000)), story.append(2, "b"), story.append(3, "c")];
+      const first = story.append(1, "a".repeat(2000));
+      const second = story.append(2, "b");
+      const third = story.append(3, "c");
       await story.settled();
       story.save({ snapshot: snapshotAt(2, "ab") });
       await story.settled();

@@ -54,7 +54,8 @@ class FolderLoad {
   }
 
   async progress(): Promise<void> {
-    const [appends, tokens] = [this.appended + 2 * IN_FLIGHT, this.tokens.length + 2];
+    const appends = this.appended + 2 * IN_FLIGHT;
+    const tokens = this.tokens.length + 2;
     await until(
       STEP_MS,
       `progress in ${this.#folder}`,

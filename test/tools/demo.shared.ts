@@ -6,8 +6,13 @@ import { FakeOutside } from "../harness/process/fake-outside.js";
 export const ESC = "\x1b";
 
 const fast: DemoOptions = {
-  ...{ seed: 1, servers: 5, clients: 5, seconds: 30, faults: PASSING_FAULTS },
-  ...{ fast: true, keys: [] },
+  seed: 1,
+  servers: 5,
+  clients: 5,
+  seconds: 30,
+  faults: PASSING_FAULTS,
+  fast: true,
+  keys: [],
 };
 
 export async function play(

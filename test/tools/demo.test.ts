@@ -227,8 +227,16 @@ describe("demo: a run", () => {
 
 describe("demo: the verdict", () => {
   const ending: Outcome = {
-    ...{ seed: 1, ok: true, violation: null, hash: "", events: 0, steps: 0, simulatedMs: 30_000, operations: 3 },
-    ...{ unanswered: 0, coverage: {} },
+    seed: 1,
+    ok: true,
+    violation: null,
+    hash: "",
+    events: 0,
+    steps: 0,
+    simulatedMs: 30_000,
+    operations: 3,
+    unanswered: 0,
+    coverage: {},
   };
   const eventLog = new EventLog();
   const put = (value: string, time: number): HistoryEvent[] => [

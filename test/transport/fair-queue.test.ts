@@ -5,7 +5,9 @@ import { FairQueue, type QueuedRequest, type Flow } from "../../transport/fair-q
 
 describe("the fair queue", () => {
   const makeRequest = (begun: string[], name: string): QueuedRequest => ({
-    ...{ bytes: 1000, cost: 0, age: 0 },
+    bytes: 1000,
+    cost: 0,
+    age: 0,
     begin: () => void begun.push(name),
   });
 
@@ -54,7 +56,8 @@ describe("the fair queue", () => {
   test("long-running requests stop counting as load", () =>
     simulate({ seed: 1 }, async ({ clock }) => {
       const queue = new FairQueue(clock, () => 0);
-      const [light, locks] = [queue.addFlow("light"), queue.addFlow("locks")];
+      const light = queue.addFlow("light");
+      const locks = queue.addFlow("locks");
       const begun: string[] = [];
       for (const flow of [light, ...Array.from({ length: 100 }, () => locks)]) {
         if (queue.tryAdmit(flow, makeRequest(begun, "lock"))) queue.markAsync(flow);

@@ -262,7 +262,8 @@ export function sizedTests(size: Size): void {
       const fillers = ["A", "B"].map((letter) => request("g/Test.Echo", encode(letter.repeat(4000))));
       // Two replies to the same hello must not differ by their random nonce.
       const world = { ...runtime, randomBytes: (count: number) => new Uint8Array(count) };
-      const [open, closed] = [makeFeeder(undefined, world), makeFeeder("a secret of the cluster", world)];
+      const open = makeFeeder(undefined, world);
+      const closed = makeFeeder("a secret of the cluster", world);
       const client = new Mute();
       const other = new Session(open.host, client, "client");
       client.emit("data", HANDSHAKE);

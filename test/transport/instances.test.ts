@@ -27,7 +27,8 @@ test.each<[InstanceId, InstanceId]>([
 test("an empty node talks to any instance, until it has joined another", async () => {
   await using world = new World();
   let own = ANY_INSTANCE;
-  const [empty, old] = [await world.listen({ instanceId: () => own }), await world.listen()];
+  const empty = await world.listen({ instanceId: () => own });
+  const old = await world.listen();
   const ends = [
     world.connect(empty.address.port, { as }),
     world.connect(old.address.port, { as, instanceId: () => own }),

@@ -33,7 +33,13 @@ class SimWorld {
     const { sockets, clock } = process;
     const Slow = async (args: unknown): Promise<object> => (await clock.sleep(100), { args });
     await listen({
-      ...{ runtime: process, sockets, clusterId: CLUSTER, nodeId: "n0", secret: SECRET, host: "s0", port: PORT },
+      runtime: process,
+      sockets,
+      clusterId: CLUSTER,
+      nodeId: "n0",
+      secret: SECRET,
+      host: "s0",
+      port: PORT,
       server: serverOf({ Echo: (args: unknown) => ({ args }), Size: (args: string) => ({ size: args.length }), Slow }),
     });
   }
@@ -92,7 +98,9 @@ describe("the transport over simulated TCP", () => {
       expect(await end.call("Test.Size", large)).toEqual({ size: large.length });
       expect(await end.call("Test.Echo", large)).toEqual({ args: large });
     };
-    const [one, again, other] = [await run(1, tell), await run(1, tell), await run(2, tell)];
+    const one = await run(1, tell);
+    const again = await run(1, tell);
+    const other = await run(2, tell);
     expect(again).toBe(one);
     expect(other).not.toBe(one);
   });
@@ -114,8 +122,13 @@ describe("the transport over simulated TCP", () => {
 
 describe("a server", () => {
   const options = (world: SimWorld) => ({
-    ...{ runtime: world.processes[0]!, sockets: world.processes[0]!.sockets, clusterId: CLUSTER, secret: SECRET },
-    ...{ nodeId: "n1", host: "s0", server: serverOf({ Echo: (args: unknown) => ({ args }) }) },
+    runtime: world.processes[0]!,
+    sockets: world.processes[0]!.sockets,
+    clusterId: CLUSTER,
+    secret: SECRET,
+    nodeId: "n1",
+    host: "s0",
+    server: serverOf({ Echo: (args: unknown) => ({ args }) }),
   });
 
   test("cannot bind a port in use, and gets a free one for port 0", () =>
@@ -177,7 +190,9 @@ describe("a slow link", () => {
       await world.sleep(1000);
       // One buffer at each side is full.
       expect({ drained, needs: socket.writableNeedDrain, left: socket.writableLength }).toEqual({
-        ...{ drained: 0, needs: true, left: 3 << 20 },
+        drained: 0,
+        needs: true,
+        left: 3 << 20,
       });
       expect(received).toEqual([]);
       reader.resume();
@@ -197,7 +212,8 @@ test("timers still fire in a process that always has data to read", () =>
     let reader: Process | undefined;
     const run = (process: Process): void => void (reader = process);
     // It needs 100 ms for a megabyte, and each link twice as long.
-    const [processor, conditions] = [{ bytesPerMs: MB / 100 }, { bytesPerMs: MB / 200 }];
+    const processor = { bytesPerMs: MB / 100 };
+    const conditions = { bytesPerMs: MB / 200 };
     const cluster = startCluster(runtime, { servers: 1, run, conditions, processor });
     const { sockets, clock } = reader as Process;
     let longestMs = 0;
@@ -306,8 +322,14 @@ describe("failure of the other side", () => {
     story(async (world) => {
       const { sockets, clock } = world.processes[0]!;
       const server = await listen({
-        ...{ runtime: world.processes[0]!, sockets, clusterId: CLUSTER, nodeId: "n1", host: "s0", port: PORT + 1 },
-        ...{ allowUnauthenticated: true, server: serverOf({}) },
+        runtime: world.processes[0]!,
+        sockets,
+        clusterId: CLUSTER,
+        nodeId: "n1",
+        host: "s0",
+        port: PORT + 1,
+        allowUnauthenticated: true,
+        server: serverOf({}),
       });
       await world.connect({ port: PORT + 1, secret: undefined }).ready();
       expect(server.connections()).toHaveLength(1);

@@ -93,7 +93,8 @@ export class RandomCalls {
   }
 
   #put(): Body {
-    const [value, lease] = [this.#oneOf(...VALUES), this.#oneOf(...LEASES)];
+    const value = this.#oneOf(...VALUES);
+    const lease = this.#oneOf(...LEASES);
     return {
       key: this.#key(),
       ...(this.#below(10) === 0 ? { ignore_value: true, ...this.#sometimes(8, { value }) } : { value }),

@@ -132,7 +132,8 @@ async function compareLimits(pair: Pair): Promise<void> {
 }
 
 async function compareLocks(pair: Pair): Promise<void> {
-  const [name, lease] = [btoa("\xff lock"), "-255"];
+  const name = btoa("\xff lock");
+  const lease = "-255";
   await pair.call(["lease/grant", { ID: lease, TTL: 900 }]);
   await pair.call(["lock/lock", { name, lease }]);
   await pair.call(["lock/unlock", { key: btoa("\xff lock/-ff") }]);
@@ -154,7 +155,8 @@ describe("kvraft and a real etcd", () => {
     const calls = new RandomCalls(seed);
     pair.kvraftUrl = cluster.urlOf(1);
     await compareEmptyStore(pair);
-    let [compacted, refused] = [2, 0];
+    let compacted = 2;
+    let refused = 0;
     for (let i = 0; i < CALLS; i++) {
       const where = `call ${i} of LAB_SEED=${seed}:`;
       if (i % CALLS_PER_NODE === 0) {

@@ -12,7 +12,9 @@ import { Authority } from "../../transport/certificates.js";
 import { Child, eventually, program, run, scratchDirectory } from "./harness.js";
 import { etcdSources, goVariables, pythonWith } from "./programs.js";
 
-const [bash, go, python] = [program("bash"), program("go"), pythonWith("etcd3")];
+const bash = program("bash");
+const go = program("go");
+const python = pythonWith("etcd3");
 etcdSources();
 program("curl");
 program("etcdctl");

@@ -45,7 +45,8 @@ export class Client {
       this.error = error;
       this.stream.onClose();
     };
-    const [pause, resume] = [() => void (this.isPaused = true), () => void (this.isPaused = false)];
+    const pause = () => void (this.isPaused = true);
+    const resume = () => void (this.isPaused = false);
     this.stream = service.watch({ send, end, pause, resume }, call);
   }
 

@@ -9,7 +9,8 @@ import { eachTurn, fill, keyOf, sizedTests } from "./load.shared.js";
 describe("the range tree", () => {
   test("agrees with a list of ranges", () =>
     forSeeds(1, async ({ random }) => {
-      const [tree, ranges] = [new RangeTree<Range>(), new Set<Range>()];
+      const tree = new RangeTree<Range>();
+      const ranges = new Set<Range>();
       for (let i = 0; i < 600; i++) {
         const start = random.int(0, 60);
         const range = { from: keyOf(start), to: keyOf(start + random.int(1, 4) ** 2) };
@@ -61,7 +62,8 @@ describe("the memory budget", () => {
     "bounds the queue of a slow client, which catches up later",
     nodeStory(
       async (node) => {
-        const [slow, fast] = [await node.watch({ key: "k" }), await node.watch({ key: "k" })];
+        const slow = await node.watch({ key: "k" });
+        const fast = await node.watch({ key: "k" });
         slow.credit = 1;
         for (let i = 0; i < 200; i++) {
           node.apply(put("k", "x".repeat(5000)));

@@ -34,7 +34,9 @@ class Model {
   }
 
   #choose(random: Random, isBulky: boolean): WriteOp {
-    const [key, value, kind] = [pick(random, KEYS), "v".repeat(random.int(1, 300)), random.int(0, 99)];
+    const key = pick(random, KEYS);
+    const value = "v".repeat(random.int(1, 300));
+    const kind = random.int(0, 99);
     if (kind < 20) return (this.#put(key, value), [OpKind.put, key, value]);
     if (kind < 40)
       return (
@@ -55,8 +57,10 @@ class Model {
   }
 
   #put(key: string, value: string): void {
-    const [prevKv, modRevision] = [this.#keys.get(key), this.revision + 1];
-    const [createRevision, version] = [prevKv?.createRevision ?? modRevision, (prevKv?.version ?? 0) + 1];
+    const prevKv = this.#keys.get(key);
+    const modRevision = this.revision + 1;
+    const createRevision = prevKv?.createRevision ?? modRevision;
+    const version = (prevKv?.version ?? 0) + 1;
     const kv = { key, createRevision, modRevision, version, value, lease: 0 };
     this.#keys.set(key, kv);
     this.events.push({ type: 0, kv, prevKv });
@@ -97,7 +101,8 @@ class Consumer {
 
   act(random: Random): void {
     this.#check();
-    const [client, kind] = [this.#client, random.int(0, 99)];
+    const client = this.#client;
+    const kind = random.int(0, 99);
     if (kind < 12 && this.#watches.size < 6) this.#create(random);
     else if (kind < 14) client.cancel(pick(random, [...this.#watches.keys(), 0]) as number);
     else if (kind < 22) client.requestProgress();
@@ -107,13 +112,14 @@ class Consumer {
   #create(random: Random): void {
     const key = pick(random, KEYS);
     const request = {
-      ...{ key, rangeEnd: pick(random, ["", "\0", `${key}0`, "dd"]), watchId: ++this.#lastId },
+      key,
+      rangeEnd: pick(random, ["", "\0", `${key}0`, "dd"]),
+      watchId: ++this.#lastId,
       startRevision: pick(random, [0, Math.max(1, this.#model.revision + random.int(-40, 5))]),
-      ...{
-        filters: pick(random, [[], [], [0], [1]]),
-        prevKv: random.next() < 0.5,
-        progressNotify: random.next() < 0.5,
-      },
+
+      filters: pick(random, [[], [], [0], [1]]),
+      prevKv: random.next() < 0.5,
+      progressNotify: random.next() < 0.5,
     };
     this.#watches.set(request.watchId, request);
     this.#client.create(request);
@@ -204,7 +210,9 @@ export function sizedTests(size: Size): void {
       "on three servers that restart, are cut off and install snapshots",
       etcdStory(async ({ clerk, cluster, replica, runtime }) => {
         const { clock, random } = runtime;
-        const [model, writer, memory] = [new Model(), clerk(), new Memory(2e5)];
+        const model = new Model();
+        const writer = clerk();
+        const memory = new Memory(2e5);
         const serve = (i: number): Watches => watchService(replica(i), { memory, maxWatches: 100 });
         for (const i of cluster.all) await replica(i).catchUp();
         const services = cluster.all.map(serve);

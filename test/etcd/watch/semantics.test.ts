@@ -20,7 +20,9 @@ describe("a watch stream", () => {
       client.stream.onRequestsEnd();
       await node.settle();
       expect(client.lines()).toEqual([
-        ...["1 @1 created", "0 @1 created", "2 @1 created"],
+        "1 @1 created",
+        "0 @1 created",
+        "2 @1 created",
         "-1 @1 created canceled mvcc: duplicate watch ID provided on the WatchStream",
         "4611686018427387904 @1 created",
         expect.stringContaining("-1 @1 created canceled kvraft: watch ID -1 is reserved"),
@@ -34,18 +36,25 @@ describe("a watch stream", () => {
     "sends each watch one response per revision, with the keys of its range and its filters",
     nodeStory(async (node) => {
       const client = await node.watch(
-        ...[{ key: "b" }, { key: "a", rangeEnd: "c" }, { key: "bb", rangeEnd: "\0" }, { key: "" }],
-        ...[
-          { ...ALL, filters: [FilterType.noPut, 9] },
-          { key: "c", filters: [FilterType.noDelete] },
-        ],
+        { key: "b" },
+        { key: "a", rangeEnd: "c" },
+        { key: "bb", rangeEnd: "\0" },
+        { key: "" },
+
+        { ...ALL, filters: [FilterType.noPut, 9] },
+        { key: "c", filters: [FilterType.noDelete] },
       );
       node.apply(txn(putStep("c"), putStep("b"), putStep("\xff")));
       node.apply(txn(deleteStep("c"), putStep("\0")));
       await node.settle();
       expect(client.lines().sort()).toEqual([
-        ...["0 @2 put b@2", "1 @2 put b@2", "2 @2 put c@2 put \xff@2", "2 @3 delete c@3"],
-        ...["3 @3 put \0@3", "4 @3 delete c@3", "5 @2 put c@2"],
+        "0 @2 put b@2",
+        "1 @2 put b@2",
+        "2 @2 put c@2 put \xff@2",
+        "2 @3 delete c@3",
+        "3 @3 put \0@3",
+        "4 @3 delete c@3",
+        "5 @2 put c@2",
       ]);
     }),
   );
@@ -63,14 +72,17 @@ describe("a watch stream", () => {
       late.create({ key: "k", prevKv: true, startRevision: 1 });
       await node.settle();
       const [a, ab, abc] = ["a", "ab", "abc"].map((value, i) => ({
-        ...{ key: "k", value, createRevision: 2, modRevision: 2 + i, version: 1 + i, lease: 9 },
+        key: "k",
+        value,
+        createRevision: 2,
+        modRevision: 2 + i,
+        version: 1 + i,
+        lease: 9,
       }));
       const events = [
-        ...[
-          { type: 0, kv: a },
-          { type: 0, kv: ab, prevKv: a },
-          { type: 0, kv: abc, prevKv: ab },
-        ],
+        { type: 0, kv: a },
+        { type: 0, kv: ab, prevKv: a },
+        { type: 0, kv: abc, prevKv: ab },
         { type: 1, kv: { key: "k", modRevision: 5 }, prevKv: abc },
       ];
       expect(synced.take().map((response) => response.events)).toEqual(events.map((event) => [event]));

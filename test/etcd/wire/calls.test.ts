@@ -72,7 +72,9 @@ describe.each(PROTOCOLS)("calls over %s", (protocol) => {
       await until(() => seen.length > count);
       return stream;
     };
-    const [timed, cancelled] = [await open({ timeoutMs: 500 }), await open(), await open()];
+    const timed = await open({ timeoutMs: 500 });
+    const cancelled = await open();
+    await open();
     const signals = seen.slice(0, 2).map((call) => call.signal);
     await advance(499);
     expect(signals.map((signal) => signal.aborted)).toEqual([false, false]);
@@ -129,7 +131,11 @@ describe.each(PROTOCOLS)("calls over %s", (protocol) => {
     const { out } = await served();
     const events = Array.from({ length: 5000 }, (_, i) => ({ type: i % 2, kv: { key: `k${i}` } }));
     expect([[], events, [], events, []].map((some, watchId) => out.send({ header, watchId, events: some }))).toEqual([
-      ...[true, false, false, false, false],
+      true,
+      false,
+      false,
+      false,
+      false,
     ]);
     out.end();
     expect(await watch.ended).toBeUndefined();
@@ -162,7 +168,8 @@ describe.each(PROTOCOLS)("calls over %s", (protocol) => {
     const lock = () => new Promise<never>(() => (isWaiting = true));
     const { client, served, server } = await serve({ lock }, { limits: { closeGraceMs: 50 } });
     const etcd = client({ protocol });
-    const [watch, waiting] = [etcd.stream("watch"), etcd.stream("lock")];
+    const watch = etcd.stream("watch");
+    const waiting = etcd.stream("lock");
     waiting.send({});
     const { out, counts } = await served();
     out.send({ header });

@@ -54,7 +54,12 @@ export async function serve(stubs: Partial<Services> = {}, options: Partial<List
   const log = (_: object, message: string): void => void logged.push(message);
   const calls: string[] = [];
   const server = await listen({
-    ...{ host: "127.0.0.1", port: 0, services, hasLeader: () => true, memory, clock },
+    host: "127.0.0.1",
+    port: 0,
+    services,
+    hasLeader: () => true,
+    memory,
+    clock,
     logger: { ...silentLogger, warn: log, error: log },
     onCall: (method, status) => void calls.push(`${method} ${status}`),
     ...options,
@@ -66,7 +71,12 @@ export async function serve(stubs: Partial<Services> = {}, options: Partial<List
     await server.close();
   });
   return {
-    ...{ server, port, memory, logged, calls, streams },
+    server,
+    port,
+    memory,
+    logged,
+    calls,
+    streams,
     client: (more: Omit<EtcdClientOptions, "port"> = {}): EtcdClient => {
       clients.push(new EtcdClient({ port, ...more }));
       return clients.at(-1) as EtcdClient;

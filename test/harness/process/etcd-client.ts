@@ -147,7 +147,11 @@ export class EtcdClient {
     this.#open.add(opened);
     const write = (bytes: Uint8Array | string): void => void opened.body.write(bytes);
     return {
-      ...{ received, ended, write, pause: opened.pause, resume: opened.resume },
+      received,
+      ended,
+      write,
+      pause: opened.pause,
+      resume: opened.resume,
       send: (request) => write(joined((isJson ? encodeJson : encodeFrame)(method.request, request))),
       end: () => void opened.body.end(),
       cancel: () => {

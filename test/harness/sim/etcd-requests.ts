@@ -6,9 +6,19 @@ import type { Call, Outbound, Rights } from "../../../etcd/rpc.js";
 import { callOf } from "./etcd-story.js";
 
 export const range = (key: string, fields: Partial<M.RangeRequest> = {}): M.RangeRequest => ({
-  ...{ key, rangeEnd: "", limit: 0, revision: 0, sortOrder: 0, sortTarget: 0 },
-  ...{ serializable: false, keysOnly: false, countOnly: false },
-  ...{ minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 },
+  key,
+  rangeEnd: "",
+  limit: 0,
+  revision: 0,
+  sortOrder: 0,
+  sortTarget: 0,
+  serializable: false,
+  keysOnly: false,
+  countOnly: false,
+  minModRevision: 0,
+  maxModRevision: 0,
+  minCreateRevision: 0,
+  maxCreateRevision: 0,
   ...fields,
 });
 
@@ -17,14 +27,27 @@ export const put = (
   value: M.PutRequest["value"] = "",
   fields: Partial<M.PutRequest> = {},
 ): M.PutRequest => ({
-  ...{ key, value, lease: 0, prevKv: false, ignoreValue: false, ignoreLease: false },
+  key,
+  value,
+  lease: 0,
+  prevKv: false,
+  ignoreValue: false,
+  ignoreLease: false,
   ...fields,
 });
 
 export const remove = (key: string, rangeEnd = "", prevKv = false): M.DeleteRangeRequest => ({ key, rangeEnd, prevKv });
 
 export const compare = (key: string, fields: Partial<M.Compare> = {}): M.Compare => ({
-  ...{ key, rangeEnd: "", result: 0, target: 0, version: 0, createRevision: 0, modRevision: 0, value: "", lease: 0 },
+  key,
+  rangeEnd: "",
+  result: 0,
+  target: 0,
+  version: 0,
+  createRevision: 0,
+  modRevision: 0,
+  value: "",
+  lease: 0,
   ...fields,
 });
 

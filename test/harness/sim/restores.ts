@@ -44,7 +44,8 @@ export async function backupOfDisk(
 ): Promise<Uint8Array[]> {
   const header = { createdAtMs: 0, release: "", clusterId: "kvraft", engine, groups: Object.keys(kinds) };
   const parts: BackupPart[] = [{ type: "header", header: { ...header, source: "directory" } }];
-  const [disk, { runtime }] = [cluster.machine(id).disk.mount(), cluster];
+  const disk = cluster.machine(id).disk.mount();
+  const { runtime } = cluster;
   for (const [name, kind] of Object.entries(kinds)) {
     const storage = await openStorage({ dir: `/data/node-${id}/${name}`, disk, runtime });
     const { snapshot, rows } = storage.load();
@@ -87,7 +88,8 @@ export async function restoreInto(
   for (const { id } of cluster.running) cluster.crash(id);
   await cluster.runtime.clock.sleep(1);
   const runtime = restoreRuntime(cluster.runtime);
-  const [disk, dataDir] = [new SimDisk(runtime).mount(), `/restored-${restores}`];
+  const disk = new SimDisk(runtime).mount();
+  const dataDir = `/restored-${restores}`;
   const nodes = ids.map((id) => cluster.addressOf(id));
   const report = await restore(backup, { dataDir, nodes, runtime, disk, ...options });
   await copyToMachines(cluster, disk, report.nodes);

@@ -29,7 +29,8 @@ export class RestorableNodes extends ShardedNodes {
   /** Restores a backup on another machine, and copies the directories to the machines of `layout`. It starts no node. */
   async restore(backup: Uint8Array, layout: Layout, options: Partial<RestoreOptions> = {}) {
     const runtime = restoreRuntime(this.machines.runtime);
-    const [disk, dataDir] = [new SimDisk(runtime).mount(), `/restored-${++this.#restores}`];
+    const disk = new SimDisk(runtime).mount();
+    const dataDir = `/restored-${++this.#restores}`;
     const { map: nodes, ...shardGroups } = Object.fromEntries(
       Object.entries(layout).map(([name, ids]) => [name, ids.map((id) => this.machines.addressOf(id))]),
     );

@@ -17,7 +17,10 @@ const ANSWER = "return [view.revision + 1, page];";
 
 /** Creates a mutant that the sweep's coordination workloads must catch within `sweep` seeds. */
 const seen = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, bug, edits, sweep },
+  name,
+  bug,
+  edits,
+  sweep,
   scenario: "coordinated",
 });
 

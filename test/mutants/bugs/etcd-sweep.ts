@@ -6,7 +6,11 @@ const WRITES = "kvraft/store/etcd/writes.ts";
 const REPLICA = "etcd/replica.ts";
 
 const found = (name: string, bug: string, sweep: number, edit: Edit): Mutant => ({
-  ...{ name, bug, edits: [edit], sweep, scenario: "etcd" },
+  name,
+  bug,
+  edits: [edit],
+  sweep,
+  scenario: "etcd",
 });
 
 /** Bugs in etcd's commands, reads and watches, which the sweep must find under the etcd load. */

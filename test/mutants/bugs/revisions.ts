@@ -7,7 +7,10 @@ const TRANSACTION = "kvraft/client/transaction.ts";
 
 /** Creates a mutant that only the revisions in the clients' results reveal; no other check covers these clients. */
 const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, bug, edits, sweep },
+  name,
+  bug,
+  edits,
+  sweep,
 });
 
 /** Bugs that make results inconsistent with the order of revisions. */

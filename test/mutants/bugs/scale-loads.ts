@@ -10,7 +10,11 @@ const LEASES = "kvraft/store/leases.ts";
 const foundIn =
   (scenario: ScenarioName) =>
   (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
-    ...{ name, bug, edits, sweep, scenario },
+    name,
+    bug,
+    edits,
+    sweep,
+    scenario,
   });
 
 const expiring = foundIn("expiring");

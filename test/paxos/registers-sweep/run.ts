@@ -60,7 +60,9 @@ class RegisterWorld {
     this.#sharesId = chance(random, 0.4);
     if (this.#sharesId) counts.twins++;
     this.#cluster = startCluster(runtime, {
-      ...{ servers, conditions, disk: { writeMs: times, syncMs: times, blockBytes: 64 } },
+      servers,
+      conditions,
+      disk: { writeMs: times, syncMs: times, blockBytes: 64 },
       observer: {
         sent: (message: NetMessage): undefined => {
           this.#oracle.sent(message);

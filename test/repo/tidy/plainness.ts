@@ -1,13 +1,12 @@
 import ts from "@typescript/typescript6";
 
-import { lineOf, walk, type Tree } from "./tree.js";
+import { lineOf, walk, type SourceFile, type Tree } from "./tree.js";
 
 const NOT_PRODUCT = /^(test|bench|scripts)\//;
 
-function problemsInProduct(tree: Tree, problemOf: (node: ts.Node) => string | undefined): string[] {
+function problemsIn(files: Iterable<SourceFile>, problemOf: (node: ts.Node) => string | undefined): string[] {
   const problems: string[] = [];
-  for (const file of tree.values()) {
-    if (NOT_PRODUCT.test(file.path)) continue;
+  for (const file of files) {
     walk(file.ast, (node) => {
       const found = problemOf(node);
       if (found !== undefined) problems.push(`${file.path}:${lineOf(file.ast, node)}: ${found}`);
@@ -21,7 +20,8 @@ function problemsInProduct(tree: Tree, problemOf: (node: ts.Node) => string | un
  * a list's first element. So is `list.at(1)`, which is for lists: on a tuple it loses the element's type.
  */
 export function positionProblems(tree: Tree): string[] {
-  return problemsInProduct(tree, (node) => {
+  const product = [...tree.values()].filter(({ path }) => !NOT_PRODUCT.test(path));
+  return problemsIn(product, (node) => {
     const position = positionOf(node);
     if (position === undefined || !ts.isNumericLiteral(position) || position.text === "0") return undefined;
     return `bare position ${position.text}; destructure by name, or use a named index such as PutAt.value`;
@@ -36,7 +36,7 @@ function positionOf(node: ts.Node): ts.Node | undefined {
 
 /** Reports code that is packed to save lines: `const [a, b] = [x, y]`, the same as an assignment, and `...{ a, b }`. */
 export function packingProblems(tree: Tree): string[] {
-  return problemsInProduct(tree, (node) => {
+  return problemsIn(tree.values(), (node) => {
     if (ts.isSpreadAssignment(node) && ts.isObjectLiteralExpression(unwrapped(node.expression))) {
       return "a spread of an object literal; write its properties in place";
     }

@@ -99,7 +99,8 @@ describe("a restored sharded store", () => {
   test(
     "keeps a map outside the client's group, a group's own cluster id and engine, and the jobs of its shards",
     restoreStory(async (nodes) => {
-      const [home, far] = [{ groups: ["kv", "maps"] }, { clusterId: "far", engine: "paxos" }] as const;
+      const home = { groups: ["kv", "maps"] };
+      const far = { clusterId: "far", engine: "paxos" } as const;
       await Promise.all([nodes.start([1], home), nodes.start([2], far)]);
       const { clerk, shards } = nodes.connect([1], { group: "maps" });
       await shards.init({ count: 2 });

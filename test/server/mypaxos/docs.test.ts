@@ -52,7 +52,8 @@ test("three configurations that differ in myid alone", () => {
 
 test("the example prints what the page shows", async () => {
   // Importing the package by name would load the last build, so the example gets the current sources, and free ports.
-  const [folder, ports] = [scratch(), await freePorts(3)];
+  const folder = scratch();
+  const ports = await freePorts(3);
   const adapt = (text: string): string =>
     text
       .replace(/3333[345]/g, (port) => String(ports[Number(port) - 33_333]))

@@ -215,7 +215,8 @@ describe("a client", () => {
     const config = { nodes, myid: 1, timeout: 50, enableDataPersistence: false };
     await using _node = await startPaxosNode(config, { limits, groups: { 1: (bytes) => bytes.length } });
     await using client = new PaxosClient({ nodes, limits, sendBufferSize: 1000 });
-    const [most, part] = [10_000 - 256 - 5, 3000];
+    const most = 10_000 - 256 - 5;
+    const part = 3000;
     const items = [part, part, part, part, most, 0, 0, part, part].map((length) => new Uint8Array(length));
     expect(await Promise.all(items.map((item) => client.submit(item, 1)))).toEqual(items.map(({ length }) => length));
     const empty = Array.from({ length: 5000 }, () => client.submit("", 1));

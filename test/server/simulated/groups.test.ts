@@ -107,11 +107,18 @@ test("a client that reaches only one node is forwarded to the leader, also after
       const { host, port } = cluster.addresses[follower - 1]!;
       const { clock, random } = cluster.runtime;
       const end = connectTo({
-        ...{ runtime: { clock, random }, sockets: socketsOf(cluster.cluster.client(9)), as: "client", host, port },
-        ...{ clusterId: "kvraft", secret: cluster.secret },
+        runtime: { clock, random },
+        sockets: socketsOf(cluster.cluster.client(9)),
+        as: "client",
+        host,
+        port,
+        clusterId: "kvraft",
+        secret: cluster.secret,
       });
       const client = new Client<number, number, string, number>({
-        ...{ name: GROUP_SERVICE, servers: [groupEnd(end, "own")], runtime: { clock, random } },
+        name: GROUP_SERVICE,
+        servers: [groupEnd(end, "own")],
+        runtime: { clock, random },
       });
       for (let i = 1; i <= 10; i++) expect(await client.submit(1)).toBe(i);
       // The node cannot reach the leader, which has a majority with the third node. Later the third node leads.

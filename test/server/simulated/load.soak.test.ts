@@ -109,7 +109,9 @@ describe("concurrent calls", () => {
           for (let i = 0; i < 5; i++) {
             const results = await Promise.allSettled([0, 0, 0, "large", 0].map((command) => rsm.submit(command)));
             expect(results.map((result) => result.status === "fulfilled" || (result.reason as Error))).toMatchObject([
-              ...[true, true, true],
+              true,
+              true,
+              true,
               { code: "BAD_REPLY" },
               true,
             ]);

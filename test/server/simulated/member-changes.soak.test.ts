@@ -8,7 +8,8 @@ import { ENGINES, rolesOf, story } from "./member-changes.shared.js";
 async function startLoad({ runtime }: NodeCluster, { clerk }: KvClient): Promise<() => Promise<void>> {
   const lock = await clerk.lock("held");
   const from = (await clerk.list("")).revision + 1;
-  const [written, watched]: [string[], unknown[]] = [[], []];
+  const written: string[] = [];
+  const watched: unknown[] = [];
   const end = new AbortController();
   const writing = (async () => {
     for (let text = ""; !end.signal.aborted; await runtime.clock.sleep(150)) {

@@ -63,7 +63,9 @@ test("S32: a node that could cost the majority is refused, with the reason", () 
     expect(await refusalOf(members.replace(2, { ...cluster.addressOf(5), id: 2 }))).toMatch(/^NO_MAJORITY/);
     expect(await members.remove(3, { dryRun: true })).toMatchObject({ isNew: true, members: [{ id: 1 }, { id: 2 }] });
     expect(await members.list()).toMatchObject({
-      ...{ generation: 0, hasMajority: true, failuresTolerated: 0 },
+      generation: 0,
+      hasMajority: true,
+      failuresTolerated: 0,
       members: [{ problem: null, lag: 0 }, { problem: null }, { problem: expect.any(String) }],
     });
   }));
@@ -88,7 +90,8 @@ test("the leader can be replaced by a node with its id on another machine", () =
     const { id } = old;
     await cluster.join(4, { myid: id });
     const termOf = (): number | undefined => old.status().groups["users"]?.term;
-    const [term, dryRun] = [termOf(), { dryRun: true }];
+    const term = termOf();
+    const dryRun = { dryRun: true };
     expect(await client.members.replace(id, { ...cluster.addressOf(4), id }, dryRun)).toMatchObject({ isNew: true });
     const mistyped = client.members.replace(id, { ...cluster.addressOf(5), id }, dryRun);
     expect(await refusalOf(mistyped)).toMatch(/^NODE_UNREACHABLE/);

@@ -52,7 +52,8 @@ describe.each([
       for (const ids of [[3, 4, 5], [2]]) {
         for (let i = 0; i < 3; i++) await clerk.put("config/a", "lost");
         await clerk.put("new", "lost");
-        const [a, added] = [await clerk.entry("config/a"), await clerk.entry("new")];
+        const a = await clerk.entry("config/a");
+        const added = await clerk.entry("new");
         const { token } = await clerk.lock("job");
         const report = await restoreInto(cluster, backup, { ids, engine });
         expect(report.revision).toBeGreaterThan(EPOCH_MS * 1000);

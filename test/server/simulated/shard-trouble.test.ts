@@ -7,7 +7,8 @@ describe("a sharded store of whole nodes in trouble", () => {
     "of concurrent operators, each gets its change or a reason",
     shardedStory(async (nodes) => {
       await nodes.startStore();
-      const [a, b] = [nodes.connect([1]).shards, nodes.connect([1]).shards];
+      const a = nodes.connect([1]).shards;
+      const b = nodes.connect([1]).shards;
       const outcomes = async (...calls: Promise<unknown>[]) =>
         (await Promise.allSettled(calls)).map((each) => (each.status === "fulfilled" ? "ok" : each.reason.code)).sort();
       expect(await outcomes(a.leave("east"), b.leave("west"))).toEqual(["INVALID_ARGUMENT", "ok"]);
@@ -23,7 +24,8 @@ describe("a sharded store of whole nodes in trouble", () => {
     "a group that is down blocks its moves with a reason, and serves the same client again later",
     shardedStory(async (nodes) => {
       const client = await nodes.startStore();
-      const [east, west] = [await folderAt(client, "east"), await folderAt(client, "west")];
+      const east = await folderAt(client, "east");
+      const west = await folderAt(client, "west");
       nodes.machines.crash(3);
       const put = client.makeClerk().put(`${west}/k`, "late");
       await client.clerk.put(`${east}/k`, "v");

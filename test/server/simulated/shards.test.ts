@@ -108,7 +108,8 @@ describe("a sharded store of whole nodes", () => {
       );
       expect(groups[1]).toMatchObject({ name: "west", shards: [0, 1], ...figures });
 
-      const [map, west] = [nodes.machines.node(1), nodes.machines.node(3)];
+      const map = nodes.machines.node(1);
+      const west = nodes.machines.node(3);
       expect(map.status().groups["kv"]?.sharding).toMatchObject({ name: null, hasMap: true, shards: [] });
       expect(west.status().groups["kv"]?.sharding).toMatchObject({ name: "west", shards: [{ keys: 1 }, { keys: 0 }] });
       expect((await west.metrics()).split("\n")).toEqual(
@@ -141,12 +142,11 @@ describe("a sharded store of whole nodes", () => {
     "the restore of one group ends only the locks in its shards",
     shardedStory(async (nodes) => {
       const client = await nodes.startStore();
-      const [east, west] = [await folderAt(client, "east"), await folderAt(client, "west")];
+      const east = await folderAt(client, "east");
+      const west = await folderAt(client, "west");
       const options = { ttlMs: 60_000 };
-      const [kept, lost] = [
-        await client.clerk.lock(`${east}/a`, options),
-        await client.clerk.lock(`${west}/a`, options),
-      ];
+      const kept = await client.clerk.lock(`${east}/a`, options);
+      const lost = await client.clerk.lock(`${west}/a`, options);
       // The same data under a new instance id is all that a client can see of a restore.
       nodes.machines.crash(3);
       const disk = nodes.machines.machine(3).disk.mount();

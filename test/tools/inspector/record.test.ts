@@ -112,7 +112,8 @@ describe("the page's polyfills for Node APIs", () => {
       const bytes = Uint8Array.from({ length: random.int(8, 200) }, () => random.int(0, 255));
       expect(pageCrc32(bytes)).toBe(crc32(bytes));
       expect(pageCrc32(bytes.subarray(4), pageCrc32(bytes.subarray(0, 4)))).toBe(crc32(bytes));
-      const [page, node] = [PageBuffer.from(bytes), Buffer.from(bytes)];
+      const page = PageBuffer.from(bytes);
+      const node = Buffer.from(bytes);
       expect(page.readUInt32LE(2)).toBe(node.readUInt32LE(2));
       expect(page.readUIntLE(1, 6)).toBe(node.readUIntLE(1, 6));
       page.writeUInt32LE(0xfedcba98, 3);

@@ -18,7 +18,8 @@ describe("actions", () => {
   for (const action of each) {
     test(`${JSON.stringify(action)} changes the run from its event on, and the same way each time`, async () => {
       const intervention = at(2000, action);
-      const [one, other] = [await run([intervention]), await run([intervention])];
+      const one = await run([intervention]);
+      const other = await run([intervention]);
       expect(other.hash).toBe(one.hash);
       expect(one.hash).not.toBe(before.hash);
       const prefix = (events: readonly ClusterEvent[]): string[] => events.slice(0, intervention.seq).map(lineOf);

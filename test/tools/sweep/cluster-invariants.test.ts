@@ -14,7 +14,13 @@ import { valueOf, Values } from "../../../tools/sweep/values.js";
 // Each rule that judges a whole run can fail: these runs and stories break it.
 
 const put = (value: string, more: Partial<Operation> = {}): Operation => ({
-  ...{ kind: "put", key: "k", value, thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: false },
+  kind: "put",
+  key: "k",
+  value,
+  thinkMs: 0,
+  timeoutMs: 0,
+  byAbort: false,
+  pipelined: false,
   ...more,
 });
 
@@ -88,7 +94,9 @@ describe("cost invariants", () => {
 });
 
 describe("invariants on client results", () => {
-  const [small, large, last] = [put("0.0;"), put("0.1;", { bytes: 1000 }), put("0.2;")];
+  const small = put("0.0;");
+  const large = put("0.1;", { bytes: 1000 });
+  const last = put("0.2;");
   const renew = put("0.1;", { kind: "renew" });
 
   function read(text: string, operations: readonly Operation[] = [small, large, last]): [string, Invariant[]] {

@@ -41,7 +41,8 @@ describe("sweep engine", () => {
   test("without one of its faults, a run is the same until that fault would have been injected", async () => {
     const plan = generatePlan(SEEDS.find((seed) => generatePlan(seed).faults.length > 8)!);
     const left = plan.faults.at(-1)!;
-    const [whole, part] = [recorder(), recorder()];
+    const whole = recorder();
+    const part = recorder();
     await runPlan(plan, { observers: [whole] });
     await runPlan({ ...plan, faults: plan.faults.slice(0, -1) }, { observers: [part] });
     const isBefore = (line: string): boolean => Number(line.split(" ")[1]) < left.atMs;

@@ -16,9 +16,11 @@ async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<
 
 describe("scale loads", () => {
   test("a few seeds get one, and all others keep the plan that they have without scale loads", () => {
-    let [count, etcdCount] = [0, 0];
+    let count = 0;
+    let etcdCount = 0;
     for (let seed = 1; seed <= 150; seed++) {
-      const [plan, general] = [generatePlan(seed), generatePlan(seed, "raft", "general")];
+      const plan = generatePlan(seed);
+      const general = generatePlan(seed, "raft", "general");
       expect(scaleClientCount(general)).toBe(0);
       if (plan.etcdLoad !== undefined) etcdCount++;
       else if (scaleClientCount(plan) > 0) count++;

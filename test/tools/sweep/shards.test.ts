@@ -13,21 +13,34 @@ import type { Invariant, Plan } from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 
 const group = {
-  ...{ servers: 1, faults: [], core: { servers: [0], others: [] }, network: { ...quietConditions, delayMs: [1, 1] } },
+  servers: 1,
+  faults: [],
+  core: { servers: [0], others: [] },
+  network: { ...quietConditions, delayMs: [1, 1] },
   raft: { heartbeatMs: 50, electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200 },
   kv: { maxRaftState: 2000, maxSessions: 100, readMode: "barrier", historyBytes: 100_000, maxReplyBytes: 100 },
   storage: { segmentBytes: 8192, recordBytes: 8192, diskFullRetryMs: 50 },
   disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 512 },
 };
 const append = (key: string, i: number) => ({
-  ...{ kind: "append", key, value: `0.${i};` },
-  ...{ thinkMs: 100, timeoutMs: 0, byAbort: false, pipelined: false },
+  kind: "append",
+  key,
+  value: `0.${i};`,
+  thinkMs: 100,
+  timeoutMs: 0,
+  byAbort: false,
+  pipelined: false,
 });
 
 /** One shard moves from g1 to g2 in several parts, while a client appends, a TTL runs and a watcher is away. */
 function moving(shards: object = {}, more: object = {}): Plan {
   return checkPlan({
-    ...{ ...group, seed: 1, chaosMs: 900, hasRevisions: true, interventions: [], upgrades: [] },
+    ...group,
+    seed: 1,
+    chaosMs: 900,
+    hasRevisions: true,
+    interventions: [],
+    upgrades: [],
     kv: { ...group.kv, maxReplyBytes: undefined },
     limits: { livenessMs: 3000, eventsPerSecond: 100_000 },
     clients: [{ operations: Array.from({ length: 7 }, (_, i) => append("f/k", i)) }],
@@ -42,7 +55,13 @@ function moving(shards: object = {}, more: object = {}): Plan {
       },
     ],
     shards: {
-      ...{ count: 1, map: "plain", first: [1], groups: [group, group], strikes: [], scans: [], inDoubtMs: 0 },
+      count: 1,
+      map: "plain",
+      first: [1],
+      groups: [group, group],
+      strikes: [],
+      scans: [],
+      inDoubtMs: 0,
       changes: [
         { type: "join", atMs: 600, group: 2 },
         { type: "leave", atMs: 600, group: 1 },

@@ -7,8 +7,14 @@ export const KB = 1024;
 export const MBIT = 125;
 
 export const operation = (client: number, i: number, more: Partial<Operation>): Operation => ({
-  ...{ kind: "put", key: `k${client}`, value: `${client}.${i};` },
-  ...{ thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: false, ...more },
+  kind: "put",
+  key: `k${client}`,
+  value: `${client}.${i};`,
+  thinkMs: 0,
+  timeoutMs: 0,
+  byAbort: false,
+  pipelined: false,
+  ...more,
 });
 
 export const times = <T>(count: number, make: (i: number) => T): T[] =>

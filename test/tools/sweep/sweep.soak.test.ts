@@ -17,7 +17,11 @@ describe("a sweep", () => {
   test("runs every seed once and sums up the coverage", async () => {
     const tally = new Tally();
     await runSeeds([3, 1, 2].values(), {
-      ...{ engine: "raft", workers: 1, checkDeterminism: true, stuckMs: 60_000, signal: new AbortController().signal },
+      engine: "raft",
+      workers: 1,
+      checkDeterminism: true,
+      stuckMs: 60_000,
+      signal: new AbortController().signal,
       onOutcome: (outcome) => tally.add(outcome),
     });
     expect(tally.seeds).toBe(3);
@@ -30,7 +34,11 @@ describe("a sweep", () => {
   test("of Paxos has its own coverage marks, and deterministic runs", async () => {
     const tally = new Tally(PAXOS_MARKS);
     await runSeeds([3, 1, 2].values(), {
-      ...{ engine: "paxos", workers: 1, checkDeterminism: true, stuckMs: 60_000, signal: new AbortController().signal },
+      engine: "paxos",
+      workers: 1,
+      checkDeterminism: true,
+      stuckMs: 60_000,
+      signal: new AbortController().signal,
       onOutcome: (outcome) => tally.add(outcome),
     });
     expect(tally.failures).toEqual([]);
@@ -43,7 +51,11 @@ describe("a sweep", () => {
     const stop = new AbortController();
     const seeds: number[] = [];
     await runSeeds([1, 2, 3].values(), {
-      ...{ engine: "raft", workers: 1, checkDeterminism: false, stuckMs: 60_000, signal: stop.signal },
+      engine: "raft",
+      workers: 1,
+      checkDeterminism: false,
+      stuckMs: 60_000,
+      signal: stop.signal,
       onOutcome: ({ seed }) => {
         seeds.push(seed);
         stop.abort();

@@ -15,23 +15,23 @@ const folder = mkdtempSync(join(tmpdir(), "kvraft-sweep-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const good: Outcome = {
-  ...{
-    seed: 1,
-    ok: true,
-    violation: null,
-    hash: "h",
-    events: 1,
-    steps: 1,
-    simulatedMs: 1,
-    operations: 1,
-    unanswered: 0,
-  },
+  seed: 1,
+  ok: true,
+  violation: null,
+  hash: "h",
+  events: 1,
+  steps: 1,
+  simulatedMs: 1,
+  operations: 1,
+  unanswered: 0,
   coverage: {},
 };
 
 const broken = (plan: Plan, rule = "a rule"): Outcome => ({
   ...good,
-  ...{ seed: plan.seed, ok: false, violation: { rule, message: "so it was", atMs: plan.chaosMs, seq: 1 } },
+  seed: plan.seed,
+  ok: false,
+  violation: { rule, message: "so it was", atMs: plan.chaosMs, seq: 1 },
 });
 
 const kindsOf = (plan: Plan): string[] =>
