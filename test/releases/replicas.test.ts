@@ -25,7 +25,8 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3)])
   async (_, seed, release) => {
     const random = new SeededRandom(seed);
     const stores = [await releasedStore(release), new KvStore()] as const;
-    stores[1].onWork = () => {};
+    // From 0.2.0 on, a server lets its store defer work.
+    for (const store of stores) store.onWork = () => {};
     const limits = {
       valueBytes: 200,
       stateBytes: seed % 2 === 0 ? 200_000 : Infinity,
@@ -39,7 +40,7 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3)])
       }
       const query = randomQuery(random, stores[0].revision, false);
       expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
-      if (random.next() < 0.05) stores[1].work();
+      if (random.next() < 0.05) for (const store of stores) store.work?.();
       if (round % 500 !== 499) continue;
       // Each restores the other's snapshot.
       const snapshots = stores.map(copyOf).reverse();
