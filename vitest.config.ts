@@ -37,7 +37,7 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
   test: {
     ...simulated,
     include: [`${stem}{,.quick}.test.ts`],
-    exclude: [...configDefaults.exclude, "**/*.soak.test.ts", "test/releases/**"],
+    exclude: [...configDefaults.exclude, "**/*.soak.test.ts"],
     globalSetup: compile,
   },
   soak: { ...simulated, include: [`${stem}.soak.test.ts`], globalSetup: compile },
@@ -51,7 +51,7 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
   },
   // These need the git history and the npm registry. Each runs a cluster of processes, so more workers would not help.
   releases: {
-    include: ["test/releases/*.test.ts"],
+    include: ["test/**/*.release.ts"],
     globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
     pool: "forks",
     maxWorkers: 2,
