@@ -42,12 +42,15 @@ export interface Tools {
 /** Runs each check that the mutant names. A catch is repeated without the bug, because it proves nothing if that fails too. */
 export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
   const begun = performance.now();
-  const copy = makeCopy(mutant, tools);
+  const changed = changedSources(mutant, (file) => readFileSync(join(tools.root, file), "utf8"));
+  const copy = join(tools.scratch, mutant.name);
   const findings: Finding[] = [];
   try {
-    for (const job of jobsOf(mutant, copy.changed, tools)) {
+    for (const job of jobsOf(mutant, changed, tools)) {
       const start = performance.now();
-      const answer = await inChild(copy.folder, job);
+      // Test files get the bug from the job. The other checks run a compiled copy.
+      if (job.kind !== "script" && !existsSync(copy)) makeCopy(tools.compiled, copy, changed);
+      const answer = await inChild(job.kind === "script" ? tools.compiled : copy, job);
       // Any check notices a crash on a missing name, so that proves nothing.
       const caught = answer.caught && !MISSING_NAME.test(answer.detail);
       const control = caught ? { control: await inChild(tools.compiled, controlOf(job, answer)) } : {};
@@ -55,7 +58,7 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
       findings.push({ ...answer, caught, ...control, check: job.kind, budget, ms: performance.now() - start });
     }
   } finally {
-    rmSync(copy.folder, { recursive: true, force: true });
+    rmSync(copy, { recursive: true, force: true });
   }
   return { mutant, findings, ms: performance.now() - begun };
 }
@@ -66,8 +69,9 @@ function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Too
   const { engine = "raft", scripts, power, registers, scenario } = mutant;
   const jobs: Job[] = [];
   if (scripts !== undefined) {
+    const cache = join(tools.scratch, "module cache");
     const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);
-    jobs.push({ kind: "script", root, files: withSoakParts(scripts, root), changed });
+    jobs.push({ kind: "script", root, files: withSoakParts(scripts, root), changed, cache });
   }
   if (power !== undefined) jobs.push({ kind: "power", firstSeed, shape: "mixed", syncErrorRate: 0, ...power });
   for (const kind of ["sweep", "blackBox"] as const) {
@@ -97,13 +101,8 @@ function pageOf({ name, bug }: Mutant, { pages }: Tools): { page?: Page } {
   return { page: { file: join(folder, `${name}.html`), template, title: `${name}: ${bug}` } };
 }
 
-/** The compiled tree with the bug in it. */
-function makeCopy(
-  mutant: Mutant,
-  { root, compiled, scratch }: Tools,
-): { folder: string; changed: Map<string, string> } {
-  const folder = join(scratch, mutant.name);
-  const changed = changedSources(mutant, (file) => readFileSync(join(root, file), "utf8"));
+/** Copies the compiled tree to `folder`, with the bug in it. */
+function makeCopy(compiled: string, folder: string, changed: ReadonlyMap<string, string>): void {
   cpSync(compiled, folder, { recursive: true });
   for (const [file, text] of changed) {
     const place = join(folder, jsName(file));
@@ -111,7 +110,6 @@ function makeCopy(
     mkdirSync(dirname(place), { recursive: true });
     writeFileSync(place, transpile(file, text));
   }
-  return { folder, changed };
 }
 
 /** Selects the files that the worker needs: everything except unrelated tests. */
@@ -133,6 +131,7 @@ const FOLDERS = [
   "tools/inspector",
   "test/storage",
   "test/paxos/registers-sweep",
+  "test/harness/runner",
   "test/mutants",
 ];
 

@@ -6,6 +6,8 @@ export interface ScriptJob {
   readonly kind: "script";
   readonly root: string;
   readonly files: readonly string[];
+  /** The folder in which all jobs cache the transformed modules. */
+  readonly cache: string;
   /** Runs only the test with this full name. */
   readonly only?: string | undefined;
   /** Sources that the mutant changes: absolute path and text. */
@@ -53,3 +55,5 @@ export interface Verdict {
   /** The test that failed, if the job ran test files. */
   readonly test?: { readonly file: string; readonly name: string };
 }
+
+export type Tell = (told: Told) => void;

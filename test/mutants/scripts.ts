@@ -1,6 +1,8 @@
+import type { Plugin } from "vitest/config";
 import { BaseSequencer, startVitest, type TestCase, type TestSpecification, type Vitest } from "vitest/node";
 
-import type { ScriptJob, Told } from "./job.js";
+import { staticExports } from "../harness/runner/static-exports.js";
+import type { ScriptJob, Tell, Told } from "./job.js";
 
 /** The first failure ends the run, so the cheap files go first. */
 class SoakLast extends BaseSequencer {
@@ -11,7 +13,7 @@ class SoakLast extends BaseSequencer {
 }
 
 /** Runs test files on the sources with the mutant in them. The mutant is caught if a test fails. */
-export async function findFailingTest(job: ScriptJob, tell: (told: Told) => void): Promise<Told> {
+export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told> {
   const changed = new Map(job.changed);
   let run = 0;
   const vitest = await startVitest(
@@ -28,6 +30,10 @@ export async function findFailingTest(job: ScriptJob, tell: (told: Told) => void
       sequence: { sequencer: SoakLast },
       ...(job.only !== undefined && { testNamePattern: patternOf(job.only) }),
       bail: 1,
+      env: { NODE_EXTRA_CA_CERTS: "" },
+      expect: { poll: { timeout: 20_000 } },
+      // Transforming the modules takes longer than most tests.
+      experimental: { fsModuleCache: true, fsModuleCachePath: job.cache },
       reporters: [
         {
           onTestCaseResult: (test: TestCase) => {
@@ -36,13 +42,23 @@ export async function findFailingTest(job: ScriptJob, tell: (told: Told) => void
         },
       ],
     },
-    { plugins: [{ name: "mutant", enforce: "pre", transform: (_code, id) => changed.get(id) }] },
+    { plugins: [planting(changed), staticExports()] },
   );
   try {
     return judge(vitest);
   } finally {
     await vitest.close();
   }
+}
+
+/** Replaces the changed sources. Their text is a part of the cache key, so the cache never mixes mutants. */
+function planting(changed: ReadonlyMap<string, string>): Plugin {
+  return {
+    name: "mutant",
+    enforce: "pre",
+    transform: (_code, id) => changed.get(id),
+    configureVitest: (context) => context.experimental_defineCacheKeyGenerator(({ id }) => changed.get(id)),
+  };
 }
 
 function judge(vitest: Vitest): Told {

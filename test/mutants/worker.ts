@@ -1,79 +1,20 @@
-import { writeFileSync } from "node:fs";
+// The worker process that searches for a bug. It runs from a compiled tree, and loads only the check that its job needs.
 
-import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
-import { generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
-import { runRegisters } from "../paxos/registers-sweep/run.js";
-import { runBoots } from "../storage/boots.js";
-import type { Job, PowerJob, RegistersJob, SweepJob, Told } from "./job.js";
-import { findFailingTest } from "./scripts.js";
+import type { Job, Tell, Told } from "./job.js";
 
-// The worker process that searches for a bug. It runs from the copy of the compiled tree that contains the bug.
+const tell: Tell = (told) => void process.send?.(told);
 
-const tell = (told: Told): void => void process.send?.(told);
-
-async function findPowerLoss({ firstSeed, runs, shape, syncErrorRate }: PowerJob): Promise<Told> {
-  for (let run = 1; run <= runs; run++) {
-    const seed = firstSeed + run - 1;
-    tell({ run, seed });
-    try {
-      await runBoots(seed, { shape, syncErrorRate });
-    } catch (error) {
-      return { caught: true, by: ruleOf(error as Error), detail: (error as Error).message };
-    }
-  }
-  return SURVIVED;
-}
-
-async function findRegisters({ firstSeed, runs }: RegistersJob): Promise<Told> {
-  for (let run = 1; run <= runs; run++) {
-    const seed = firstSeed + run - 1;
-    tell({ run, seed });
-    try {
-      await runRegisters(seed);
-    } catch (error) {
-      const { rule, code, name, message } = error as Error & { rule?: string; code?: string };
-      return { caught: true, by: rule ?? code ?? name, detail: message };
-    }
-  }
-  return SURVIVED;
-}
-
-async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJob): Promise<Told> {
-  // A mutant gets scale loads only if it names their scenario, so a new load leaves the budgets of the others valid.
-  const { scenario = "general" } = job;
-  for (let run = 1; run <= runs; run++) {
-    const seed = firstSeed + run - 1;
-    tell({ run, seed });
-    const plan = scenario === "shards" ? generateShardedPlan(seed, engine) : generatePlan(seed, engine, scenario);
-    const { violation } = await runPlan(plan, { oracles: kind === "sweep" });
-    if (violation === null) continue;
-    if (page !== undefined) {
-      const { record } = await recordPlan(plan, { title: page.title });
-      writeFileSync(page.file, inspectorHtml(record, page.template));
-    }
-    return { caught: true, by: violation.rule, detail: violation.message };
-  }
-  return SURVIVED;
-}
-
-const SURVIVED: Told = { caught: false, by: "", detail: "" };
-
-/** Errors from the storage have a code. All other errors come from the reference model. */
-function ruleOf(error: Error & { code?: string }): string {
-  if (error.code !== undefined) return error.code;
-  return error.message.startsWith("recovered") ? "what was acknowledged is there" : error.name;
+async function search(job: Job): Promise<Told> {
+  if (job.kind === "script") return (await import("./scripts.js")).findFailingTest(job, tell);
+  const { findPowerLoss, findRegisters, findSeed } = await import("./seeded.js");
+  if (job.kind === "power") return findPowerLoss(job, tell);
+  return job.kind === "registers" ? findRegisters(job, tell) : findSeed(job, tell);
 }
 
 // The parent process has exited.
 process.once("disconnect", () => process.exit());
 
-process.once("message", (job: Job) => {
-  const end = (told: Told): void => {
-    tell(told);
-    process.disconnect();
-  };
-  if (job.kind === "script") void findFailingTest(job, tell).then(end);
-  else if (job.kind === "power") void findPowerLoss(job).then(end);
-  else if (job.kind === "registers") void findRegisters(job).then(end);
-  else void findSeed(job).then(end);
+process.once("message", async (job: Job) => {
+  tell(await search(job));
+  process.disconnect();
 });

@@ -1,0 +1,62 @@
+// The checks that try one seed after another until one fails.
+
+import { writeFileSync } from "node:fs";
+
+import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
+import { generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
+import { runRegisters } from "../paxos/registers-sweep/run.js";
+import { runBoots } from "../storage/boots.js";
+import type { PowerJob, RegistersJob, SweepJob, Tell, Told } from "./job.js";
+
+export async function findPowerLoss({ firstSeed, runs, shape, syncErrorRate }: PowerJob, tell: Tell): Promise<Told> {
+  for (let run = 1; run <= runs; run++) {
+    const seed = firstSeed + run - 1;
+    tell({ run, seed });
+    try {
+      await runBoots(seed, { shape, syncErrorRate });
+    } catch (error) {
+      return { caught: true, by: ruleOf(error as Error), detail: (error as Error).message };
+    }
+  }
+  return SURVIVED;
+}
+
+export async function findRegisters({ firstSeed, runs }: RegistersJob, tell: Tell): Promise<Told> {
+  for (let run = 1; run <= runs; run++) {
+    const seed = firstSeed + run - 1;
+    tell({ run, seed });
+    try {
+      await runRegisters(seed);
+    } catch (error) {
+      const { rule, code, name, message } = error as Error & { rule?: string; code?: string };
+      return { caught: true, by: rule ?? code ?? name, detail: message };
+    }
+  }
+  return SURVIVED;
+}
+
+export async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJob, tell: Tell): Promise<Told> {
+  // A mutant gets scale loads only if it names their scenario, so a new load leaves the budgets of the others valid.
+  const { scenario = "general" } = job;
+  for (let run = 1; run <= runs; run++) {
+    const seed = firstSeed + run - 1;
+    tell({ run, seed });
+    const plan = scenario === "shards" ? generateShardedPlan(seed, engine) : generatePlan(seed, engine, scenario);
+    const { violation } = await runPlan(plan, { oracles: kind === "sweep" });
+    if (violation === null) continue;
+    if (page !== undefined) {
+      const { record } = await recordPlan(plan, { title: page.title });
+      writeFileSync(page.file, inspectorHtml(record, page.template));
+    }
+    return { caught: true, by: violation.rule, detail: violation.message };
+  }
+  return SURVIVED;
+}
+
+const SURVIVED: Told = { caught: false, by: "", detail: "" };
+
+/** Errors from the storage have a code. All other errors come from the reference model. */
+function ruleOf(error: Error & { code?: string }): string {
+  if (error.code !== undefined) return error.code;
+  return error.message.startsWith("recovered") ? "what was acknowledged is there" : error.name;
+}
