@@ -140,7 +140,9 @@ export class Upgrader {
     const reports = [this.report(), ...others];
     const isNewCluster = isEmpty() && 2 * reports.length > asked + 1 && reports.every(([, , isNew]) => isNew);
     const mayRise = others.length === asked || isNewCluster;
-    const cluster = mayRise ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
+    // Once a group of a new cluster has chosen the cluster version, the others follow it until all servers have answered.
+    const mayChoose = others.length === asked || (isNewCluster && view.reachedVersion() === FIRST_CLUSTER_VERSION);
+    const cluster = mayChoose ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
     const now = inForce();
     return {

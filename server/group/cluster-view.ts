@@ -1,4 +1,4 @@
-import { CLUSTER_VERSION, type ClusterView } from "../../service/internal.js";
+import { type ClusterView } from "../../service/internal.js";
 import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index.js";
 import type { Group } from "./group.js";
 
@@ -10,8 +10,8 @@ export function clusterViewOf(
   groups: ReadonlyMap<string, Group>,
   connections: () => readonly ConnectionInfo[],
 ): ClusterView {
-  const isUnused = ({ service }: Group): boolean =>
-    service.lastApplied === 0 || service.versions.cluster === CLUSTER_VERSION;
+  // A group that has begun at any later version than 1 has seen no node of the releases that know no versions.
+  const isUnused = ({ service }: Group): boolean => service.lastApplied === 0 || service.versions.cluster > 1;
   const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
     role === "peer" && protocol === MIN_PROTOCOL_VERSION;
   return {

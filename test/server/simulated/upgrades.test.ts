@@ -39,6 +39,19 @@ test("the release is the version of the package", () => {
 describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
   const story = (tell: (cluster: NodeCluster) => Promise<void>) => () => withNodes(tell, { settings: { engine } });
 
+  test("every group of a new cluster that is held at version 2 has its newest rules, with one node down", () =>
+    withNodes(async (cluster) => {
+      const names = ["a", "b", "c", "d"];
+      const each = (make) => Object.fromEntries(names.map((name) => [name, make()]));
+      const machine = () => ({ apply: () => 1, query: () => 1, snapshot: () => [], restore: () => {} });
+      for (const id of [1, 2]) {
+        const groups = { stateMachines: each(machine), groupSettings: each(() => ({ rules: 2 })) };
+        await cluster.start(id, { engine, maxClusterVersion: 2, ...groups });
+      }
+      await wait(cluster);
+      expect(cluster.node(1).status()).toMatchObject({ clusterVersion: 2, groups: each(() => ({ rules: 2 })) });
+    }));
+
   test(
     "is the newest in a new cluster from its first call, with one node down",
     story(async (cluster) => {
