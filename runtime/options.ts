@@ -63,13 +63,14 @@ const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string
   // The write would be unconditional.
   [`${CONDITIONS} revision rev`, WRITES],
   // The call would return other data than the caller asks for, or delete other keys.
-  ["at version", [...KEY_READS, ...RANGE_CALLS, "observe"]],
+  ["at version", [...KEY_READS, ...RANGE_CALLS, "observe", "transaction"]],
+  ["from", ["observe"]],
   ["limit after before from prefix reverse offset", RANGE_CALLS],
   ["prefix rangeEnd", [...KEY_READS, "delete"]],
   ["prevKv", [...WRITES, "watch"]],
-  ["value", LOCKS],
+  ["value", [...LOCKS, "delete"]],
   // The work would go on for ever.
-  ["signal timeoutMs", [...CLIENTS, ...words("call simulate watch observe every")]],
+  ["signal timeoutMs", [...CLIENTS, ...words("call simulate watch observe every run")]],
   // The data would not be on disk.
   ["dataDir", [...SERVERS, "openStorage"]],
   // The call would run without the credentials or the encryption.

@@ -24,7 +24,7 @@ const LOSES_SOMETHING: Readonly<Record<string, string>> = {
   // The key or the lock would never expire.
   "Clerk.append": "ttlMs lease",
   "Clerk.compare": "ttlMs lease",
-  "Clerk.transaction": "ttlMs lease",
+  "Clerk.transaction": "ttlMs lease at",
   "PaxosKV.put": "ttlMs lease",
   "PaxosKV.set": "ttlMs lease",
   "Clerk.elect": "lease",
@@ -32,11 +32,12 @@ const LOSES_SOMETHING: Readonly<Record<string, string>> = {
   "Clerk.semaphore": "lease value",
   "Clerk.tryLock": "lease",
   // The call would read or delete other data.
+  "Clerk.delete": "value",
   "Clerk.deleteRange": "limit after at",
   "Clerk.entry": "at",
   "Clerk.get": "at",
   "Clerk.list": "from",
-  "Clerk.observe": "timeoutMs at",
+  "Clerk.observe": "timeoutMs at from",
   "Clerk.read": "at",
   "Clerk.watch": "timeoutMs limit after before at",
   "GroupClient.read": "at",

@@ -53,6 +53,9 @@ test.each([
   ["append", "ttlMs", "valid options: signal, timeoutMs"],
   ["append", "expireIn", "valid options"],
   ["get", "at", "valid options"],
+  ["transaction", "at", "valid options"],
+  ["observe", "from", "valid options"],
+  ["delete", "value", "valid options"],
   ["deleteRange", "limit", "valid options"],
   ["get", "password", "valid options"],
 ])("%s refuses %s, because ignoring it would lose something", (call, name, hint) => {
