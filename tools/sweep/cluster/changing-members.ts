@@ -50,7 +50,7 @@ export function reconcile({ clock, me }: Process, kv: KVServer, { desiredAt, onE
   const reconciler = new Reconciler({
     log: kv.raft,
     clock,
-    // A node's system group accepts desired members only at this version.
+    // The members change only after the upgrade, because the oracle of upgrades follows the first members alone.
     desired: () => (kv.versions.cluster >= CLUSTER_VERSION ? desiredAt(me) : null),
     electionTimeoutMs: resolveReplicaConfig(plan.raft).electionTimeoutMinMs,
     onError: (error) => onError(me, error),

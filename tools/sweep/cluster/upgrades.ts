@@ -55,10 +55,10 @@ export class Upgrades implements ClusterObserver {
     if (entry[0] === EntryKind.rules && entry.length === 4) {
       this.#version = entry[TaggedRulesEntryAt.clusterVersion];
       const [pinned] = this.#mayBeNew ? [] : this.#pinned;
-      if (pinned !== undefined)
-        this.#fail(
-          `entry ${index} begins version ${entry[TaggedRulesEntryAt.clusterVersion]}, but server ${pinned} supports only 1`,
-        );
+      const { upgradeFrom = 1 } = this.#sim.plan;
+      if (pinned !== undefined && this.#version > upgradeFrom) {
+        this.#fail(`entry ${index} begins version ${this.#version}, but server ${pinned} supports only ${upgradeFrom}`);
+      }
     }
     const writes =
       entry[0] === EntryKind.plain

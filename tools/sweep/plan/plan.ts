@@ -183,6 +183,8 @@ const plan = allOf(
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
     /** Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1. */
     upgrades: listOf(upgrade, "upgrades"),
+    /** The highest cluster version that a server supports before its upgrade. Default: 1. */
+    upgradeFrom: integer(1),
     /** If set, `servers` is a pool of machines, and the members change. `core` then applies to the final members. */
     members: membersPlan,
     /** The CPU speed. Default: computation takes no time. */

@@ -18,11 +18,12 @@ export function withUpgrades(root: Random, plan: Plan): Plan {
       server,
       atMs: random.int(0, lastMs),
     })),
+    ...(chance(random, 0.4) && { upgradeFrom: CLUSTER_VERSION - 1 }),
   };
 }
 
 /** Returns the highest cluster version that a server supports if it starts at this time. */
-export function maxClusterVersionAt({ upgrades }: Plan, server: number, nowMs: number): number {
+export function maxClusterVersionAt({ upgrades, upgradeFrom = 1 }: Plan, server: number, nowMs: number): number {
   const isPinned = upgrades?.some((upgrade) => upgrade.server === server && nowMs < upgrade.atMs) ?? true;
-  return isPinned ? 1 : CLUSTER_VERSION;
+  return isPinned ? upgradeFrom : CLUSTER_VERSION;
 }
