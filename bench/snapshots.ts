@@ -32,12 +32,12 @@ export async function measureSnapshots(nodes: Nodes, seconds: number): Promise<F
   const clerks = Array.from({ length: CLERKS }, () => client.makeClerk());
   const few = await measurePhase(nodes, client, clerks, FEW_KEYS, seconds);
   const many = await measurePhase(nodes, client, clerks, MANY_KEYS, seconds);
-  const own = [few, many].map(({ pauses }) => pauses.map(({ ownMs }) => ownMs)) as [number[], number[]];
-  const isShort = own[1].every((each, i) => each <= (own[0][i] as number) + 50);
+  const [small, large] = [few, many].map(({ pauses }) => pauses.map(({ ownMs }) => ownMs)) as [number[], number[]];
+  const isShort = large.every((each, i) => each <= (small[i] as number) + 50);
   const ms = (values: readonly number[]): string => `${values.map((each) => each.toFixed(0)).join(", ")} ms`;
   return [
-    finding("longest pause of each node, 1 MB of state", ms(own[0])),
-    finding("the same, 200 MB", ms(own[1]), "at most 50 ms longer", isShort),
+    finding("longest pause of each node, 1 MB of state", ms(small)),
+    finding("the same, 200 MB", ms(large), "at most 50 ms longer", isShort),
     finding("with the time without a core, 1 MB", ms(few.pauses.map((pause) => pause.ms))),
     finding("the same, 200 MB", ms(many.pauses.map((pause) => pause.ms))),
     finding("elections, 200 MB", `${many.elections}`, "0", many.elections === 0),

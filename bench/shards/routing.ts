@@ -53,9 +53,10 @@ export async function measureRouting(folder: string, rounds: number): Promise<st
     const pairs = [];
     // The first two rounds warm up the compiler.
     for (let round = -2; round < rounds; round++) {
-      const order = round % 2 === 0 ? [plain, sharded] : [sharded, plain];
-      const turns = [await turn(order[0] as Side, mix, clients), await turn(order[1] as Side, mix, clients)] as const;
-      if (round >= 0) pairs.push(round % 2 === 0 ? turns : ([turns[1], turns[0]] as const));
+      const isPlainFirst = round % 2 === 0;
+      const first = await turn(isPlainFirst ? plain : sharded, mix, clients);
+      const second = await turn(isPlainFirst ? sharded : plain, mix, clients);
+      if (round >= 0) pairs.push(isPlainFirst ? ([first, second] as const) : ([second, first] as const));
     }
     const median = (values: number[]): number => percentile(values, 0.5);
     rows.push([

@@ -2,7 +2,15 @@
 // only watches the map: the leader of the map's group moves the shards, so the caller may go away at any time.
 
 import { RemoteError } from "../../labrpc/internal.js";
-import { CALL_OPTIONS, checkOptions, InvalidArgumentError, KvraftError, mustBe, number } from "../../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  InvalidArgumentError,
+  KvraftError,
+  mustBe,
+  poll,
+  number,
+} from "../../runtime/index.js";
 import { TimeoutError, withDeadline, within, type CallOptions, type Clock } from "../../runtime/index.js";
 import { checkGroup, firstConfig, folderOf, groupsOf, GroupInUseError, joinGroups } from "../../shards/internal.js";
 import { leaveGroups, moveShard, NotShardedError, shardOf, targetOf } from "../../shards/internal.js";
@@ -235,13 +243,20 @@ export class ClusterShards<Client = unknown> {
     const work = async (call: CallOptions): Promise<ShardPlan> => {
       const plan = await this.#store(next, dryRun, call, afterStoring);
       if (dryRun || !wait) return plan;
-      for (; ; await this.#sleep(POLL_MS, call)) {
-        const state = await this.#state(call);
-        const progress = progressOf(state, plan);
-        if (JSON.stringify(last) !== JSON.stringify((last = progress))) onProgress?.(progress);
-        const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
-        if (state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number)) return plan;
-      }
+      return poll(
+        this.#access.clock,
+        { intervalMs: POLL_MS, ...(call.signal && { signal: call.signal }) },
+        async () => {
+          const state = await this.#state(call);
+          const progress = progressOf(state, plan);
+          const isNew = JSON.stringify(last) !== JSON.stringify(progress);
+          last = progress;
+          if (isNew) onProgress?.(progress);
+          const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
+          const isDone = state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number);
+          return isDone && plan;
+        },
+      );
     };
     return within(this.#access.clock, name, limits, work).catch((error: unknown) => {
       if (last === undefined || !(error instanceof KvraftError) || error.code !== "TIMEOUT") throw error;

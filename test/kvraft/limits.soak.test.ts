@@ -1,3 +1,4 @@
+import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
 import { describe, expect, test } from "vitest";
@@ -7,6 +8,7 @@ import { encode, decode } from "../../runtime/index.js";
 import { LimitedStore } from "./limits.shared.js";
 
 describe("memory of the store", () => {
+  setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
   const heap = (): number => {
     // Garbage that the first collection finds may have kept more objects alive.

@@ -75,7 +75,10 @@ function integer(name: string, text: string): number {
 }
 
 function choosePart(): number | undefined {
-  if (values.part !== undefined) return integer("part", values.part);
+  if (values.part !== undefined) {
+    const given = integer("part", values.part);
+    return given <= PARTS ? given : quit(`--part must be at most ${PARTS}, got ${given}`);
+  }
   if (!values.rotate) return undefined;
   // The date is the commit's, so that a commit gets the same verdict on any day.
   const seconds = Number(execFileSync("git", ["log", "-1", "--format=%at"], { cwd: root, encoding: "utf8" }));

@@ -58,11 +58,16 @@ test("each lab's label selects its files, in all tiers", () => {
 });
 
 test("any other pattern, or a label beside a file name, selects no lab", () => {
-  for (const args of [["run"], ["run", "-t", "2"], ["run", "-t", "2A|2B"], ["run", "test/2b", "-t", "2A"]]) {
-    expect(selectionOf(args, {}), args.join(" ")).toEqual({ hasSoak: false });
+  for (const args of [
+    ["run", "-t", "Paxos"],
+    ["run", "-t", "2A|2B"],
+    ["run", "test/2b", "-t", "2A"],
+  ]) {
+    expect(selectionOf(args, {}), args.join(" ")).toEqual({ hasSoak: true });
   }
 });
 
-test("a file of the soak tier runs if the command names it", () => {
+test("a file of the soak tier runs only if the command names it", () => {
+  expect(selectionOf(["run", "test/system"], {})).toEqual({ hasSoak: false });
   expect(selectionOf(["run", "test/system/holders.soak.test.ts"], {})).toEqual({ hasSoak: true });
 });

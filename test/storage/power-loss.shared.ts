@@ -12,8 +12,8 @@ async function survive(boots: number, firstSeed: number, options: BootsOptions):
     try {
       await runBoots(seed, options, marks);
     } catch (error) {
-      const { currentTestName } = expect.getState();
-      const command = `STORAGE_SEED=${seed} npx vitest run test/storage/power-loss.soak.test.ts -t "${currentTestName}"`;
+      const { currentTestName = "" } = expect.getState();
+      const command = `STORAGE_SEED=${seed} npx vitest run test/storage/power-loss.soak.test.ts -t "${currentTestName.split(" > ").at(-1)}"`;
       if (error instanceof Error) error.message += `\n(seed ${seed}; replay with ${command})`;
       throw error;
     }

@@ -97,8 +97,8 @@ interface Plan extends Pick<Progress, "version" | "createdMs"> {
 
 /**
  * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records each
- * completed period. If the holder dies, the next one continues after that period. job-clock.ts decides when a period begins,
- * and job-schedule.ts which one is next.
+ * completed period. If the holder dies, the next one continues after that period. clock.ts decides when a period begins,
+ * and schedule.ts which one is next.
  */
 export class JobRunner implements Job {
   readonly #store: JobStore;

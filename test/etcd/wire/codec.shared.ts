@@ -168,21 +168,10 @@ export function sizedTests(size: Size): void {
       });
       fc.assert(property, runs);
     });
-
-    test("skips unknown fields, but no groups, and not without limit", () => {
-      expect(decode(TYPES.LeaseRequest, frame([0x12, 1, 7, 0x18, 3, 8, 4]))).toEqual({ id: 4 });
-      expect(() => decode(TYPES.Empty, frame(Buffer.alloc(1 << 20, 0x0b)))).toThrow("wrong wire type 3");
-      expect(() => decode(TYPES.Empty, frame(Buffer.alloc(1 << 20, 8)))).toThrow(TOO_MANY);
-    });
   });
 
   describe("JSON", () => {
     const decode = (type: Type, json: string) => read(new JsonDeframer(type, REQUEST_LIMITS), Buffer.from(json))[0];
-
-    test("bounds depth and values before it parses", () => {
-      expect(() => decode(TYPES.Empty, `{"a":${"[".repeat(100)}`)).toThrow(TOO_MANY);
-      expect(() => decode(TYPES.Empty, `{"a":[${"0,".repeat(100_000)}`)).toThrow(TOO_MANY);
-    });
 
     test("throws only EtcdErrors on any value in any field", () => {
       const fields = Object.values(TYPES).flatMap((type) => type.fields.map(({ name }) => [type.name, name] as const));

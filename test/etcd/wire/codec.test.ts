@@ -48,6 +48,12 @@ describe("protobuf", () => {
     expect(() => decode(TYPES.Empty, Buffer.from([1, 0, 0, 0, 9]))).toThrow(expect.objectContaining({ status: 12 }));
   });
 
+  test("skips unknown fields, but no groups, and not without limit", () => {
+    expect(decode(TYPES.LeaseRequest, frame([0x12, 1, 7, 0x18, 3, 8, 4]))).toEqual({ id: 4 });
+    expect(() => decode(TYPES.Empty, frame(Buffer.alloc(1 << 20, 0x0b)))).toThrow("wrong wire type 3");
+    expect(() => decode(TYPES.Empty, frame(Buffer.alloc(1 << 20, 8)))).toThrow(TOO_MANY);
+  });
+
   test("keeps the last member of a oneof, and clamps integers that are not ids", () => {
     const request = decode(TYPES.WatchRequest, frame([0x0a, 0, 0x1a, 0]));
     expect(request).toEqual({ createRequest: null, cancelRequest: null, progressRequest: {} });
@@ -58,6 +64,11 @@ describe("protobuf", () => {
 
 describe("JSON", () => {
   const decode = (type: Type, json: string) => read(new JsonDeframer(type, REQUEST_LIMITS), Buffer.from(json))[0];
+
+  test("bounds depth and values before it parses", () => {
+    expect(() => decode(TYPES.Empty, `{"a":${"[".repeat(100)}`)).toThrow(TOO_MANY);
+    expect(() => decode(TYPES.Empty, `{"a":[${"0,".repeat(100_000)}`)).toThrow(TOO_MANY);
+  });
 
   test("spells a response as etcd does", () => {
     const response = { header: { memberId: 2n ** 64n - 1n }, id: -1, ttl: 0, grantedTtl: 5, keys: ["\xff"] };

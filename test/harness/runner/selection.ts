@@ -9,9 +9,9 @@ export interface Selection {
 }
 
 /**
- * The soak tier runs if FULL_SOAK is 1, if an argument names one of its files, or for a lab's label such as `-t 2A`.
+ * The soak tier runs if FULL_SOAK is 1, if an argument names one of its files, or if `-t` asks for tests by name.
  *
- * A label selects that lab's files, which are named after it. To search all test names for "2A" would load every file, which
+ * A label such as `-t 2A` selects that lab's files, which are named after it. To search all test names for "2A" would load every file, which
  * takes a minute, and "lock" and "kv" would match many other tests.
  */
 export function selectionOf(args: readonly string[], env: NodeJS.ProcessEnv): Selection {
@@ -21,7 +21,9 @@ export function selectionOf(args: readonly string[], env: NodeJS.ProcessEnv): Se
   const filters = rest.filter((arg) => !arg.startsWith("-"));
   const lab = pattern?.toLowerCase();
   if (lab !== undefined && filters.length === 0 && isLab(lab)) return { hasSoak: true, lab };
-  return { hasSoak: env["FULL_SOAK"] === "1" || filters.some((filter) => filter.includes("soak")) };
+  return {
+    hasSoak: env["FULL_SOAK"] === "1" || pattern !== undefined || filters.some((filter) => filter.includes("soak")),
+  };
 }
 
 /** The lab suites are the test files at the top of test/. */

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { firstFailure, RAFT_TESTS } from "./explained.js";
 import { CORRECT } from "./student-variants.js";
 
-// Each mistake runs only the test that catches it. whole-parts.test.ts runs the parts from their first test.
+// Each mistake runs only the test that catches it. whole-parts.soak.test.ts runs the parts from their first test.
 
 const titled = (words: string) => RAFT_TESTS.filter(({ title }) => title.includes(words));
 

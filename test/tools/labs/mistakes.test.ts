@@ -6,7 +6,7 @@ import { firstFailure, RAFT_TESTS } from "./explained.js";
 import { MISTAKES } from "./mistakes.js";
 import { compile, edited, oneRpc, oneWay, renamed, studentOf } from "./student-variants.js";
 
-// Each mistake runs only the test that catches it. whole-parts.test.ts runs the parts from their first test.
+// Each mistake runs only the test that catches it. whole-parts.soak.test.ts runs the parts from their first test.
 
 const titled = (words: string) => RAFT_TESTS.filter(({ title }) => title.includes(words));
 const sourceOf = (name: string) => edited(MISTAKES.find((mistake) => mistake.name === name)!.edits);
