@@ -65,29 +65,6 @@ describe("transaction", () => {
       expect(new Set(entries.map(({ value }) => value)).size).toBeGreaterThan(0);
     }),
   );
-
-  test(
-    "an error of the body ends it, and a timeout ends the wait",
-    story(async ({ clerk: make }) => {
-      const clerk = make();
-      const gone = clerk.transaction((tx) => {
-        tx.put("x", "1");
-        throw new Error("changed my mind");
-      });
-      await expect(gone).rejects.toThrow("changed my mind");
-      expect(await clerk.get("x")).toBe("");
-      const other = make();
-      const hopeless = clerk.transaction(
-        async (tx) => {
-          await tx.get("x");
-          await other.append("x", ".");
-          tx.put("y", "1");
-        },
-        { timeoutMs: 500 },
-      );
-      await expect(hopeless).rejects.toMatchObject({ code: "TIMEOUT" });
-    }),
-  );
 });
 
 describe("transaction: the body", () => {
@@ -249,31 +226,6 @@ test(
 );
 
 describe("lock", () => {
-  test(
-    "has one holder at a time and increasing tokens, across failovers",
-    story(async ({ runtime, cluster, clerk: make }) => {
-      const tokens: number[] = [];
-      let inside = 0;
-      const workers = Array.from({ length: 5 }, async (_, i) => {
-        await runtime.clock.sleep(1000 * i);
-        for (let round = 0; round < 3; round++) {
-          const lock = await make().lock("job");
-          tokens.push(lock.token);
-          expect(++inside).toBe(1);
-          await runtime.clock.sleep(500);
-          expect(lock.signal.aborted).toBe(false);
-          inside--;
-          await lock.release();
-        }
-      });
-      await runtime.clock.sleep(2000);
-      cluster.isolate(await cluster.leader());
-      await Promise.all(workers);
-      expect(tokens).toEqual(tokens.toSorted((a, b) => a - b));
-      expect(new Set(tokens).size).toBe(15);
-    }),
-  );
-
   test(
     "first come, first served",
     story(async ({ runtime, clerk: make }) => {

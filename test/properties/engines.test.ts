@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 
-import { BadMessageError, type ReplicatedLog } from "../../consensus/index.js";
+import type { ReplicatedLog } from "../../consensus/index.js";
 import { decode, encode, KvraftError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
 import { SMALL } from "../harness/runner/size.js";
@@ -26,27 +26,6 @@ describe.each(SUBJECTS)("$name", (subject) => {
       fc.property(request, anyReply, (message, reply) => {
         expect(wire.decodeRequest(message.type, decode(encode(wire.encode(message))))).toEqual(message);
         expect(wire.decodeReply(askedBy(reply.type), decode(encode(wire.encode(reply))))).toEqual(reply);
-      }),
-      1000,
-    );
-  });
-
-  test("malformed messages are rejected with a typed error: junk, an invalid field, a missing last field", () => {
-    const refused = (read: () => unknown): void => expect(outcome(read)).toBeInstanceOf(BadMessageError);
-    holds(
-      fc.property(request, anyReply, nonsense, fc.nat(), fc.anything(), (message, reply, junk, at, anything) => {
-        const asked = wire.encode(message);
-        const answered = wire.encode(reply);
-        refused(() => wire.decodeRequest(message.type, asked.with(at % asked.length, junk)));
-        // Only an optional field may be null.
-        const isFine = junk === null && "snapshot" in reply && at % answered.length === answered.length - 1;
-        if (!isFine) refused(() => wire.decodeReply(askedBy(reply.type), answered.with(at % answered.length, junk)));
-        refused(() => wire.decodeRequest(message.type, asked.slice(0, at % asked.length)));
-        for (const read of ["decodeRequest", "decodeReply"] as const) {
-          const result = outcome<unknown>(() => wire[read](message.type, anything));
-          // A list of integers may be a valid message by chance.
-          if (!(result instanceof BadMessageError)) expect(Array.isArray(anything)).toBe(true);
-        }
       }),
       1000,
     );

@@ -1,73 +1,13 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { KvStore, oldFormat, OpKind, type SimpleOp, type Value, type WriteOp } from "../../kvraft/index.js";
-import { SnapshotBlob, concatBytes, decode, encode, KvraftError } from "../../runtime/index.js";
-import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitChunks } from "../../service/internal.js";
-import type { Result, Results, Entry, Slot } from "../../service/index.js";
+import { OpKind, type SimpleOp, type Value } from "../../kvraft/index.js";
+import { concatBytes, encode, KvraftError } from "../../runtime/index.js";
+import type { Result, Results } from "../../service/index.js";
+import { EntryKind, joinChunks, splitChunks } from "../../service/internal.js";
 import { outcome } from "./bits.js";
 import { holds } from "./property.js";
-
-const TOKEN = "token";
-/** Null means that the leader has verified the token. */
-const proof = fc.constantFrom(TOKEN, null);
-const partsOf = (stream: Uint8Array[]): SnapshotChunks => new SnapshotChunks(new SnapshotBlob(stream));
-type KvEntry = Entry<WriteOp>;
-type Batch = Extract<KvEntry, readonly [typeof EntryKind.batch, ...unknown[]]>;
-
-/** The store with its sessions, as a log without consensus drives it. */
-class Replica {
-  readonly store = new KvStore();
-  readonly sessions = new Sessions(this.store, { old: oldFormat });
-
-  /** Without `rules` it reads entries as version 0.1 wrote them. */
-  constructor(rules = 1) {
-    if (rules > 0) this.apply([EntryKind.rules, rules], 0);
-  }
-
-  apply(entry: KvEntry, index: number): Results {
-    return this.sessions.apply(entry, { index, term: 1 });
-  }
-
-  get snapshot(): Uint8Array {
-    return concatBytes(joinChunks(this.sessions.snapshot()));
-  }
-
-  /** One row a session, in order of use. */
-  get rows(): unknown[][] {
-    const [head, rows] = this.sessions.snapshot();
-    // A snapshot without sessions has no session chunk.
-    return (decode(head!) as number[])[1] === 0 ? [] : (decode(rows!) as unknown[][]);
-  }
-}
-
-const KEYS = ["a", "b"];
-const key = fc.constantFrom(...KEYS);
-const value = fc.string({ maxLength: 2 });
-const write: fc.Arbitrary<Slot<WriteOp>> = fc.oneof(
-  fc.tuple(fc.constant(OpKind.put), key, value),
-  fc.tuple(fc.constant(OpKind.append), key, value),
-  fc.tuple(fc.constant(OpKind.delete), key),
-  fc.tuple(fc.constant(OpKind.putIf), key, value, fc.nat(3)),
-  fc.constant(null),
-);
-
-/** Sequence numbers close to a session's last one: repeated, partly repeated, next or skipped. */
-const entry: fc.Arbitrary<KvEntry> = fc.oneof(
-  { weight: 2, arbitrary: fc.tuple(fc.constant(EntryKind.open), fc.constant(TOKEN), fc.integer({ min: 2, max: 4 })) },
-  { weight: 1, arbitrary: fc.tuple(fc.constant(EntryKind.end), fc.integer({ min: 1, max: 30 }), proof) },
-  {
-    weight: 12,
-    arbitrary: fc.tuple(
-      fc.constant(EntryKind.batch),
-      fc.integer({ min: 1, max: 6 }),
-      proof,
-      fc.integer({ min: 1, max: 12 }),
-      fc.array(write, { minLength: 1, maxLength: 4 }),
-    ),
-  },
-);
-const entries = fc.array(entry, { minLength: 1, maxLength: 30 });
+import { type Batch, entries, KEYS, type KvEntry, partsOf, Replica } from "./sessions.shared.js";
 
 interface ModelSession {
   last: number;
@@ -150,84 +90,6 @@ test("every write is applied once, and a retry gets the original result", () => 
       }
     }),
     500,
-  );
-});
-
-/** Release 0.1 evicted active sessions when it had more than this many. */
-const MANY = 1000;
-
-/** In release 0.1, a deleted key restarted at version 1. */
-const withoutDeletes = entries.map((list) =>
-  list.map((next) =>
-    next[0] === EntryKind.batch
-      ? ([
-          ...next.slice(0, 4),
-          next[4].map((slot) => (slot?.[0] === OpKind.delete ? null : slot)),
-        ] as unknown as KvEntry)
-      : next,
-  ),
-);
-
-/** The same as version 0.1 wrote it: without tokens, and with reads between the writes. */
-function toOld(next: KvEntry): unknown {
-  if (next[0] === EntryKind.open) return [0, MANY];
-  if (next[0] === EntryKind.end) return [1, next[1]];
-  const [, id, , firstSeq, slots] = next as Batch;
-  return [2, id, firstSeq, slots.flatMap((slot) => [[0, "a"], slot])];
-}
-
-/** Version 0.1 did not keep which revisions wrote an item. */
-function oldItems({ store }: Replica): (Value | number)[] {
-  return Array.from(store.entries(), ({ key: name, value: content, version }) => [name, content, version]).flat();
-}
-
-test("logs and snapshots of release 0.1 keep their meaning", () => {
-  holds(
-    fc.property(withoutDeletes, fc.nat(), (list, at) => {
-      const replica = new Replica();
-      let old = new Replica(0);
-      const neverRestored = new Replica(0);
-      for (const [i, next] of list.entries()) {
-        replica.apply(next[0] === EntryKind.open ? [next[0], next[1], MANY] : next, i + 1);
-        for (const one of [old, neverRestored]) {
-          one.apply(toOld(next) as KvEntry, i + 1);
-          one.apply([3, [[0, "a"]]] as unknown as KvEntry, i + 1);
-        }
-        const withoutToken = replica.rows.map(([id, , ...rest]) => [id, "", ...rest]);
-        expect(old.rows).toEqual(withoutToken);
-        expect([old.store.revision, ...oldItems(old)]).toEqual([replica.store.revision, ...oldItems(replica)]);
-        expect(old.snapshot).toEqual(neverRestored.snapshot);
-        if (i !== at % list.length) continue;
-        const sessions = old.rows.map(([id, , last, , ...rest]) => [id, last, ...rest]);
-        const snapshot = encode([1, old.store.revision, sessions, oldItems(old)]);
-        old = new Replica(0);
-        void old.sessions.restore(partsOf([snapshot]));
-        expect(old.rows).toEqual(withoutToken);
-      }
-    }),
-    300,
-  );
-});
-
-test("a replica that starts from a snapshot, taken anywhere, stays byte for byte the same", () => {
-  holds(
-    fc.property(entries, fc.nat(), fc.boolean(), (list, at, isUsed) => {
-      const straight = new Replica();
-      let other = new Replica();
-      for (const [i, next] of list.entries()) {
-        if (i === at % list.length) {
-          const { snapshot } = other;
-          other = new Replica();
-          // None of the previous state may survive the restore.
-          if (isUsed) for (const old of list) other.apply(old, 1);
-          void other.sessions.restore(partsOf([snapshot]));
-          expect(other.snapshot).toEqual(snapshot);
-        }
-        expect(other.apply(next, i + 1)).toEqual(straight.apply(next, i + 1));
-      }
-      expect(other.snapshot).toEqual(straight.snapshot);
-    }),
-    300,
   );
 });
 

@@ -1,58 +1,16 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { METHODS, type MethodName } from "../../etcd/wire/methods.js";
 import { OpKind } from "../../kvraft/index.js";
-import { connect, connectTo, type KvClient, type NodeOptions } from "../../server/index.js";
+import { connect, connectTo } from "../../server/index.js";
 import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
-import { EtcdClient, PROTOCOLS, type EtcdClientOptions, type RequestOf } from "../harness/process/etcd-client.js";
+import { EtcdClient, PROTOCOLS } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
+import { CANCELED, closed, DENIED, INVALID, LIMIT, NO_LOGIN, scene, SECRET, VARIANTS } from "./etcd.shared.js";
 
-const SECRET = { peer: "the secret of the nodes", client: "the secret of the clients" };
-const LIMIT = { timeoutMs: 5000 };
-const DENIED = { status: 7, message: "etcdserver: permission denied" };
-const NO_LOGIN = { status: 3, message: "etcdserver: user name is empty" };
 const FAILED = { status: 3, message: "etcdserver: authentication failed, invalid user ID or password" };
-const INVALID = { status: 16, message: "etcdserver: invalid auth token" };
-const CANCELED = { canceled: true, events: [], cancelReason: expect.stringContaining(DENIED.message) as string };
-/** Each protocol runs on another engine. */
-const VARIANTS = [["grpc", "raft"] as const, ["json", "paxos"] as const];
-
-function closed<T extends EtcdClient | KvClient>(client: T): T {
-  onTestFinished(() => client.close());
-  return client;
-}
-
-/** Starts a cluster with secrets, and logs in as root and as "web", which may write "a/" and "drop/", and read "a/" and "news/". */
-async function scene(protocol: EtcdClientOptions["protocol"] = "grpc", options: Partial<NodeOptions> = {}, size = 1) {
-  const lines: string[] = [];
-  const log = (details: object, text: string): void => void lines.push(`${text} ${JSON.stringify(details)}`);
-  const logger = { debug: log, info: log, warn: log, error: log };
-  const cluster = await EtcdNodes.start(size, { secret: SECRET, logger, ...options });
-  const owner = closed(connect({ nodes: cluster.nodes.addresses, secret: SECRET.peer }));
-  const secret = (await owner.users.set("web", { read: ["a/", "news/"], write: ["a/", "drop/"] })) as string;
-  const client = (id = 1, token?: string) => closed(new EtcdClient({ port: cluster.port(id), protocol, token }));
-  const root = client();
-  const web = client();
-  await Promise.all([root.login("root", SECRET.peer), web.login("web", secret)]);
-  const keys = async () => (await owner.clerk.list("", LIMIT)).entries.map(({ key }) => key);
-  return { cluster, owner, secret, client, root, web, keys, lines };
-}
-
-test("the etcd port serves no call without authentication", async () => {
-  const { cluster, root } = await scene();
-  for (const protocol of PROTOCOLS) {
-    const client = closed(new EtcdClient({ port: cluster.port(1), protocol }));
-    for (const name of Object.keys(METHODS) as MethodName[]) {
-      if (name !== "authenticate") await expect(client.call(name), name).rejects.toMatchObject(NO_LOGIN);
-    }
-    for (const token of ["x", `${root.token}x`, SECRET.peer])
-      await expect(client.call("range", { key: "a" }, { token })).rejects.toMatchObject(INVALID);
-  }
-  for (const path of ["/version", "/health"]) expect(await root.http(path)).toMatchObject({ status: 200 });
-});
 
 test("an etcd port without authentication listens on loopback only", async () => {
   const cluster = await EtcdNodes.prepare(1);
@@ -87,65 +45,6 @@ test("a failed etcd login does not reveal which users exist, and no log holds a 
   expect(lines.filter((line) => line.startsWith("denied: log in"))).toHaveLength(logins.length);
   for (const hidden of [SECRET.peer, SECRET.client, secret.split(":")[1], root.token, web.token])
     expect(lines.join("\n")).not.toContain(hidden);
-});
-
-describe("permissions hold for every call of etcd's API", () => {
-  test.each(VARIANTS)("%s, %s", async (protocol, engine) => {
-    const { root, web, keys, lines } = await scene(protocol, { engine });
-    for (const key of ["a", "a/1", "a0", "news/1"]) await root.call("put", { key, value: "x" });
-    const { leader } = await root.call("campaign", { name: "b", value: "root" });
-    const before = await keys();
-    const allowed = { requestPut: { key: "a/2" } };
-    const steps: NonNullable<RequestOf<"txn">["success"]> = [
-      ...["a", "a0", "drop/1"].map((key) => ({ requestRange: { key } })),
-      ...["a0\0", "\0", "news0"].map((rangeEnd) => ({ requestRange: { key: "a/", rangeEnd, countOnly: true } })),
-      { requestPut: { key: "news/1" } },
-      { requestPut: { key: "drop/1", prevKv: true } },
-      { requestPut: { key: "a/3", lease: leader.lease } },
-      { requestDeleteRange: { key: "a/3", rangeEnd: "\0" } },
-      { requestDeleteRange: { key: "drop/", rangeEnd: "drop0", prevKv: true } },
-    ];
-    const calls = steps.flatMap((step) => [
-      step.requestRange
-        ? web.call("range", step.requestRange)
-        : step.requestPut
-          ? web.call("put", step.requestPut)
-          : web.call("deleteRange", step.requestDeleteRange!),
-      // A branch that would not run counts too.
-      web.call("txn", { success: [allowed], failure: [{ requestTxn: { failure: [step] } }] }),
-    ]);
-    calls.push(
-      web.call("txn", { compare: [{ key: "a" }], success: [allowed] }),
-      web.call("txn", { success: [allowed, { requestTxn: { compare: [{ key: "a/", rangeEnd: "b" }] } }] }),
-      web.call("compact", { revision: 2 }),
-      ...(["leaseRevoke", "leaseKeepAlive"] as const).map((name) => web.call(name, { id: leader.lease })),
-      web.call("leaseTimeToLive", { id: leader.lease, keys: true }),
-      ...["b", "news", "drop"].flatMap((name) => [web.call("lock", { name }), web.call("campaign", { name })]),
-      ...(["leader", "observe"] as const).map((name) => web.call(name, { name: "b" })),
-      ...(["proclaim", "resign"] as const).map((name) => web.call(name, { leader })),
-      web.call("unlock", { key: leader.key }),
-      web.call("moveLeader", { targetId: 1 }),
-      web.call("defragment"),
-    );
-    expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: DENIED })));
-    const watch = web.stream("watch");
-    watch.send({ createRequest: { key: "a/", rangeEnd: "\0", startRevision: 1 } });
-    expect(await watch.next()).toMatchObject(CANCELED);
-    expect(await keys()).toEqual(before);
-    expect(lines).toContain('denied: read "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1"}');
-
-    await root.call("moveLeader", { targetId: 1 });
-    const { id } = await web.call("leaseGrant", { ttl: 60 });
-    await root.call("leaseGrant", { ttl: 60 });
-    expect((await web.call("leaseLeases")).leases).toEqual([{ id }]);
-    const { key } = await web.call("lock", { name: "a/lock", lease: id });
-    const success = [{ requestPut: { key: "drop/1", lease: id } }, { requestRange: { key: "a/", rangeEnd: "a0" } }];
-    const { responses } = await web.call("txn", { compare: [{ key: "news/2" }], success });
-    expect(responses?.[1]?.responseRange?.kvs?.map((kv) => kv.key)).toEqual(["a/1", key]);
-    expect(await web.call("leaseKeepAlive", { id })).toMatchObject({ ttl: 60 });
-    await web.call("leaseRevoke", { id });
-    expect(await keys()).toEqual(before);
-  });
 });
 
 describe("an open etcd stream delivers nothing after its permission has ended", () => {
@@ -196,32 +95,6 @@ test("reading the lease id of a lock gives no power over that lock", async () =>
   for (const op of [[OpKind.put, "a/1", "", id] as const, [OpKind.revoke, id] as const])
     await expect(native.submit(op, LIMIT)).rejects.toMatchObject({ code: "NOT_PERMITTED" });
   expect(lock.signal.aborted).toBe(false);
-});
-
-test("an etcd token works on every node and after a restart, until its user is removed", async () => {
-  const { cluster, owner, client, web } = await scene("grpc", {}, 3);
-  const statusOn = (id: number): Promise<unknown> =>
-    client(id, web.token)
-      .call("range", { key: "a/1" })
-      .then(
-        () => 0,
-        (error: { status: number }) => error.status,
-      );
-  /** Status 14 tells the client to try again. */
-  const settledOn = async (id: number): Promise<unknown> => {
-    for (; ; await stallFreeRuntime().clock.sleep(20)) {
-      const status = await statusOn(id);
-      if (status !== 14) return status;
-    }
-  };
-  await cluster.stop(2);
-  await cluster.start(2);
-  expect(await Promise.all([1, 2, 3].map(settledOn))).toEqual([0, 0, 0]);
-  // Node 3 misses the removal, and must not accept the token while it catches up.
-  await cluster.stop(3);
-  await owner.users.remove("web", { timeoutMs: 15_000 });
-  await cluster.start(3);
-  expect(await settledOn(3)).toBe(INVALID.status);
 });
 
 describe("the etcd port accepts the same certificates as the native port", () => {

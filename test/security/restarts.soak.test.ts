@@ -21,4 +21,41 @@ describe("a node never authorizes a caller against an outdated list of users", (
       { settings: { engine } },
     ),
   );
+
+  test("an operator who has lost that role cannot use it after a restart", () =>
+    withNodes(async (cluster) => {
+      const { owner } = await withUser(cluster);
+      const secret = (await owner.users.set("alice", { role: "operator" }))!;
+      for (const node of cluster.running) await node.snapshot("users");
+      await owner.users.set("alice", { role: "client" });
+      await restartAll(cluster);
+      const alice = cluster.connect({ secret });
+      await alice.ready();
+      for (const id of cluster.ids)
+        await expect(alice.snapshot(id)).rejects.toThrow(/requires the operator role|not caught up/);
+    }));
+});
+
+describe("a user waits while the nodes catch up, and is not refused", () => {
+  test.each(ENGINE_NAMES)("%s", (engine) =>
+    withNodes(
+      async (cluster) => {
+        const { secret } = await withUser(cluster);
+        const { clerk } = cluster.connect({ secret });
+        for (let restart = 1; restart <= RESTARTS; restart++) {
+          await restartAll(cluster);
+          await clerk.append("app/log", "x");
+          expect(await clerk.get("app/log")).toHaveLength(restart);
+        }
+        // A client that starts while there is no majority waits too, past its connectTimeoutMs.
+        for (const id of cluster.ids) cluster.crash(id);
+        await cluster.start(1);
+        const read = cluster.connect({ secret }).clerk.get("app/log");
+        await cluster.runtime.clock.sleep(20_000);
+        await cluster.start(2);
+        expect(await read).toHaveLength(RESTARTS);
+      },
+      { settings: { engine } },
+    ),
+  );
 });

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
@@ -25,38 +25,6 @@ test("removing a user closes its connections, and a new secret replaces the old 
   await expect(renewed.clerk.get("k", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
   await expect(owner.users.remove("web")).rejects.toMatchObject({ code: "NO_SUCH_USER" });
   for (const node of nodes.all) expect(node.status().clients).toBeLessThanOrEqual(1);
-});
-
-test("a node's disk holds no user's secret", async () => {
-  const [nodes, owner] = await start();
-  const secret = (await owner.users.set("web", { read: [""] })) as string;
-  await nodes.node(1).snapshot("users");
-  await Promise.all([1, 2, 3].map((id) => nodes.stop(id)));
-  const { seed } = parseUserSecret(secret)!;
-  const directory = join(nodes.dataDir, "node-1", "users");
-  const files = readdirSync(directory, { withFileTypes: true }).filter((entry) => entry.isFile());
-  expect(files.length).toBeGreaterThan(1);
-  for (const { name } of files) {
-    const bytes = readFileSync(join(directory, name));
-    expect(bytes.includes(Buffer.from(seed))).toBe(false);
-    expect(bytes.includes(SECRET)).toBe(false);
-  }
-  await Promise.all([1, 2, 3].map((id) => nodes.start(id)));
-  expect(await client(nodes, secret).clerk.get("k", LIMIT)).toBe("");
-});
-
-test("the nodes' secret can replace an operator's lost secret", async () => {
-  const [nodes, owner] = await start();
-  const lost = (await owner.users.set("alice", { role: "operator" })) as string;
-  expect((await client(nodes, lost).users.list()).map(({ name }) => name)).toEqual(["alice", "default"]);
-  const found = (await client(nodes, SECRET).users.set("alice", { newSecret: true })) as string;
-  await expect(client(nodes, lost).users.list()).rejects.toMatchObject({ code: "REFUSED" });
-  const alice = client(nodes, found);
-  expect(await alice.transferLeadership()).toBeGreaterThan(0);
-  // The operator role grants no access to keys.
-  await expect(alice.clerk.get("k", LIMIT)).rejects.toMatchObject(DENIED);
-  // Secrets that the operator generates work like those generated with the nodes' secret.
-  expect(await client(nodes, (await alice.users.set("bob", { read: [""] })) as string).clerk.get("k", LIMIT)).toBe("");
 });
 
 test("a client cannot move leadership, take snapshots or change users", async () => {

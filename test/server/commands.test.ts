@@ -3,9 +3,7 @@ import { join } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
-import { CLUSTER_VERSION, RELEASE } from "../../server/config/release.js";
 import { startNode } from "../../server/index.js";
-import type { NodeAnswer } from "../../server/index.js";
 import { UNCREATABLE } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/process/nodes.js";
@@ -45,44 +43,6 @@ describe("commands against a cluster", () => {
     }
   });
 
-  test("list, txn, put --ttl, del --prefix", async () => {
-    const buy = [
-      "txn",
-      "if value a/1 = x",
-      "then put a/1 y",
-      'put a/2 "two words"',
-      "get a/1",
-      "else",
-      "get a/1",
-      "get no",
-    ];
-    const story: [args: string[], code: number, out: string, err?: string][] = [
-      [["list"], 1, "", 'no key begins with ""\n'],
-      [["put", "a/1", "x"], 0, "ok\n"],
-      [buy, 0, "ok, revision 2\na/1  y\n"],
-      [buy, 1, "no: a comparison does not hold at revision 2\na/1  y\nno   (absent)\n"],
-      [["put", "b", "l1\nl2", "--ttl", "60000"], 0, "ok\n"],
-      [["ls"], 0, "a/1  y\na/2  two words\nb    l1\\nl2\n"],
-      [["list", "a/", "--keys-only"], 0, "a/1\na/2\n"],
-      [
-        ["list", "a/", "--limit", "1", "--json"],
-        0,
-        '{"revision":3,"entries":[{"key":"a/1","value":"y","version":2,"created":1,"modified":2}],"more":true}\n',
-      ],
-      [["txn", "if missing a/1", "else delete-range a/", "--json"], 1, '{"ok":false,"revision":4,"results":[2]}\n'],
-      [["del", "a/", "--prefix"], 1, "", 'no key begins with "a/"\n'],
-      [["del", "b", "--prefix"], 0, "deleted 1 key\n"],
-      [["put", "gone", "x", "--ttl", "1ms"], 0, "ok\n"],
-    ];
-    for (const [args, code, out, err = ""] of story) {
-      expect(await kvraft(args, environment), args.join(" ")).toEqual({ code, out, err });
-    }
-    await expect.poll(() => kvraft(["get", "gone"], environment)).toMatchObject({ code: 1 });
-    const input = Buffer.from("if\n  version b > 0\nthen\nput b 1\n\nelse\nappend c é\n");
-    expect(await kvraft(["txn"], environment, { input })).toMatchObject({ code: 1 });
-    expect(await kvraft(["list"], environment, { isTerminal: false })).toMatchObject({ out: "c\té\n" });
-  });
-
   test("set, rm and delete are put and del", async () => {
     expect(await kvraft(["set", "k", "v"], environment)).toEqual({ code: 0, out: "ok\n", err: "" });
     expect(await kvraft(["rm", "k"], environment)).toEqual({ code: 0, out: "deleted\n", err: "" });
@@ -102,50 +62,6 @@ describe("commands against a cluster", () => {
     const cas = ["cas", "k", "2", "--by-version", "--file", file];
     expect(await kvraft(cas, environment)).toMatchObject({ code: 0, out: "ok, version 3\n" });
     expect(await kvraft(["get", "k"], environment, pipe)).toEqual({ code: 0, out: value, err: "" });
-  });
-
-  test("status, transfer, snapshot, inspect", async () => {
-    expect(await kvraft(["put", "k", "v", "--ttl", String(365 * 86_400_000)], environment)).toMatchObject({ code: 0 });
-    const leader = await nodes.leader();
-    const target = 1 + (leader.id % 3);
-    expect(await kvraft(["transfer", String(target)], environment)).toEqual({
-      code: 0,
-      out: `node ${target} leads\n`,
-      err: "",
-    });
-    const taken = await kvraft(["snapshot", String(target), "--json"], environment);
-    expect(taken).toMatchObject({ code: 0, err: "" });
-    expect(JSON.parse(taken.out)).toEqual([{ node: target, index: expect.any(Number) as number }]);
-
-    await nodes.leader("other");
-    const status = await kvraft(["status"], environment);
-    expect(status).toMatchObject({ code: 0, err: "" });
-    expect(status.out.split("\n")[0]).toMatch(
-      /^node +address +engine +group +role +term +leader +commit +applied +log +snapshot +disk +queue +release +version$/,
-    );
-    expect(status.out.match(/^\d/gm)).toHaveLength(6);
-    expect(status.out).toMatch(/ kv +leader /);
-    expect(status.out).toMatch(new RegExp(` ${RELEASE} +${CLUSTER_VERSION}$`, "m"));
-    const canStop = (id: number, ...flags: string[]) =>
-      kvraft(["status", "--can-stop", String(id), ...flags], environment);
-    expect(await canStop(target)).toMatchObject({ code: 0, out: expect.stringContaining("can be stopped") });
-    expect(await canStop(9)).toMatchObject({ code: 2, err: expect.stringContaining("there is no node 9") });
-    await nodes.stop(target);
-    await nodes.leader();
-    const refused = await canStop(leader.id, "--json", "--timeout", "300");
-    expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
-    const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
-    expect(without.code).toBe(1);
-    const answers = JSON.parse(without.out) as NodeAnswer[];
-    expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
-    expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
-
-    const inspected = await kvraft(["inspect", nodes.dataDir]);
-    expect(inspected).toMatchObject({ code: 0, err: "" });
-    // Each of the three nodes has two key/value groups and the system group.
-    expect(inspected.out.match(/^data directory/gm)).toHaveLength(9);
-    expect(inspected.out).toMatch(/snapshot-\d+\.data +up to entry/);
-    expect(JSON.parse((await kvraft(["inspect", join(nodes.dataDir, "node-1", "kv"), "--json"])).out)).toHaveLength(1);
   });
 
   test("refusals", async () => {
@@ -184,21 +100,6 @@ describe("errors", () => {
     expect(code).toBe(3);
     expect(JSON.parse(out)).toEqual({
       error: { code: "UNAVAILABLE", message: expect.any(String) as string, maybeApplied: false },
-    });
-  });
-
-  test("without a majority, the error says that the write may have been applied", async () => {
-    const nodes = await TestNodes.prepare(3);
-    await nodes.start(1);
-    const failed = await kvraft(["put", "k", "v", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
-    expect(failed).toMatchObject({
-      code: 3,
-      err: expect.stringMatching(/put did not finish within 200 ms/) as string,
-    });
-    const bench = await kvraft(["bench", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
-    expect(bench).toMatchObject({
-      code: 3,
-      err: expect.stringMatching(/put did not finish within 200 ms/) as string,
     });
   });
 

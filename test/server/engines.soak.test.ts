@@ -1,3 +1,4 @@
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
@@ -60,5 +61,41 @@ describe("a Paxos cluster reports on its log", () => {
     expect(out).toMatch(/^wal-\d+\.log .* entries 1-\d+ of ballots \d+-\d+ \(\d+ written\)$/m);
     const usable = `usable: promised ballot \\d+, chosen up to \\d+ at least, entries ${index + 1}-(\\d+)$`;
     expect(Number(new RegExp(usable, "m").exec(out)?.[1])).toBeGreaterThanOrEqual(lastIndex);
+  });
+});
+
+describe("two engines", () => {
+  test("a node with a different engine is refused and logs why, and the others keep working", async () => {
+    const nodes = await TestNodes.prepare(3, { httpPort: 0 });
+    const engineOf = (id: number) => (id === 1 ? "raft" : "paxos");
+    await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: engineOf(id) })));
+    await using client = connect({ nodes: nodes.addresses });
+    await client.clerk.put("k", "v");
+    expect(await client.clerk.get("k")).toBe("v");
+    const refusal = /runs the engine "paxos", the caller "raft"; all nodes must run the same/;
+    await until(WAIT_MS, "both refusals", () =>
+      nodes
+        .node(1)
+        .status()
+        .peers.every(({ error }) => refusal.test(error ?? "")),
+    );
+    const { host, port } = nodes.node(1).httpAddress!;
+    const ready = await fetch(`http://${host}:${port}/readyz`);
+    expect(ready.status).toBe(503);
+    expect(await ready.text()).toContain("group kv knows no leader");
+    const { out, code } = await kvraft(["status"], {
+      KVRAFT_NODES: nodes.addresses.map(({ id, host: name, port: at }) => `${id}=${name}:${at}`).join(),
+    });
+    expect(code).toBe(1);
+    expect(out.match(/ (raft|paxos) +kv /g)?.map((cell) => cell.trim().split(" ")[0])).toEqual([
+      "raft",
+      "paxos",
+      "paxos",
+    ]);
+    await nodes.stop(1);
+    // The node never joined the cluster, so it has no data to lose.
+    rmSync(join(nodes.dataDir, "node-1"), { recursive: true });
+    const mended = await nodes.start(1, { engine: "paxos" });
+    expect(await mended.clerk.get("k")).toBe("v");
   });
 });

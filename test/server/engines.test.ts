@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
@@ -6,15 +6,11 @@ import { describe, expect, test } from "vitest";
 import type { Persister, Storage } from "../../raft/index.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { engines } from "../../server/group/engines.js";
-import { connect, startNode } from "../../server/index.js";
+import { startNode } from "../../server/index.js";
 import { GroupWatch } from "../../server/monitoring/observer.js";
 import { simulate } from "../../sim/index.js";
-import { kvraft } from "../harness/process/command-line.js";
-import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
+import { addresses, scratch } from "../harness/process/nodes.js";
 import { DriverCluster } from "../harness/sim/driver-cluster.js";
-import { until } from "../harness/waiting.js";
-
-const WAIT_MS = 15_000;
 
 /** Returns the contents of a node's files by name, without the sockets that lock a directory. */
 function filesIn(directory: string): Record<string, string> {
@@ -47,40 +43,6 @@ test.each(ENGINE_NAMES)("commands are timed from the storage to the state machin
 );
 
 describe("two engines", () => {
-  test("a node with a different engine is refused and logs why, and the others keep working", async () => {
-    const nodes = await TestNodes.prepare(3, { httpPort: 0 });
-    const engineOf = (id: number) => (id === 1 ? "raft" : "paxos");
-    await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: engineOf(id) })));
-    await using client = connect({ nodes: nodes.addresses });
-    await client.clerk.put("k", "v");
-    expect(await client.clerk.get("k")).toBe("v");
-    const refusal = /runs the engine "paxos", the caller "raft"; all nodes must run the same/;
-    await until(WAIT_MS, "both refusals", () =>
-      nodes
-        .node(1)
-        .status()
-        .peers.every(({ error }) => refusal.test(error ?? "")),
-    );
-    const { host, port } = nodes.node(1).httpAddress!;
-    const ready = await fetch(`http://${host}:${port}/readyz`);
-    expect(ready.status).toBe(503);
-    expect(await ready.text()).toContain("group kv knows no leader");
-    const { out, code } = await kvraft(["status"], {
-      KVRAFT_NODES: nodes.addresses.map(({ id, host: name, port: at }) => `${id}=${name}:${at}`).join(),
-    });
-    expect(code).toBe(1);
-    expect(out.match(/ (raft|paxos) +kv /g)?.map((cell) => cell.trim().split(" ")[0])).toEqual([
-      "raft",
-      "paxos",
-      "paxos",
-    ]);
-    await nodes.stop(1);
-    // The node never joined the cluster, so it has no data to lose.
-    rmSync(join(nodes.dataDir, "node-1"), { recursive: true });
-    const mended = await nodes.start(1, { engine: "paxos" });
-    expect(await mended.clerk.get("k")).toBe("v");
-  });
-
   test.each(ENGINE_NAMES)("data of %s are refused by the other engine, and left unchanged", async (engine) => {
     const options = { nodes: await addresses(1), myid: 1, dataDir: scratch(), timeout: 50 };
     {

@@ -25,27 +25,6 @@ describe("a node", () => {
     expect(node.status().groups["kv"]).toMatchObject({ role: "leader", leader: 1, failure: null });
   });
 
-  test("any of three nodes serves, and closing the leader transfers leadership", async () => {
-    // A slow disk must not make the successor's first election time out.
-    const nodes = await TestNodes.start(3, { maxRaftState: 20_000, timeout: 1000 });
-    await nodes.node(1).clerk.put("k", "v");
-    for (const node of nodes.all) expect(await node.clerk.get("k")).toBe("v");
-    const leader = await nodes.leader();
-    const { term } = leader.status().groups["kv"]!;
-    await nodes.stop(leader.id);
-    const next = await nodes.leader();
-    expect(next.id).not.toBe(leader.id);
-    expect(next.status().groups["kv"]!.term).toBe(term + 1);
-    expect(await next.clerk.get("k")).toBe("v");
-    // Write more than the log that is retained for lagging followers, so that the returning node needs a snapshot.
-    for (const key of ["a", "b", "c"]) await next.clerk.put(key, "x".repeat(4 << 20));
-    await next.snapshot("kv");
-    const again = await nodes.start(leader.id);
-    await nodes.caughtUp(leader.id);
-    expect(again.status().groups["kv"]!.snapshotBytes).toBeGreaterThan(4 << 20);
-    expect(await again.clerk.get("k")).toBe("v");
-  });
-
   test("leaves no timer behind, so that a process can exit once its nodes are closed", async () => {
     const real = realRuntime();
     const open = new Set<object>();

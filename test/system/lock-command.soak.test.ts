@@ -89,3 +89,16 @@ test("the command ends when kvraft itself is killed", async () => {
   child.kill("SIGKILL");
   expect([await ended, await out]).toEqual([[null, "SIGKILL"], "in\ntold\n"]);
 });
+
+test("watch prints each change until it is told to stop", async () => {
+  needs("signals");
+  await kvraft(["txn", "put a/1 x", "put b y"], current.environment);
+  await kvraft(["del", "a/1"], current.environment);
+  const { child, ended, out } = start("watch", "a/", "--from", "1");
+  let lines = 0;
+  child.stdout?.on("data", (chunk: Buffer) => (lines += chunk.toString().split("\n").length - 1));
+  await expect.poll(() => lines, { timeout: 20_000 }).toBe(2);
+  child.kill("SIGINT");
+  expect(await ended).toEqual([0, null]);
+  expect(await out).toBe("1\tput\ta/1\tx\n2\tdelete\ta/1\n");
+});

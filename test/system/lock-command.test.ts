@@ -1,6 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
 
-import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { current, start, startCluster } from "./lock-command.shared.js";
 
@@ -26,17 +25,4 @@ test("one command at a time, with its token; the exit code is passed on", async 
   const { code, err } = await kvraft(["lock", "nightly", "--", "no-such-command"], current.environment);
   expect([code, err]).toEqual([127, "kvraft: no-such-command cannot be started (ENOENT)\n"]);
   expect(await kvraft(["lock", "nightly", "--", ""], current.environment)).toMatchObject({ code: 2 });
-});
-
-test("watch prints each change until it is told to stop", async () => {
-  needs("signals");
-  await kvraft(["txn", "put a/1 x", "put b y"], current.environment);
-  await kvraft(["del", "a/1"], current.environment);
-  const { child, ended, out } = start("watch", "a/", "--from", "1");
-  let lines = 0;
-  child.stdout?.on("data", (chunk: Buffer) => (lines += chunk.toString().split("\n").length - 1));
-  await expect.poll(() => lines, { timeout: 20_000 }).toBe(2);
-  child.kill("SIGINT");
-  expect(await ended).toEqual([0, null]);
-  expect(await out).toBe("1\tput\ta/1\tx\n2\tdelete\ta/1\n");
 });

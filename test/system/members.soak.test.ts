@@ -1,4 +1,5 @@
-import { FULL } from "../harness/runner/size.js";
+import { FULL, SMALL } from "../harness/runner/size.js";
 import { sizedTests } from "./members.shared.js";
 
+sizedTests(SMALL);
 sizedTests(FULL);

@@ -7,7 +7,7 @@ import { connect, type KvClient } from "../../server/index.js";
 import { isWindows, needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, scratch } from "../harness/process/nodes.js";
-import { Program, type Json } from "../harness/process/processes.js";
+import { type Json, Program } from "../harness/process/processes.js";
 
 function isAlive(pid: number): boolean {
   try {
@@ -129,5 +129,21 @@ describe("kvraft serve", () => {
     await leader.said("a second signal exits immediately");
     leader.signal("SIGTERM");
     expect(await leader.ended).toBe(143);
+  });
+
+  test("a second process on the same directory, and on the same port", async () => {
+    const dataDir = scratch();
+    const [one] = await addresses(1);
+    const options = ["serve", "--nodes", `1=127.0.0.1:${one!.port}`, "--myid", "1", "--data-dir"];
+    const first = new Program([...options, dataDir]);
+    await first.event(({ type }) => type === "ready");
+    const second = new Program([...options, dataDir]);
+    expect(await second.event(() => true)).toMatchObject({ error: { code: "DIRECTORY_LOCKED" } });
+    expect(await second.ended).toBe(5);
+    const third = new Program([...options, scratch()]);
+    expect(await third.event(() => true)).toMatchObject({ error: { code: "LISTEN_FAILED" } });
+    expect(await third.ended).toBe(5);
+    first.signal("SIGINT");
+    expect(await first.ended).toBe(0);
   });
 });

@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
 
-import { parseOptions, type DemoOptions } from "../../tools/demo/options.js";
+import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
+import { type DemoOptions, parseOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
-import { generateShow, PASSING_FAULTS, checkPlan } from "../../tools/sweep/index.js";
+import { checkPlan, generateShow, PASSING_FAULTS } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
 import { ESC, play } from "./demo.shared.js";
 
@@ -39,6 +40,25 @@ describe("demo: a run", () => {
       expect(printed).toMatch(/^operations +\d{3,} answered, \d+ with an unknown outcome/m);
       expect(printed).toMatch(/^linearizable +yes: /m);
     }
+  });
+
+  test("on a terminal it redraws in place in real time, then restores the terminal", async () => {
+    const { printed, slept, code } = await play({ fast: false, seconds: 5 }, new FakeOutside(true));
+    expect(code).toBe(0);
+    expect(slept).toBeGreaterThanOrEqual(4900);
+    const [view, summary, ...more] = printed.split(`${ESC}[?25h${ESC}[?1049l`);
+    expect(more).toEqual([]);
+    expect(view!.startsWith(`${ESC}[?1049h${ESC}[?25l${ESC}[H`)).toBe(true);
+    expect(view!.split(`${ESC}[H`).length).toBeGreaterThan(50);
+    expect(summary).toMatch(/^\nseed 1: ran for \d/);
+  });
+
+  test("--history writes all client operations to a file", async () => {
+    const { files, printed } = await play({ seconds: 3, history: "out.jsonl" });
+    const events = files.get("out.jsonl")!.trimEnd().split("\n");
+    expect(checkLinearizable(events.map((line) => JSON.parse(line) as HistoryEvent)).verdict).toBe("linearizable");
+    expect(events.length).toBeGreaterThan(100);
+    expect(printed).toContain("npx kvraft check out.jsonl");
   });
 });
 

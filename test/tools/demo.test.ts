@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { ReplicaStatus, Role } from "../../consensus/index.js";
-import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
+import type { HistoryEvent } from "../../sim/index.js";
 import { EventLog, type ActiveFault } from "../../tools/demo/event-log.js";
 import { parseOptions, UsageExit, type DemoOptions } from "../../tools/demo/options.js";
 import { summarize } from "../../tools/demo/summary.js";
@@ -191,17 +191,6 @@ describe("demo: a run", () => {
     expect(printed).toMatch(/^faults +none$/m);
   });
 
-  test("on a terminal it redraws in place in real time, then restores the terminal", async () => {
-    const { printed, slept, code } = await play({ fast: false, seconds: 5 }, new FakeOutside(true));
-    expect(code).toBe(0);
-    expect(slept).toBeGreaterThanOrEqual(4900);
-    const [view, summary, ...more] = printed.split(`${ESC}[?25h${ESC}[?1049l`);
-    expect(more).toEqual([]);
-    expect(view!.startsWith(`${ESC}[?1049h${ESC}[?25l${ESC}[H`)).toBe(true);
-    expect(view!.split(`${ESC}[H`).length).toBeGreaterThan(50);
-    expect(summary).toMatch(/^\nseed 1: ran for \d/);
-  });
-
   test("a process that exits mid-run restores the terminal", async () => {
     const outside = new FakeOutside(true);
     const bug = new Error("a bug");
@@ -214,14 +203,6 @@ describe("demo: a run", () => {
     await expect(play({ fast: false }, outside)).rejects.toBe(bug);
     expect(left.endsWith(`${ESC}[?25h${ESC}[?1049l`)).toBe(true);
     expect(outside.printed).toBe(left);
-  });
-
-  test("--history writes all client operations to a file", async () => {
-    const { files, printed } = await play({ seconds: 3, history: "out.jsonl" });
-    const events = files.get("out.jsonl")!.trimEnd().split("\n");
-    expect(checkLinearizable(events.map((line) => JSON.parse(line) as HistoryEvent)).verdict).toBe("linearizable");
-    expect(events.length).toBeGreaterThan(100);
-    expect(printed).toContain("npx kvraft check out.jsonl");
   });
 });
 

@@ -210,7 +210,7 @@ export function sizedTests(size: Size): void {
         let opened = 0;
         let before = 0;
         for (let i = 0; i < size.count(80_000); i++) {
-          if (i === size.count(30_000)) before = await heapBytes();
+          if (size.isFull && i === 30_000) before = await heapBytes();
           const socket = new Mute();
           const session = new Session(feeder.host, socket, "fuzz");
           opened++;
@@ -222,7 +222,7 @@ export function sizedTests(size: Size): void {
         }
         await turn();
         expect(feeder.closed).toBe(opened);
-        expect((await heapBytes()) - before).toBeLessThan(4 << 20);
+        if (size.isFull) expect((await heapBytes()) - before).toBeLessThan(4 << 20);
       },
     );
 
@@ -236,7 +236,7 @@ export function sizedTests(size: Size): void {
         let before = 0;
         let socket: Mute | null = null;
         for (let i = 0; i < size.count(400_000); i++) {
-          if (i === size.count(30_000)) before = await heapBytes();
+          if (size.isFull && i === 30_000) before = await heapBytes();
           if (socket === null || feeder.closed === opened) {
             socket = new Mute();
             const session = new Session(feeder.host, socket, "fuzz");
@@ -253,7 +253,7 @@ export function sizedTests(size: Size): void {
         await turn();
         expect(opened).toBeGreaterThan(size.count(10_000));
         expect(Mute.written).toBeGreaterThan(size.count(500_000));
-        expect((await heapBytes()) - before).toBeLessThan(4 << 20);
+        if (size.isFull) expect((await heapBytes()) - before).toBeLessThan(4 << 20);
       },
     );
 

@@ -10,11 +10,8 @@ import { stallFreeRuntime } from "../../harness/process/stalls.js";
 import { track } from "../../harness/waiting.js";
 import { until, within } from "../../harness/waiting.js";
 import { PaxosNodes } from "./paxos-nodes.js";
-import { ENGINES, Journal } from "./virtual-group.js";
 
 const WAIT_MS = 20_000;
-
-const names = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
 describe("groups", () => {
   test("are independent logs on one port; buffers of different groups do not mix", async () => {
@@ -64,51 +61,7 @@ describe("groups", () => {
   });
 });
 
-describe.each(ENGINES)("nodes that are down, over $name", ({ name }) => {
-  test("a client that was given one node fails over to the others", async () => {
-    const nodes = await PaxosNodes.start([1, 2, 3], {}, name);
-    const client = nodes.client({}, [2]);
-    await client.submit("a", 1);
-    await nodes.kill(2);
-    expect(await client.submit("b", 1)).toBe("2:b");
-  });
-});
-
 describe("snapshots", () => {
-  test("with { apply, snapshot, restore } the log is trimmed, and a restart begins with the snapshot", async () => {
-    const nodes = await addresses(1);
-    const dataDir = scratch();
-    const config = { nodes, myid: 1, timeout: 50, dataDir };
-    const options = { maxRaftState: 2000 };
-    const journal = new Journal();
-    {
-      await using node = await startPaxosNode(config, { ...options, groups: { 1: journal, 2: () => undefined } });
-      await using client = new PaxosClient({ nodes, sendBufferSize: 1 });
-      for (const item of names("item ", 100)) await client.submit(item, 1);
-      for (const item of names("item ", 100)) await client.submit(item, 2);
-      const { groups } = node.status();
-      expect(groups["group-1"]!.snapshotIndex).toBeGreaterThan(50);
-      expect(groups["group-1"]!.logBytes).toBeLessThan(2000);
-      // A bare callback has no snapshots, so its whole log is kept.
-      expect(groups["group-2"]).toMatchObject({ snapshotIndex: 0, firstIndex: 1 });
-      expect(existsSync(join(dataDir, "node-1", "group-2"))).toBe(true);
-    }
-    const again = new Journal();
-    let applied = 0;
-    again.onItem = () => void applied++;
-    await using node = await startPaxosNode(config, { ...options, groups: { 1: again, 2: () => undefined } });
-    await using client = new PaxosClient({ nodes });
-    expect(await client.submit("last", 1)).toBe("101:last");
-    expect(again.items).toEqual([...journal.items, "last"]);
-    expect(applied).toBeLessThan(50);
-    await node.close();
-    // A snapshot cannot be replayed to a callback item by item.
-    await expect(startPaxosNode(config, { groups: { 1: () => {}, 2: () => {} } })).rejects.toMatchObject({
-      code: "STATE_MACHINE",
-      message: expect.stringMatching(/a bare callback cannot read; give it restore/) as string,
-    });
-  });
-
   test("a snapshot request for a bare callback fails, and the group keeps running", async () => {
     const nodes = await PaxosNodes.start();
     const client = nodes.client();
@@ -226,15 +179,5 @@ describe("a client", () => {
     await expect(client.submitAll(many, 1)).rejects.toThrow(/takes 10000 bytes, but the limit is 9744/);
     const tooMany = Array.from({ length: 65_001 }, () => "");
     await expect(client.submitAll(tooMany, 1)).rejects.toThrow(/65001 items exceed the limit of 65000/);
-  });
-
-  test("many items: all arrive, in order, whatever the size of the buffer", async () => {
-    const nodes = await PaxosNodes.start();
-    const client = nodes.client({ sendBufferSize: 50 });
-    const items = names("item ", 5000);
-    await Promise.all(items.map((item) => client.submit(item, 1)));
-    const journals = await Promise.all([1, 2, 3].map((id) => nodes.reach(id, 1, items.length)));
-    for (const journal of journals) expect(journal).toEqual(items);
-    await until(WAIT_MS, "an idle client", () => client.flush().then(() => true));
   });
 });

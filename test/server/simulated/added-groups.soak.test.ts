@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../../server/index.js";
 import { allGroups } from "../../../server/protocol/status.js";
 import { collect, restoreInto } from "../../harness/sim/restores.js";
-import { leadersOf, MORE, QUIET_MS, restart, write, storyOn } from "./added-groups.shared.js";
+import { leadersOf, MORE, QUIET_MS, restart, storyOn, write } from "./added-groups.shared.js";
 
 const idsOf = async ({ members }: Pick<KvClient, "members">): Promise<number[]> =>
   (await members.list()).members.map(({ id }) => id);
@@ -60,5 +60,33 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
         },
         { settings: { allowUnauthenticated } },
       )(),
+  );
+
+  test(
+    "a first member that has missed every change takes its place in an added group",
+    story(async (cluster, { members }) => {
+      cluster.crash(1);
+      await cluster.join(4);
+      await members.replace(2, cluster.addressOf(4));
+      await restart(cluster, [3, 4], MORE);
+      await write(cluster, "a");
+      cluster.crash(4);
+      await cluster.start(1, MORE);
+      expect(await cluster.node(1).clerkOf("more").get("k")).toBe("a");
+    }),
+  );
+
+  test(
+    "a group that only a minority was given holds up no change, and can be added later",
+    story(async (cluster, { members }) => {
+      await cluster.join(4);
+      await members.add(cluster.addressOf(4));
+      await restart(cluster, [4], MORE);
+      await cluster.runtime.clock.sleep(QUIET_MS);
+      await members.remove(1);
+      await cluster.until(() => cluster.node(1).status().isRemoved === true);
+      await restart(cluster, [2], MORE);
+      await write(cluster, "a");
+    }),
   );
 });

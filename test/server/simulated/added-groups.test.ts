@@ -28,20 +28,6 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
   );
 
   test(
-    "a first member that has missed every change takes its place in an added group",
-    story(async (cluster, { members }) => {
-      cluster.crash(1);
-      await cluster.join(4);
-      await members.replace(2, cluster.addressOf(4));
-      await restart(cluster, [3, 4], MORE);
-      await write(cluster, "a");
-      cluster.crash(4);
-      await cluster.start(1, MORE);
-      expect(await cluster.node(1).clerkOf("more").get("k")).toBe("a");
-    }),
-  );
-
-  test(
     "a group whose data only a lost first member has is not begun again",
     story(
       async (cluster, { members }) => {
@@ -57,19 +43,5 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       },
       { nodes: 1 },
     ),
-  );
-
-  test(
-    "a group that only a minority was given holds up no change, and can be added later",
-    story(async (cluster, { members }) => {
-      await cluster.join(4);
-      await members.add(cluster.addressOf(4));
-      await restart(cluster, [4], MORE);
-      await cluster.runtime.clock.sleep(QUIET_MS);
-      await members.remove(1);
-      await cluster.until(() => cluster.node(1).status().isRemoved === true);
-      await restart(cluster, [2], MORE);
-      await write(cluster, "a");
-    }),
   );
 });

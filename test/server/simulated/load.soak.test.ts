@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import type { StateMachine } from "../../../service/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { Sum } from "../../harness/sim/sum.js";
 
 const KB = 1024;
 const MB = 1024 * KB;
@@ -74,6 +75,19 @@ describe.each(ENGINE_NAMES)("load (%s)", (engine) => {
       },
     );
   });
+
+  test("heartbeats overtake a value that takes longer than an election timeout", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const leader = await cluster.leader();
+        const { term } = kvOf(cluster, leader.id);
+        await leader.clerk.put("k", "".padEnd(4 * MB));
+        await cluster.until(() => cluster.ids.every((id) => kvOf(cluster, id).store!.revision === 1));
+        expect(cluster.ids.map((id) => kvOf(cluster, id).term)).toEqual([term, term, term]);
+      },
+      { settings: { engine }, conditions: { bytesPerMs: 10 * MBIT } },
+    ));
 });
 
 describe("concurrent calls", () => {
@@ -137,3 +151,18 @@ describe("concurrent calls", () => {
     );
   });
 });
+
+test("80,000 commands that are submitted in one tick are all applied, under one leader", () =>
+  withNodes(
+    async (cluster) => {
+      const sums = cluster.ids.map(() => new Sum());
+      await Promise.all(cluster.ids.map((id, i) => cluster.start(id, { stateMachines: { sum: sums[i]! } })));
+      const leader = await cluster.leader("sum");
+      const { term } = leader.status().groups["sum"]!;
+      const rsm = leader.rsm<number, number>("sum");
+      const answers = await Promise.all(Array.from({ length: 80_000 }, () => rsm.submit(1)));
+      expect(answers.at(-1)).toBe(80_000);
+      expect(leader.status().groups["sum"]).toMatchObject({ role: "leader", term });
+    },
+    { settings: { groups: [] } },
+  ));

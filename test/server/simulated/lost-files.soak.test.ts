@@ -144,4 +144,77 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
     );
     expect(errors.filter((text) => text.includes("are not a majority"))).toHaveLength(2);
   });
+
+  test("if one of two groups is lost, it is replaced, and the other keeps its data", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const client = cluster.connect();
+        const locks = cluster.connect({ group: "locks" });
+        await Promise.all([client.clerk.put("k", "v"), locks.clerk.put("l", "w")]);
+        const isWhole = (id: number): boolean =>
+          ["kv", "locks"].every((group) => cluster.node(id).status().groups[group]?.store?.revision === 1);
+        await cluster.until(() => cluster.ids.every(isWhole));
+        cluster.crash(2);
+        cluster.machine(2).disk.lose(directoryOf(2, "locks"));
+        await expect(cluster.start(2)).rejects.toMatchObject({ code: "DATA_LOST" });
+        const back = await cluster.start(2, { replaceLostData: true });
+        // The others must forget what it had acknowledged before it votes again.
+        expect(back.status().isAdmitted).toBe(false);
+        expect(back.status().groups["kv"]?.lastIndex).toBeGreaterThan(0);
+        expect(back.status().groups["locks"]?.lastIndex).toBe(0);
+        await cluster.until(() => back.status().isAdmitted && isWhole(2));
+        cluster.crash(1);
+        await Promise.all([client.clerk.append("k", "2"), locks.clerk.append("l", "2")]);
+        expect([await client.clerk.get("k"), await locks.clerk.get("l")]).toEqual(["v2", "w2"]);
+        // The node keeps its identity at the next start.
+        cluster.crash(2);
+        await cluster.start(2);
+        expect(cluster.node(2).status().isAdmitted).toBe(true);
+        expect(cluster.failures).toEqual([]);
+      },
+      { settings: { engine, groups: ["kv", "locks"] } },
+    ));
+
+  test.each([1, 2])(
+    "two of five at once, at version %i: both get a copy, because a majority has everything",
+    (version) =>
+      withNodes(
+        async (cluster) => {
+          await cluster.startAll();
+          const { clerk } = cluster.connect();
+          await clerk.put("k", "v");
+          await settled(cluster, 1);
+          for (const id of [2, 3]) cluster.crash(id);
+          for (const id of [2, 3]) cluster.machine(id).disk.lose(directoryOf(id));
+          const back = await Promise.all([2, 3].map((id) => cluster.start(id, { replaceLostData: true })));
+          await cluster.runtime.clock.sleep(10_000);
+          expect(back.map((node) => node.status().isAdmitted)).toEqual([true, true]);
+          await settled(cluster, 1);
+          for (const id of [1, 4]) cluster.crash(id);
+          await clerk.append("k", "w");
+          expect(await clerk.get("k")).toBe("vw");
+          expect(cluster.failures).toEqual([]);
+        },
+        { nodes: 5, settings: { engine, maxClusterVersion: version } },
+      ),
+  );
+});
+
+test("a node that waits to replace its data is logged once by each peer that it reaches", async () => {
+  const { errors, logger } = listener();
+  await withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      await cluster.connect().clerk.put("k", "v");
+      await settled(cluster, 1);
+      for (const id of [1, 2]) cluster.crash(id);
+      cluster.machine(2).disk.lose(directoryOf(2));
+      const back = await cluster.start(2, { replaceLostData: true });
+      await cluster.runtime.clock.sleep(60_000);
+      expect(back.status().isAdmitted).toBe(false);
+      expect(errors).toEqual([expect.stringMatching("node 2 has returned with a different data directory")]);
+    },
+    { settings: { logger } },
+  );
 });

@@ -5,34 +5,6 @@ import { Identity } from "../../../server/identity/identity.js";
 import { simulate, SimDisk } from "../../../sim/index.js";
 import { NO_CHANGE, openStorage, type DurableStorage } from "../../../storage/index.js";
 import { row, snapshotAt } from "../../harness/core/storage-story.js";
-import { kvOf, withNodes } from "../../harness/sim/node-story.js";
-
-test("a node that loses its power at any moment of a later start finds its log again", async () => {
-  let lives = 0;
-  for (let operation = 1; lives === operation - 1; operation++) {
-    await withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const { clerk } = cluster.connect();
-        await clerk.put("k", "v");
-        const machine = cluster.machine(1);
-        cluster.crash(1, true);
-        machine.disk.endLifeAfter(operation, "losePower", () => {
-          lives++;
-          machine.crash(true);
-        });
-        void cluster.start(1).catch(() => {});
-        await clerk.put("k", "w");
-        await cluster.runtime.clock.sleep(1000);
-        if (!machine.isOn) await cluster.start(1);
-        await cluster.until(() => cluster.ids.every((id) => kvOf(cluster, id).store?.revision === 2));
-        expect(cluster.failures).toEqual([]);
-      },
-      { seed: operation },
-    );
-  }
-  expect(lives).toBeGreaterThan(10);
-});
 
 test("a log counts as complete after a power loss at any moment, also between two files", async () => {
   const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7000 + id }));

@@ -1,12 +1,53 @@
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 
 import { ROOT } from "../../harness/documents.js";
-import { lab, labOf, project, useEmptyFolder } from "./lab.shared.js";
+import { PROGRAM } from "../../harness/process/processes.js";
 
-beforeEach(useEmptyFolder);
+let folder = "";
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), "kvraft-lab-"));
+});
+afterEach(() => rmSync(folder, { recursive: true, force: true }));
+
+function lab(...args: string[]): { readonly status: number | null; readonly output: string } {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [PROGRAM, "lab", ...args], {
+    cwd: folder,
+    encoding: "utf8",
+  });
+  return { status, output: stdout + stderr };
+}
+
+/** The skeleton with a change, and whether its tests pass. */
+function labOf(part: string, from: string, to: string): ReturnType<typeof lab> {
+  const skeleton = readFileSync(join(ROOT, "tools/labs/project/raft.ts"), "utf8").replace(
+    '"../index.js"',
+    '"kvraft/labs"',
+  );
+  expect(skeleton).toContain(from);
+  writeFileSync(join(folder, "raft.ts"), skeleton.replace(from, to));
+  return lab(part);
+}
+
+test("a new project fails, with instructions on how to begin", () => {
+  expect(lab("init", "my-raft").output).toContain("npx kvraft lab 2A");
+  const manifest = JSON.parse(readFileSync(join(folder, "my-raft/package.json"), "utf8")) as Record<string, object>;
+  expect(Object.keys(manifest["devDependencies"]!)).toEqual(["@types/node", "kvraft", "typescript"]);
+  // Version 7 cannot be called from JavaScript: the first `kvraft lab` would fail.
+  expect(manifest["devDependencies"]).toMatchObject({ typescript: expect.stringMatching(/^\^6\./) });
+  const { status, output } = lab("2A", "my-raft/raft.ts");
+  expect(status).toBe(1);
+  expect(output).toContain("expected one leader, got none in 5 s");
+  expect(output).toContain("Promise broken: A majority of servers that reach each other elects a leader");
+  expect(output).toContain("No server has called another.");
+  expect(output).toContain("0 of 7 tests passed");
+  expect(output).not.toMatch(/at .*labs\//);
+  expect(lab("init", "my-raft")).toMatchObject({ status: 2 });
+});
 
 test("the bundled Raft passes when given as a file", () => {
   const { status, output } = lab("initial election", join(ROOT, "raft/index.ts"));
@@ -17,10 +58,7 @@ test("the bundled Raft passes when given as a file", () => {
 test("a safety violation is explained with its hint, although the student's code was running", () => {
   const correct = readFileSync(join(ROOT, "test/tools/labs/student-raft.ts"), "utf8");
   const source = correct.replace("../../../tools/labs/index.js", "kvraft/labs");
-  writeFileSync(
-    join(project.folder, "raft.ts"),
-    source.replace(" || this.currentTerm !== args.term) return;", ") return;"),
-  );
+  writeFileSync(join(folder, "raft.ts"), source.replace(" || this.currentTerm !== args.term) return;", ") return;"));
   const { status, output } = lab("a term late");
   expect(status).toBe(1);
   expect(output).toContain("FAILED: S0 leads term 2 with at most 1 of 3 votes");
@@ -47,5 +85,5 @@ test("a syntax error, a missing function, a missing file, and an unknown test", 
   );
   expect(lab("2A", "other.ts")).toMatchObject({ status: 2 });
   expect(lab("9Z").output).toContain('there is no part and no test "9Z"');
-  expect(existsSync(join(project.folder, "kvraft-lab"))).toBe(false);
+  expect(existsSync(join(folder, "kvraft-lab"))).toBe(false);
 });

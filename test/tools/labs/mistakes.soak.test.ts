@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 
 import { firstFailure, RAFT_TESTS } from "./explained.js";
-import { CORRECT } from "./student-variants.js";
+import { MISTAKES } from "./mistakes.js";
+import { compile, CORRECT, edited, studentOf } from "./student-variants.js";
 
 // Each mistake runs only the test that catches it. whole-parts.soak.test.ts runs the parts from their first test.
 
@@ -11,3 +12,11 @@ test.each(Object.entries(CORRECT))("a correct solution is not accused: %s", asyn
   const tests = [...titled("multiple elections"), ...titled("more persistence"), ...titled("extra: ")];
   expect(await firstFailure(tests, subject())).toBeNull();
 });
+
+test.each(MISTAKES)(
+  "a usual mistake fails with one hint that names it: $name",
+  async ({ test: title, hint, edits }) => {
+    const failure = await firstFailure(titled(title), studentOf(compile(edited(edits))));
+    expect(failure?.hints).toEqual([expect.stringContaining(hint)]);
+  },
+);

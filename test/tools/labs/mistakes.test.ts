@@ -11,14 +11,6 @@ import { compile, edited, oneRpc, oneWay, renamed, studentOf } from "./student-v
 const titled = (words: string) => RAFT_TESTS.filter(({ title }) => title.includes(words));
 const sourceOf = (name: string) => edited(MISTAKES.find((mistake) => mistake.name === name)!.edits);
 
-test.each(MISTAKES)(
-  "a usual mistake fails with one hint that names it: $name",
-  async ({ test: title, hint, edits }) => {
-    const failure = await firstFailure(titled(title), studentOf(compile(edited(edits))));
-    expect(failure?.hints).toEqual([expect.stringContaining(hint)]);
-  },
-);
-
 describe.each([
   ["other names", (source: string) => compile(renamed(source))],
   ["one RPC with opaque messages", (source: string) => oneRpc(compile(source))],

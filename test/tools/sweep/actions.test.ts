@@ -1,8 +1,7 @@
 import { describe, expect, test } from "vitest";
 
-import { recordPlan } from "../../../tools/inspector/index.js";
-import { checkPlan, type Intervention, type ClusterAction, type ClusterEvent } from "../../../tools/sweep/index.js";
-import { at, BOTH, quiet, run } from "./actions.shared.js";
+import { checkPlan, type ClusterEvent } from "../../../tools/sweep/index.js";
+import { at, quiet, run } from "./actions.shared.js";
 
 const after =
   (ms: number): ((event: ClusterEvent) => boolean) =>
@@ -29,48 +28,6 @@ describe("actions", () => {
     expect(restarted[0]!.atMs).toBeLessThan(2520);
   });
 
-  test("a cut link drops all messages in one direction until it is healed", async () => {
-    const cut = at(1500, { type: "cut", links: [[0, 1]] });
-    const first = await run([cut]);
-    const heal = {
-      seq: first.events.find(({ atMs }) => atMs >= 2500)!.seq,
-      action: { type: "heal", links: [[0, 1]] },
-    } as const;
-    const lost = (await run([cut, heal])).of("dropped").filter(({ why }) => why === "cut");
-    expect(new Set(lost.map(({ message }) => `${message.from} ${message.to}`))).toEqual(new Set(["s0 s1"]));
-    expect(Math.max(...lost.map(({ atMs }) => atMs))).toBeLessThan(2800);
-    expect(Math.max(...first.of("dropped").map(({ atMs }) => atMs))).toBeGreaterThan(3500);
-  });
-
-  test("a slow server's messages take longer until the fault is lifted", async () => {
-    const slow = at(1500, { type: "slow", server: 2, byMs: 100 });
-    const first = await run([slow]);
-    const end = {
-      seq: first.events.find(({ atMs }) => atMs >= 2500)!.seq,
-      action: { type: "slow", server: 2, byMs: 0 },
-    } as const;
-    const { of } = await run([slow, end]);
-    const delays = (fromMs: number, toMs: number): number[] =>
-      of("delivered")
-        .filter(({ message }) => message.from === "s2" && message.sentAtMs >= fromMs && message.sentAtMs < toMs)
-        .map(({ atMs, message }) => atMs - message.sentAtMs);
-    expect(Math.min(...delays(1510, 2490))).toBeGreaterThan(100);
-    expect(Math.max(...delays(2600, 4000))).toBeLessThan(100);
-  });
-
-  test("manual operations are answered, and checked with all others", async () => {
-    const ask = (ms: number, kind: "put" | "append" | "get", value?: string): Intervention =>
-      at(ms, { type: "operation", client: 0, kind, key: "greeting", ...(value !== undefined && { value }) });
-    const first = await run([ask(2000, "put", "hello, hello")]);
-    const seq = first.events.find(({ atMs }) => atMs >= 2200)!.seq;
-    const more = { seq, action: { type: "operation", client: 0, kind: "get", key: "greeting" } } as const;
-    const { of } = await run([ask(2000, "put", "hello, hello"), more]);
-    const asked = of("invoked").filter(({ operation }) => operation.pipelined);
-    const answers = asked.slice(0, 2).map(({ id }) => of("returned").find((event) => event.id === id)!.end);
-    expect(answers.map(({ f, type }) => `${f} ${type}`)).toEqual(["put ok", "get ok"]);
-    expect(answers[1]!.value).toBe("hello, hello");
-  });
-
   test("a plan is rejected if an action names no target, or writes nothing", () => {
     const problem = (action: unknown): string => {
       try {
@@ -87,31 +44,4 @@ describe("actions", () => {
     expect(problem(put)).toMatch(/^interventions\[0\].action.value /);
     expect(problem({ type: "restart", server: 3 })).toMatch(/interventions\[0\].action.server/);
   });
-});
-
-test("live interventions are replayed by the plan that records them", async () => {
-  const given: Intervention[] = [];
-  let act: (action: ClusterAction) => Intervention;
-  const actions: readonly ClusterAction[] = [
-    { type: "crash", server: 0, power: false },
-    { type: "operation", client: 0, kind: "put", key: "by hand", value: "1" },
-    { type: "restart", server: 0 },
-    { type: "cut", links: BOTH, forMs: 200 },
-  ];
-  const live = await recordPlan(quiet, {
-    onSteering: (given) => void (act = given),
-    pace: {
-      everyMs: 500,
-      pause: async (ms) => {
-        const action = actions[given.length];
-        if (ms >= 1500 && action !== undefined) given.push(act(action));
-      },
-    },
-  });
-  expect(live.outcome.violation).toBeNull();
-  expect(given).toHaveLength(actions.length);
-  expect(live.record.plan).toEqual({ ...quiet, interventions: given });
-  const again = await recordPlan({ ...quiet, interventions: given });
-  expect(again.outcome).toEqual(live.outcome);
-  expect(again.record).toEqual(live.record);
 });

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
 
 import {
-  generatePlan,
-  runPlan,
-  runSeed,
-  type Outcome,
-  type Plan,
   type ClusterEvent,
   type ClusterEventOf,
   type ClusterObserver,
+  generatePlan,
+  type Outcome,
+  type Plan,
+  runPlan,
+  runSeed,
 } from "../../../tools/sweep/index.js";
 
 const SEEDS = Array.from({ length: 12 }, (_, i) => 300 + i);
@@ -86,5 +86,16 @@ describe("sweep engine", () => {
     expect(struck["drop"]).toContain("intervention");
     expect(struck["crash"]).toContain("intervention");
     expect(struck["cut"]).toContain("cut");
+  });
+
+  test("a plan goes through JSON unchanged, and so does its run", async () => {
+    for (const seed of SEEDS) {
+      const plan = generatePlan(seed);
+      const copy = JSON.parse(JSON.stringify(plan)) as Plan;
+      expect(copy).toEqual(plan);
+      expect(generatePlan(seed)).toEqual(plan);
+    }
+    const plan = generatePlan(7);
+    expect(await runPlan(JSON.parse(JSON.stringify(plan)) as Plan)).toEqual(await runPlan(plan));
   });
 });

@@ -1,22 +1,9 @@
 import { describe, expect, test } from "vitest";
 
 import { encode } from "../../../runtime/index.js";
-import { generatePlan, runPlan, runSeed, type Plan, type ClusterObserver } from "../../../tools/sweep/index.js";
-
-const SEEDS = Array.from({ length: 12 }, (_, i) => 300 + i);
+import { generatePlan, runPlan, runSeed, type ClusterObserver } from "../../../tools/sweep/index.js";
 
 describe("sweep engine", () => {
-  test("a plan goes through JSON unchanged, and so does its run", async () => {
-    for (const seed of SEEDS) {
-      const plan = generatePlan(seed);
-      const copy = JSON.parse(JSON.stringify(plan)) as Plan;
-      expect(copy).toEqual(plan);
-      expect(generatePlan(seed)).toEqual(plan);
-    }
-    const plan = generatePlan(7);
-    expect(await runPlan(JSON.parse(JSON.stringify(plan)) as Plan)).toEqual(await runPlan(plan));
-  });
-
   test("plans vary: all cluster sizes, fault classes and loads occur, and are off in about half of the seeds", () => {
     const plans = Array.from({ length: 400 }, (_, seed) => generatePlan(seed));
     expect(new Set(plans.map(({ servers }) => servers))).toEqual(new Set([3, 5, 7]));

@@ -1,4 +1,0 @@
-import { SMALL } from "../harness/runner/size.js";
-import { sizedTests } from "./members.shared.js";
-
-sizedTests(SMALL);
