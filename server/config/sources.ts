@@ -86,7 +86,7 @@ function rejectDuplicateKeys(path: string, content: string): void {
   );
 }
 
-/** Resolves the relative paths in a configuration file against the file's folder. */
+/** Resolves the relative paths in a configuration file against the file's directory. */
 function fromFile(values: RawConfig, folder: string): RawConfig {
   const result = { ...values };
   for (const { path, setting } of sourcesOf(nodeSettings)) {

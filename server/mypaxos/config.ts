@@ -24,7 +24,7 @@ export const paxosSettings = {
    * does not limit throughput.
    */
   learningInterval: setting(nodeSettings.heartbeatInterval, 1000),
-  /** The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file is resolved against the file's folder. */
+  /** The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file is resolved against the file's directory. */
   dataDir: setting(nodeSettings.dataDir, "dataDir"),
   /**
    * False keeps everything in memory and logs a warning. A restarted node has then forgotten its promises and votes, so the

@@ -1,22 +1,10 @@
 import { describe, expect, test } from "vitest";
 
-import { Clerks, type Clerk } from "../../kvraft/index.js";
+import type { Clerk } from "../../kvraft/index.js";
 import { RemoteError } from "../../labrpc/index.js";
 import { SESSION_IDLE_MS } from "../../service/server/sessions.js";
-import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
 import type { TappedCall } from "../harness/sim/tapped-end.js";
-
-interface Shared extends ClerkWorld {
-  readonly clerks: Clerks;
-  readonly make: (count: number) => Clerk[];
-}
-
-/** Creates clerks that share a pool of batchers. */
-const sharedStory = (seeds: number, story: (world: Shared) => Promise<void>): Promise<void> =>
-  clerkStory(seeds, {}, async (world) => {
-    const clerks = new Clerks(world.tap.ends, { runtime: world.runtime });
-    await story({ ...world, clerks, make: (count) => Array.from({ length: count }, () => clerks.make()) });
-  });
+import { sharedStory } from "./clerks.shared.js";
 
 describe("clients that share their connections", () => {
   test("concurrent calls of many clerks are batched in few sessions", () =>
@@ -130,25 +118,6 @@ describe("clients that share their connections", () => {
 });
 
 describe("clients that share their connections, under faults", () => {
-  test("without a leader, many clients send hardly more requests than a few", () =>
-    sharedStory(3, async ({ make, runtime, tap }) => {
-      const clerks = make(300);
-      await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "v")));
-      tap.onCall = async ({ end }) => {
-        await runtime.clock.sleep(1);
-        return [1, end, null];
-      };
-      const size = 4000;
-      const writes = clerks.map((clerk, i) => clerk.put(`k${i}`, "x".repeat(size)));
-      await runtime.clock.sleep(100);
-      tap.calls.length = 0;
-      await runtime.clock.sleep(1000);
-      // Each of a hundred batchers tries three servers, and backs off for about 75 ms.
-      expect(tap.calls.length).toBeLessThan(7500);
-      tap.onCall = () => undefined;
-      await Promise.all(writes);
-    }));
-
   test("closing ends all sessions, even if a watch was open or one client's close timed out", () =>
     sharedStory(3, async ({ clerks, cluster, make, runtime, tap }) => {
       const [one, other] = make(2) as [Clerk, Clerk];
@@ -219,22 +188,6 @@ describe("clients that share their connections, with a backlog", () => {
   /** The clients call in round-robin order, so each has joined a batcher before any backlog builds up. */
   const burst = (clerks: readonly Clerk[], each: number): Promise<unknown> =>
     Promise.all(Array.from({ length: each }, (_, n) => clerks.map((clerk, i) => clerk.put(`k${i}`, VALUE + n))).flat());
-
-  test.each([
-    [1, 3],
-    [4, 10],
-    [100, 64],
-  ])("%i writes of each take one round trip, in at most %i sessions", (each, sessions) =>
-    sharedStory(1, async ({ cluster, make, runtime: { clock }, tap }) => {
-      const clerks = make(64);
-      await burst(clerks, each);
-      tap.onReply = (reply) => clock.sleep(100).then(() => reply);
-      const begun = clock.now();
-      await burst(clerks, each);
-      expect(clock.now() - begun).toBeLessThan(200);
-      expect(cluster.node(await cluster.leader()).status().sessions).toBeLessThanOrEqual(sessions);
-    }),
-  );
 
   test("each clerk's writes keep their order, beside reads and through lost replies", () =>
     sharedStory(10, async ({ make, runtime: { clock, random }, tap }) => {

@@ -127,3 +127,18 @@ test("the nodes' secret can replace an operator's lost secret", async () => {
   // Secrets that the operator generates work like those generated with the nodes' secret.
   expect(await client(nodes, (await alice.users.set("bob", { read: [""] })) as string).clerk.get("k", LIMIT)).toBe("");
 });
+
+test("removing a user closes its connections, and a new secret replaces the old one", async () => {
+  const [nodes, owner] = await start();
+  const first = (await owner.users.set("web", { read: [""] })) as string;
+  const old = client(nodes, first);
+  await old.ready();
+  const second = (await owner.users.set("web", { newSecret: true })) as string;
+  await expect(old.clerk.get("k", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
+  const renewed = client(nodes, second);
+  expect(await renewed.clerk.get("k", LIMIT)).toBe("");
+  await owner.users.remove("web");
+  await expect(renewed.clerk.get("k", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
+  await expect(owner.users.remove("web")).rejects.toMatchObject({ code: "NO_SUCH_USER" });
+  for (const node of nodes.all) expect(node.status().clients).toBeLessThanOrEqual(1);
+});

@@ -12,21 +12,6 @@ import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { say, until, World } from "../transport/world.js";
 import { client, DENIED, LIMIT, SECRET, start } from "./users.shared.js";
 
-test("removing a user closes its connections, and a new secret replaces the old one", async () => {
-  const [nodes, owner] = await start();
-  const first = (await owner.users.set("web", { read: [""] })) as string;
-  const old = client(nodes, first);
-  await old.ready();
-  const second = (await owner.users.set("web", { newSecret: true })) as string;
-  await expect(old.clerk.get("k", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
-  const renewed = client(nodes, second);
-  expect(await renewed.clerk.get("k", LIMIT)).toBe("");
-  await owner.users.remove("web");
-  await expect(renewed.clerk.get("k", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
-  await expect(owner.users.remove("web")).rejects.toMatchObject({ code: "NO_SUCH_USER" });
-  for (const node of nodes.all) expect(node.status().clients).toBeLessThanOrEqual(1);
-});
-
 test("a client cannot move leadership, take snapshots or change users", async () => {
   const [nodes, owner] = await start();
   const web = client(nodes, (await owner.users.set("web", { read: [""], write: [""] })) as string);

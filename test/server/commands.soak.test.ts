@@ -5,6 +5,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { CLUSTER_VERSION, RELEASE } from "../../server/config/release.js";
 import type { NodeAnswer } from "../../server/index.js";
 import type { LoadFigures } from "../../tools/cli/cluster/load.js";
+import { UNCREATABLE } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { TestNodes } from "../harness/process/nodes.js";
 
@@ -137,5 +138,48 @@ describe("errors", () => {
       code: 3,
       err: expect.stringMatching(/put did not finish within 200 ms/) as string,
     });
+  });
+
+  test.each([
+    [["serve"], 2, /nodes is missing/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "2"], 2, /myid must be the id of one of the nodes \(1\)/],
+    [["serve", "--config", "/no/such/file"], 2, /cannot be read/],
+    [["serve", "--nodes", "0.0.0.0:0", "--myid", "1", "--enable-data-persistence", "no"], 2, /without authentication/],
+    [["inspect", "/no/such/dir"], 2, /cannot be read/],
+    [["inspect", "bench"], 2, /hold no node data/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "LICENSE"], 2, /dataDir: .* cannot be used/],
+    [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
+    // Not even root can create a directory there.
+    [["cluster", "--data-dir", UNCREATABLE], 2, /\/proc\/kvraft cannot be created/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", UNCREATABLE], 2, /dataDir: .* cannot be used/],
+    [["get"], 2, /missing required argument 'key'/],
+    [["cluster", "--size", "0"], 2, /--size must be an integer from 1 to 9, not 0/],
+    [["cluster", "--engine", "zab"], 2, /--engine must be one of "raft", "paxos", not "zab"/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--engine", "zab"], 2, /engine must be one of "raft", "paxos"/],
+    [["bench", "--mix", "scan"], 2, /--mix must be one of "put", "get", "mixed"/],
+    [["bench", "--clients", "0"], 2, /--clients must be an integer from 1 to/],
+    [["put", "k"], 2, /no value was given; pass one as an argument, or --file <path>, or "-"/],
+    [["put", "k", "v", "--file", "LICENSE"], 2, /both given/],
+    [["put", "k", "--file", "/no/such/file"], 2, /--file \/no\/such\/file cannot be read \(ENOENT\)/],
+    [["append", "k", "--file", process.execPath], 2, /is not UTF-8 text, and only text can be appended/],
+    [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
+    [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer number of milliseconds from 1/],
+    [["txn", "if value a = 1"], 2, /the transaction has no operations/],
+    [["txn", "puts a b"], 2, /puts a b: unknown keyword "puts"; did you mean put\?/],
+    [["txn", "if missing a", "put a 1"], 2, /put a 1: this is not a comparison; write "then" before it/],
+    [["txn", "put a b c"], 2, /put a b c: write put KEY TEXT; put a string with spaces in double quotes/],
+    [["txn", "if value a < 1", "then get a"], 2, /write value KEY = TEXT/],
+    [["txn", "if version a = x", "then get a"], 2, /write version KEY = NUMBER/],
+    [["txn", 'put a "\\x"'], 2, /is not a valid JSON string/],
+    [["lock", "x", "ls", "-l"], 2, /unknown option '-l'/],
+    [["frobnicate"], 2, /^error: unknown command 'frobnicate'\n\(run with --help for usage\)\n$/],
+    [["gte", "k"], 2, /\(did you mean get\?\)/],
+    [["stat"], 2, /\(did you mean status\?\)/],
+    // No known name is similar enough to suggest.
+    [["scan"], 2, /'scan'\n\(run with --help/],
+    [["start"], 2, /'start'\n\(run with --help/],
+    [["unset", "k"], 2, /'unset'\n\(run with --help/],
+  ])("%j", async (args, code, message) => {
+    expect(await kvraft(args)).toMatchObject({ code, err: expect.stringMatching(message) as string });
   });
 });

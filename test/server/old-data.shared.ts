@@ -19,3 +19,26 @@ export async function copyOf(name: string) {
   const expected: unknown = JSON.parse(readFileSync(join(OLD, `${name}.json`), "utf8"));
   return { dataDir, nodes, expected, common: { clusterId: "old", timeout: 300, learningInterval: 50 } };
 }
+
+/** Counts and adds up numbers. */
+export class Sum {
+  #count = 0;
+  #total = 0;
+
+  apply(value: number): readonly number[] {
+    this.#total += value;
+    return [++this.#count, this.#total];
+  }
+
+  query(): number {
+    return this.#total;
+  }
+
+  snapshot(): Uint8Array[] {
+    return [Buffer.from(JSON.stringify([this.#count, this.#total]))];
+  }
+
+  restore([state]: Iterable<Uint8Array>): void {
+    [this.#count, this.#total] = JSON.parse(Buffer.from(state!).toString()) as [number, number];
+  }
+}

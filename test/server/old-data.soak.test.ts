@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 
-import { PaxosClient, PaxosNode, startNode, type KvNode } from "../../server/index.js";
-import { copyOf, IDS } from "./old-data.shared.js";
+import { type KvNode, PaxosClient, PaxosNode, startNode } from "../../server/index.js";
+import { copyOf, IDS, Sum } from "./old-data.shared.js";
 
 test("groups with callbacks that 0.1 wrote are called for the same items", async () => {
   const { dataDir, nodes, expected, common } = await copyOf("groups");
@@ -71,3 +71,17 @@ test.each([1, 2])(
     expect(await Promise.all([holds("created", 1), holds("modified", 1)])).toEqual([true, false]);
   },
 );
+
+test.each(["raft", "paxos"] as const)("a cluster that 0.1 wrote on %s serves what it held", async (engine) => {
+  const { dataDir, nodes, expected, common } = await copyOf(engine);
+  const running: KvNode[] = await Promise.all(
+    IDS.map((myid) => startNode({ ...common, engine, nodes, myid, dataDir, stateMachines: { sum: new Sum() } })),
+  );
+  onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
+  const [node] = running as [KvNode];
+  const found = Object.entries(expected as object).map(async ([key]) => [key, await node.clerk.read(key)]);
+  expect(Object.fromEntries((await Promise.all(found)) as [string, unknown][])).toEqual(expected);
+  await node.clerk.append("text", "third life;");
+  expect(await node.clerk.get("text")).toContain("second life;third life;");
+  expect(await node.rsm("sum").submit(1000)).toEqual([7, 1115]);
+});

@@ -3,47 +3,10 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { engines } from "../../server/group/engines.js";
-import { backupFromDirectory, restore, startNode, type KvNode } from "../../server/index.js";
+import { backupFromDirectory, restore, startNode } from "../../server/index.js";
 import { openStorage } from "../../storage/index.js";
 import { scratch } from "../harness/process/nodes.js";
-import { copyOf, IDS } from "./old-data.shared.js";
-
-/** Counts and adds up numbers. */
-class Sum {
-  #count = 0;
-  #total = 0;
-
-  apply(value: number): readonly number[] {
-    this.#total += value;
-    return [++this.#count, this.#total];
-  }
-
-  query(): number {
-    return this.#total;
-  }
-
-  snapshot(): Uint8Array[] {
-    return [Buffer.from(JSON.stringify([this.#count, this.#total]))];
-  }
-
-  restore([state]: Iterable<Uint8Array>): void {
-    [this.#count, this.#total] = JSON.parse(Buffer.from(state!).toString()) as [number, number];
-  }
-}
-
-test.each(["raft", "paxos"] as const)("a cluster that 0.1 wrote on %s serves what it held", async (engine) => {
-  const { dataDir, nodes, expected, common } = await copyOf(engine);
-  const running: KvNode[] = await Promise.all(
-    IDS.map((myid) => startNode({ ...common, engine, nodes, myid, dataDir, stateMachines: { sum: new Sum() } })),
-  );
-  onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
-  const [node] = running as [KvNode];
-  const found = Object.entries(expected as object).map(async ([key]) => [key, await node.clerk.read(key)]);
-  expect(Object.fromEntries((await Promise.all(found)) as [string, unknown][])).toEqual(expected);
-  await node.clerk.append("text", "third life;");
-  expect(await node.clerk.get("text")).toContain("second life;third life;");
-  expect(await node.rsm("sum").submit(1000)).toEqual([7, 1115]);
-});
+import { copyOf, IDS, Sum } from "./old-data.shared.js";
 
 test.each([
   ["raft", "paxos"],

@@ -4,11 +4,9 @@ import { makeClerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { firstConfig, joinGroups, leaveGroups, shardOf, ShardController } from "../../shards/index.js";
 import { ShardKind } from "../../shards/internal.js";
-import { SHARDS, shardStory, type ShardScene, type Tap } from "../harness/sim/shard-story.js";
+import { SHARDS, shardStory, type Tap } from "../harness/sim/shard-story.js";
+import { fill, inParts, latch } from "./mover.shared.js";
 
-/** Small log entries make a shard travel in many parts. */
-const inParts = () => ({ config: { maxEntryBytes: 1000 } });
-const never = new Promise<never>(() => {});
 const kindOf = (method: string, args): number | undefined =>
   method.endsWith("Request") ? args[3][0]?.[0] : method.endsWith("Ask") ? args[0][0][0] : undefined;
 const isInstall = (method: string, args): boolean => kindOf(method, args) === ShardKind.install;
@@ -16,18 +14,6 @@ const isInstall = (method: string, args): boolean => kindOf(method, args) === Sh
 const [FIRST, LAST] = [0, SHARDS - 1].map((shard) =>
   ["k0", "k1", "k2", "k3"].find((key) => shardOf(key, SHARDS) === shard),
 );
-
-function latch() {
-  let resolve;
-  const promise = new Promise<void>((given) => (resolve = given));
-  return { promise, resolve };
-}
-
-async function fill(scene: ShardScene, keys = 12) {
-  const clerk = scene.clerk();
-  for (let i = 0; i < keys; i++) await clerk.put(`acme/${i}`, `${i}`.padEnd(100));
-  return { clerk, entries: (await clerk.list("acme/")).entries };
-}
 
 /** Returns a tap that hangs from the given install on until it is released, and a promise of that moment. */
 function holdInstall(count: number) {
@@ -45,54 +31,6 @@ function holdInstall(count: number) {
 }
 
 describe("the mover", () => {
-  test(
-    "may die at any request, which may arrive much later, and another finishes the move",
-    shardStory(
-      async (scene) => {
-        const { clock } = scene.runtime;
-        const { clerk } = await fill(scene, 6);
-        let expected = "";
-        let isComplete = false;
-        const late = [];
-        for (let requests = 0; ; requests++) {
-          if (isComplete) break;
-          const to = ["b", "c", "a"][requests % 3];
-          await scene.propose("acme", to);
-          const died = latch();
-          let left = requests;
-          const stop = new AbortController();
-          const dying = scene.controller(async (_group, method, _args, send) => {
-            if (left < 0) return never;
-            if (left === 0 && !method.endsWith("Register")) late.push(send);
-            const reply = left > 0 ? await send() : [0];
-            if (reply?.[0] !== 0 || --left >= 0) return reply;
-            died.resolve();
-            return never;
-          });
-          void dying.resume({ signal: stop.signal }).then(
-            () => (isComplete = true),
-            () => {},
-          );
-          await Promise.race([died.promise, clock.sleep(300)]);
-          stop.abort();
-          const append = clerk.append("acme/log", `${requests},`);
-          expected += `${requests},`;
-          await scene.controller().resume();
-          await append;
-          for (const send of late.slice(-4)) await send();
-          expect(await clerk.get("acme/log")).toBe(expected);
-          const states = await Promise.all(
-            ["a", "b", "c"].map(async (name) => (await scene.shardIn(name, "acme"))?.state),
-          );
-          expect(states.filter((state) => state !== undefined && state !== "gone")).toEqual(["serving"]);
-        }
-        expect(late.length).toBeGreaterThan(12);
-      },
-      () => ({ ...inParts(), maxRaftState: -1 }),
-      1,
-    ),
-  );
-
   test(
     "starts over if the source gets a leader with another history",
     shardStory(
