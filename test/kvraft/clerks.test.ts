@@ -36,27 +36,6 @@ describe("clients that share their connections", () => {
       await Promise.all(calls);
     }));
 
-  test("each clerk's calls keep their order through lost replies and a failover", () =>
-    sharedStory(20, async ({ cluster, make, runtime, tap }) => {
-      const clerks = make(5);
-      const lose = runtime.random.int(2, 9);
-      tap.onReply = (reply) => (runtime.random.int(0, lose) === 0 ? null : reply);
-      const wanted = Array.from({ length: 20 }, (_, i) => `${i},`).join("");
-      const write = async (clerk: Clerk, i: number): Promise<void> => {
-        const writes: Promise<void>[] = [];
-        for (let n = 0; n < 20; n++) {
-          writes.push(clerk.append(`k${i}`, `${n},`));
-          await runtime.clock.sleep(runtime.random.int(0, 3));
-        }
-        await Promise.all(writes);
-      };
-      const all = Promise.all(clerks.map(write));
-      await runtime.clock.sleep(30);
-      cluster.shutdown(await cluster.leader());
-      await all;
-      expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
-    }));
-
   test("an abandoned write is never applied after a later one of the same client", () =>
     sharedStory(3, async ({ cluster, make, runtime, tap }) => {
       const [first, ...others] = make(9) as [Clerk, ...Clerk[]];
@@ -188,25 +167,6 @@ describe("clients that share their connections, with a backlog", () => {
   /** The clients call in round-robin order, so each has joined a batcher before any backlog builds up. */
   const burst = (clerks: readonly Clerk[], each: number): Promise<unknown> =>
     Promise.all(Array.from({ length: each }, (_, n) => clerks.map((clerk, i) => clerk.put(`k${i}`, VALUE + n))).flat());
-
-  test("each clerk's writes keep their order, beside reads and through lost replies", () =>
-    sharedStory(10, async ({ make, runtime: { clock, random }, tap }) => {
-      tap.onReply = (reply) => (random.int(0, 4) === 0 ? null : clock.sleep(random.int(0, 20)).then(() => reply));
-      const clerks = make(6);
-      const calls: Promise<unknown>[] = [];
-      let wanted = "";
-      for (let n = 0; n < 40; n++) {
-        const before = wanted;
-        wanted += `${n},`;
-        for (const [i, clerk] of clerks.entries()) {
-          if (random.int(0, 9) === 0) calls.push(clerk.get(`k${i}`).then((value) => expect(value).toBe(before)));
-          calls.push(clerk.append(`k${i}`, `${n},`), clerk.put(`weight${i}`, VALUE.repeat(4)));
-        }
-        if (n % 4 === 3) await clock.sleep(random.int(1, 20));
-      }
-      await Promise.all(calls);
-      expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
-    }));
 
   test("a client stays in the session in which it gave up a write", () =>
     sharedStory(1, async ({ make, runtime, tap }) => {

@@ -2,62 +2,11 @@ import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 
 import { isWriteOp } from "../../kvraft/command-checks.js";
-import { CompareResult, CompareTarget, Failure, isFailed, KvStore, OpKind, PutFlag } from "../../kvraft/internal.js";
-import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortOrder, SortTarget } from "../../kvraft/internal.js";
-import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";
+import { CompareResult, CompareTarget, Failure, OpKind, PutFlag } from "../../kvraft/internal.js";
+import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortTarget } from "../../kvraft/internal.js";
+import { StepKind, type EtcdStep, type WriteOp } from "../../kvraft/internal.js";
 import { decode, encode, WorkBudget } from "../../runtime/index.js";
-import { NO_LIMITS } from "../../service/index.js";
-
-const put = (key: string, value = "v", lease: number | bigint = 0, flags = 0): EtcdStep => [
-  StepKind.put,
-  key,
-  value,
-  lease,
-  flags,
-];
-const remove = (key: string, end = "", prevKv = false): EtcdStep => [StepKind.delete, key, end, prevKv];
-const range = (key: string, end = "", { limit = 0, at = 0, order = 0, target = 0, flags = 0 } = {}): RangeStep => [
-  ...([StepKind.range, key, end, limit, at, order, target, flags] as const),
-  ...([0, 0, 0, 0] as const),
-];
-
-// eslint-disable-next-line typescript/no-explicit-any -- each test knows the shape of its results
-type Result = any;
-
-class Store extends KvStore {
-  limits = { ...NO_LIMITS, historyBytes: 64 << 20 };
-
-  run(op: WriteOp): Result {
-    if (!isWriteOp(op)) throw new Error("the check before the log refuses this command");
-    return this.apply(op, { rules: 2, limits: this.limits });
-  }
-
-  txn(...steps: EtcdStep[]): Result {
-    return this.run([OpKind.etcdTxn, [], steps, []]);
-  }
-
-  /** Reads a range, and calls `between` after each slice. */
-  read(step: RangeStep, between = () => {}): Result {
-    const slices = readTxn(this.view, [[], [step], []]);
-    for (let next = slices.next(); ; next = slices.next()) {
-      if (next.done) return isFailed(next.value) ? next.value : next.value[2][0];
-      between();
-    }
-  }
-
-  copy(): Store {
-    const copy = new Store();
-    void copy.restore(Array.from(this.snapshot(), (chunk) => new Uint8Array(chunk)));
-    return copy;
-  }
-}
-
-function filled(count: number, value = "v"): Store {
-  const store = new Store();
-  const context = { rules: 2, limits: NO_LIMITS };
-  for (let i = 0; i < count; i++) store.apply([OpKind.put, `k${String(i).padStart(6, "0")}`, value], context);
-  return store;
-}
+import { filled, put, range, remove, Store } from "./etcd-commands.shared.js";
 
 describe("etcd's commands in the store", () => {
   test("a key's version is 1 at each creation, while the Clerk's never repeats, also after a snapshot", () => {
@@ -146,31 +95,6 @@ describe("etcd's commands in the store", () => {
 
 describe("large ranges", () => {
   const COUNT = 60_000;
-
-  test("a read takes many slices and sees one revision, while its keys are rewritten and deleted", () => {
-    const store = filled(COUNT);
-    store.limits = { ...store.limits, historyBytes: 0 };
-    let slices = 0;
-    const [revision, rows, more, count] = store.read(range("k", "l"), () => {
-      store.txn(put("k059999", "new"), remove(`k0${50 + slices++}`, "k059"));
-    });
-    expect(slices).toBeGreaterThan(COUNT / 10_000);
-    expect([revision, rows.length, more, count]).toEqual([COUNT, COUNT, false, COUNT]);
-    expect(rows.at(-1)[1]).toBe("v");
-  });
-
-  test("a page counts its range without a pause, also at an earlier revision, and sorting pauses", () => {
-    const store = filled(COUNT);
-    store.txn(remove("k000001"), put("k000000", "new"), put("ka"), put("kb"));
-    let slices = 0;
-    const read = (options: object) => store.read(range("k", "l", { limit: 2, ...options }), () => void slices++);
-    expect(read({ at: COUNT })).toMatchObject([COUNT + 1, [{ 0: "k000000", 1: "v" }, { 0: "k000001" }], true, COUNT]);
-    expect(read({ flags: RangeFlag.countOnly })).toEqual([COUNT + 1, [], false, COUNT + 1]);
-    expect(slices).toBe(0);
-    const [, rows] = read({ order: SortOrder.descend, target: SortTarget.created, limit: 3 });
-    expect(rows.map(([key]: string[]) => key)).toEqual(["ka", "kb", "k059999"]);
-    expect(slices).toBeGreaterThan(COUNT / 10_000);
-  });
 
   test("a write that would read too many keys or bytes is refused, and a large delete is not begun for it", () => {
     const store = filled(COUNT);

@@ -25,6 +25,25 @@ describe("locks", () => {
       expect(await last).toBe(9);
     }, 4e6),
   );
+
+  test(
+    "a waiter that was partitioned gets a valid lock or none",
+    story(async ({ runtime, cluster, clerk: make }) => {
+      const first = await make().lock("job", { ttlMs: 60_000 });
+      const second = make().lock("job", { ttlMs: 1000 });
+      await runtime.clock.sleep(500);
+      cluster.partition([0], [1], [2]);
+      await runtime.clock.sleep(5000);
+      cluster.heal();
+      await runtime.clock.sleep(3000);
+      await first.release();
+      const { signal, token, release } = await second;
+      expect(token).toBeGreaterThan(first.token);
+      await runtime.clock.sleep(3000);
+      expect(signal.aborted).toBe(false);
+      expect(release).toBeTypeOf("function");
+    }),
+  );
 });
 
 describe("every", () => {

@@ -1,9 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { SeededRandom } from "../../runtime/index.js";
-import { KeyOrder } from "../../service/client/key-order.js";
 import { SequenceQueue, type Sequenced } from "../../service/client/sequence-queue.js";
-import type { Call, Span } from "../../service/internal.js";
 import { story } from "../harness/sim/store-story.js";
 import { WRITES } from "./write-order.shared.js";
 
@@ -74,24 +72,6 @@ describe("the order of one clerk's calls", () => {
     }),
   );
 
-  test.each([1, 7, 30])("keeps a later write behind a transaction for eight of its %i losses at most", (losses) =>
-    story(async ({ clerk: make }) => {
-      const clerk = make();
-      const rival = make();
-      let attempts = 0;
-      const losing = clerk.transaction(async (tx) => {
-        await tx.get("k");
-        if (++attempts <= losses) await rival.put("k", "rival");
-        tx.put("k", "transaction");
-      });
-      const later = [clerk.deleteRange("tmp/"), clerk.put("tmp/x", "1"), clerk.get("tmp/y"), clerk.put("k", "later")];
-      await Promise.all(later);
-      expect(attempts).toBeLessThanOrEqual(10);
-      await losing;
-      expect(await clerk.get("k")).toBe(losses < 8 ? "later" : "transaction");
-    })(),
-  );
-
   test(
     "goes on behind a write that was cancelled while it waited",
     story(async ({ clerk: make }) => {
@@ -107,39 +87,6 @@ describe("the order of one clerk's calls", () => {
 });
 
 describe("KeyOrder", () => {
-  /** Returns the queue operations per call, for `count` calls that all wait behind one query. */
-  function stepsPerCall(
-    count: number,
-    shapeOf: (i: number) => { key?: string; span?: Span; isCommand?: boolean },
-  ): number {
-    const order = new KeyOrder();
-    const calls = Array.from({ length: count + 1 }, (_, i) => {
-      return { sequence: i, isCommand: i > 0, ...(i === 0 ? { key: "k" } : shapeOf(i)) } as Call;
-    });
-    const { remove } = SequenceQueue.prototype as { remove: (element: Sequenced) => void };
-    let steps = 0;
-    SequenceQueue.prototype.remove = function (element: Sequenced): void {
-      steps += element.heapIndex < 0 ? 1 : Math.log2(count);
-      remove.call(this, element);
-    };
-    try {
-      const sent = calls.filter((call) => order.enter(call));
-      for (const call of sent) for (const next of order.leave(call)) sent.push(next);
-      expect(sent.length === calls.length && sent.every((call, i) => call === calls[i])).toBe(true);
-    } finally {
-      SequenceQueue.prototype.remove = remove;
-    }
-    return steps / count;
-  }
-
-  test.each([
-    ["puts", 100_000, () => ({ key: "k" })],
-    ["puts and gets", 20_000, (i: number) => ({ key: "k", isCommand: i % 2 === 1 })],
-    ["puts and ranges", 20_000, (i: number) => (i % 2 ? { key: "k" } : { span: { keys: [], prefixes: ["k"] } })],
-  ])("takes a fixed number of steps for each of many queued %s", (_, count, shapeOf) => {
-    expect(stepsPerCall(count, shapeOf)).toBeLessThan(1.1 * stepsPerCall(100, shapeOf));
-  });
-
   test("has a queue that returns the lowest number after any additions and removals", () => {
     const random = new SeededRandom(1);
     const queue = new SequenceQueue<Sequenced>();

@@ -2,6 +2,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { HEAD_BYTES, LENGTH_BYTES } from "../../transport/frames.js";
+import { bitsOf, flipped } from "./bits.js";
 import { bytesOf, chunksOf, frame, MAX_BYTES, read, sizes } from "./frames.shared.js";
 import { holds } from "./property.js";
 
@@ -33,3 +34,22 @@ test("an out-of-bounds length is rejected as soon as it arrives, whatever frames
 });
 
 // ---- handshake messages, which unauthenticated peers send
+
+test("any chunking of any stream gives the same frames and the same error position", () => {
+  const damaged = fc.array(frame, { minLength: 1, maxLength: 4 }).chain((frames) => {
+    const bytes = bytesOf(frames);
+    return bitsOf(bytes.length, 3).map((bits) => flipped(bytes, bits));
+  });
+  const noise = fc.uint8Array({ maxLength: 100 }).map((bytes) => Buffer.from(bytes));
+  holds(
+    fc.property(fc.oneof(noise, damaged), sizes, (bytes, cuts) => {
+      const whole = read([bytes]);
+      const pieces = read(chunksOf(bytes, cuts));
+      expect(pieces.frames).toEqual(whole.frames);
+      // In a chunked stream, a bad length may be detected before the preceding frame is complete, but never later.
+      expect(pieces.isRefused).toBe(whole.isRefused);
+      if (!whole.isRefused) expect(pieces.pending).toBe(whole.pending);
+    }),
+    600,
+  );
+});

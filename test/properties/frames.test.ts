@@ -15,28 +15,8 @@ import {
   PROTOCOL_VERSION,
 } from "../../transport/handshake.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
-import { bytesOf, chunksOf, frame, read, sizes } from "./frames.shared.js";
 import { plainData } from "./plain-data.js";
 import { holds } from "./property.js";
-
-test("any chunking of any stream gives the same frames and the same error position", () => {
-  const damaged = fc.array(frame, { minLength: 1, maxLength: 4 }).chain((frames) => {
-    const bytes = bytesOf(frames);
-    return bitsOf(bytes.length, 3).map((bits) => flipped(bytes, bits));
-  });
-  const noise = fc.uint8Array({ maxLength: 100 }).map((bytes) => Buffer.from(bytes));
-  holds(
-    fc.property(fc.oneof(noise, damaged), sizes, (bytes, cuts) => {
-      const whole = read([bytes]);
-      const pieces = read(chunksOf(bytes, cuts));
-      expect(pieces.frames).toEqual(whole.frames);
-      // In a chunked stream, a bad length may be detected before the preceding frame is complete, but never later.
-      expect(pieces.isRefused).toBe(whole.isRefused);
-      if (!whole.isRefused) expect(pieces.pending).toBe(whole.pending);
-    }),
-    600,
-  );
-});
 
 // ---- handshake messages, which unauthenticated peers send
 

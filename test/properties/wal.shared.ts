@@ -2,9 +2,9 @@ import * as fc from "fast-check";
 import { expect } from "vitest";
 
 import { checksum, encodeFrames, encodeHeader, HEADER_BYTES } from "../../storage/format.js";
-import { NO_CHANGE, type StorageWrite } from "../../storage/index.js";
+import { NO_CHANGE, type StorageWrite, type StoredState } from "../../storage/index.js";
 import { encodeBase, encodeWrites } from "../../storage/records.js";
-import { scanSegment, type ScannedSegment } from "../../storage/replay.js";
+import { Replay, type ScannedSegment, scanSegment } from "../../storage/replay.js";
 import { outcome } from "./bits.js";
 
 export const BASE = encodeBase({ head: null, lastIndex: 0, previousEnd: 0 });
@@ -81,4 +81,13 @@ export function expectBeginning(scanned: ScannedSegment, { payloads, ends }: Seg
   const found = scanned.frames.map(({ payload }) => Uint8Array.from(payload));
   expect(found).toEqual(payloads.slice(0, count).map((payload) => Uint8Array.from(payload)));
   expect(scanned.end).toBe(ends[count - 1]);
+}
+
+export function replayed(payloads: readonly Uint8Array[]): Pick<StoredState, "head" | "rows"> {
+  const replay = new Replay(0);
+  const frames = [BASE, ...payloads].map((payload) => ({ offset: 0, payload }));
+  replay.add({ file: "f", version: 2, salt: 0, frames, end: 0, syncedEnd: 0, tail: null });
+  replay.finish();
+  const { head, rows } = replay.contents;
+  return { head, rows };
 }

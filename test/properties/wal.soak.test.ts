@@ -4,13 +4,27 @@ import { expect, test } from "vitest";
 import { concatBytes, SnapshotBlob } from "../../runtime/index.js";
 import { Directory } from "../../storage/files.js";
 import { checksum, encodeFrames, HEADER_BYTES } from "../../storage/format.js";
-import { CorruptLogError, FormatTooNewError } from "../../storage/index.js";
+import {
+  CorruptLogError,
+  FormatTooNewError,
+  Persister,
+  type StorageWrite,
+  type StoredState,
+} from "../../storage/index.js";
+import { encodeWrites } from "../../storage/records.js";
 import type { ScannedSegment } from "../../storage/replay.js";
 import { openSnapshot, writeSnapshot } from "../../storage/snapshots.js";
 import { HandDisk } from "../harness/core/hand-disk.js";
 import { bitsOf, flipped } from "./bits.js";
 import { holds, holdsAsync } from "./property.js";
-import { expectBeginning, scan, segment } from "./wal.shared.js";
+import { expectBeginning, replayed, scan, segment, writesOf, writeSpec } from "./wal.shared.js";
+
+function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "head" | "rows"> {
+  const memory = new Persister();
+  for (const write of writes) memory.write(write, () => {});
+  const { head, rows } = memory.load();
+  return { head, rows };
+}
 
 test("flipped bits are reported as corruption or as a torn tail that was never durable, never as other records", () => {
   const damaged = segment.chain((whole) =>
@@ -92,5 +106,15 @@ test("a snapshot file returns its bytes, and is rejected if truncated, extended 
       await refuse(flipped(bytes, [...new Set(bits)]), `bits ${bits.join(", ")}`);
     }),
     100,
+  );
+});
+
+test("changes survive a round trip through records, at any record size limit", () => {
+  holds(
+    fc.property(fc.array(writeSpec, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (generated, recordBytes) => {
+      const writes = writesOf(generated);
+      expect(replayed([...encodeWrites(writes, recordBytes)])).toEqual(inMemory(writes));
+    }),
+    500,
   );
 });

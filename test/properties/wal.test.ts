@@ -2,39 +2,12 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { encodeHeader } from "../../storage/format.js";
-import { CorruptLogError, FormatTooNewError, Persister, type StorageWrite } from "../../storage/index.js";
-import type { StoredState } from "../../storage/index.js";
+import { CorruptLogError, FormatTooNewError } from "../../storage/index.js";
 import { encodeWrites } from "../../storage/records.js";
-import { Replay, type ScannedSegment } from "../../storage/replay.js";
+import type { ScannedSegment } from "../../storage/replay.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { holds } from "./property.js";
-import { BASE, expectBeginning, scan, segment, writesOf, writeSpec } from "./wal.shared.js";
-
-function replayed(payloads: readonly Uint8Array[]): Pick<StoredState, "head" | "rows"> {
-  const replay = new Replay(0);
-  const frames = [BASE, ...payloads].map((payload) => ({ offset: 0, payload }));
-  replay.add({ file: "f", version: 2, salt: 0, frames, end: 0, syncedEnd: 0, tail: null });
-  replay.finish();
-  const { head, rows } = replay.contents;
-  return { head, rows };
-}
-
-function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "head" | "rows"> {
-  const memory = new Persister();
-  for (const write of writes) memory.write(write, () => {});
-  const { head, rows } = memory.load();
-  return { head, rows };
-}
-
-test("changes survive a round trip through records, at any record size limit", () => {
-  holds(
-    fc.property(fc.array(writeSpec, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (generated, recordBytes) => {
-      const writes = writesOf(generated);
-      expect(replayed([...encodeWrites(writes, recordBytes)])).toEqual(inMemory(writes));
-    }),
-    500,
-  );
-});
+import { BASE, expectBeginning, replayed, scan, segment, writesOf, writeSpec } from "./wal.shared.js";
 
 test("arbitrary bytes as a record give a descriptive error or replayable changes", () => {
   const nearly = fc.array(writeSpec, { minLength: 1, maxLength: 3 }).chain((generated) => {

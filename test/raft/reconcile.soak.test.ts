@@ -35,4 +35,13 @@ describe("100,000 entries that differ, in many shapes", () => {
       cluster.drop({ with: 2 });
     }
   });
+
+  test("the follower has a long tail of many terms, all later than the leader's entries before them", () => {
+    const cluster = electWithLogs([...terms("1x10"), 200], [...terms("1x10"), ...runs(100, COUNT / 100, 2)]);
+    expect(reconcile(cluster)).toBeLessThanOrEqual(4);
+  });
+
+  test("a follower that has nothing at all", () => {
+    expect(reconcile(electWithLogs(runs(100, COUNT / 100), []))).toBeLessThanOrEqual(4);
+  });
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { CoreCluster } from "../harness/core/core-cluster.js";
 import { bytes, terms } from "../harness/core/core-messages.js";
-import { electWithLogs, reconcile, runs } from "./reconcile.shared.js";
+import { electWithLogs, reconcile } from "./reconcile.shared.js";
 
 describe("figure 7: whatever the followers hold, the leader's log wins", () => {
   const LEADER = "1x3 4x2 5x2 6x3";
@@ -34,19 +34,6 @@ describe("figure 7: whatever the followers hold, the leader's log wins", () => {
       expect(cluster.logTerms(n)).toEqual([...terms(LEADER), 8]);
       expect(cluster.commitIndex(n)).toBe(11);
     }
-  });
-});
-
-describe("100,000 entries that differ, in many shapes", () => {
-  const COUNT = 100_000;
-
-  test("the follower has a long tail of many terms, all later than the leader's entries before them", () => {
-    const cluster = electWithLogs([...terms("1x10"), 200], [...terms("1x10"), ...runs(100, COUNT / 100, 2)]);
-    expect(reconcile(cluster)).toBeLessThanOrEqual(4);
-  });
-
-  test("a follower that has nothing at all", () => {
-    expect(reconcile(electWithLogs(runs(100, COUNT / 100), []))).toBeLessThanOrEqual(4);
   });
 });
 

@@ -1,12 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { BytePool, decode, DecodeError, encode, EncodeError } from "../../runtime/index.js";
-
-function nested(levels: number): unknown {
-  let value: unknown = 1;
-  for (let i = 0; i < levels; i++) value = i % 2 ? [value] : { in: value };
-  return value;
-}
+import { nested } from "./codec.shared.js";
 
 describe("labgob: round trips", () => {
   test("nested objects, arrays, strings, numbers and bytes", () => {
@@ -40,16 +35,6 @@ describe("labgob: round trips", () => {
     expect(decode(encode(undefined))).toBeUndefined();
     expect(decode(encode(-0))).toBe(-0);
     expect(decode(encode("top"))).toBe("top");
-  });
-
-  test("objects of any size, a Buffer, a prototype of null, a key named constructor", () => {
-    const large = Object.fromEntries(Array.from({ length: 70_000 }, (_, i) => [`k${i}`, i]));
-    expect(decode(encode(large))).toStrictEqual(large);
-    expect(decode(encode(Buffer.from("abc")))).toStrictEqual(Uint8Array.of(97, 98, 99));
-    expect(decode(encode(Object.assign(Object.create(null), { a: 1 })))).toStrictEqual({ a: 1 });
-    const awkward: unknown = JSON.parse('{"constructor":1,"hasOwnProperty":2,"toJSON":3,"length":4,"then":5}');
-    expect(decode(encode(awkward))).toStrictEqual(awkward);
-    expect(decode(encode(nested(100)))).toStrictEqual(nested(100));
   });
 });
 

@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
 
-import { METHODS, type MethodName } from "../../etcd/wire/methods.js";
+import { type MethodName, METHODS } from "../../etcd/wire/methods.js";
+import { connect } from "../../server/index.js";
 import { EtcdClient, PROTOCOLS, type RequestOf } from "../harness/process/etcd-client.js";
+import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
+import { Authority } from "../transport/certificates.js";
 import { CANCELED, closed, DENIED, INVALID, NO_LOGIN, scene, SECRET, VARIANTS } from "./etcd.shared.js";
 
 test("the etcd port serves no call without authentication", async () => {
@@ -101,4 +104,36 @@ test("an etcd token works on every node and after a restart, until its user is r
   await owner.users.remove("web", { timeoutMs: 15_000 });
   await cluster.start(3);
   expect(await settledOn(3)).toBe(INVALID.status);
+});
+
+describe("the etcd port accepts the same certificates as the native port", () => {
+  const authority = new Authority("the cluster's");
+  const tlsOf = (name: string, by = authority) => {
+    const { cert, key } = by.issue(name);
+    return { ca: authority.certificate, cert: String(cert), key: String(key) };
+  };
+
+  async function start(secret?: typeof SECRET) {
+    const cluster = await EtcdNodes.start(1, { tls: tlsOf("1"), secret });
+    const owner = closed(connect({ nodes: cluster.nodes.addresses, tls: tlsOf("1"), secret: secret?.peer }));
+    await owner.users.set("web", { read: ["a/"] });
+    const as = (tls: object, protocol: (typeof PROTOCOLS)[number] = "grpc") =>
+      closed(new EtcdClient({ port: cluster.port(1), protocol, tls: { ...tls, servername: "1" } }));
+    return { owner, as };
+  }
+
+  test("without a secret, a certificate is enough", async () => {
+    const { owner, as } = await start();
+    await as(tlsOf("other")).call("put", { key: "b" });
+    await owner.users.remove("default");
+    for (const protocol of PROTOCOLS) {
+      await as(tlsOf("1"), protocol).call("put", { key: "b" });
+      const web = as(tlsOf("web"), protocol);
+      await web.call("range", { key: "a/1" });
+      await expect(web.call("range", { key: "b" })).rejects.toMatchObject(DENIED);
+      await expect(as(tlsOf("other"), protocol).call("status")).rejects.toMatchObject(DENIED);
+      for (const tls of [{ ca: authority.certificate }, tlsOf("1", new Authority("another"))])
+        await expect(as(tls, protocol).call("status")).rejects.toMatchObject(NO_LOGIN);
+    }
+  });
 });

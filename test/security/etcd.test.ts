@@ -113,21 +113,6 @@ describe("the etcd port accepts the same certificates as the native port", () =>
     return { owner, as };
   }
 
-  test("without a secret, a certificate is enough", async () => {
-    const { owner, as } = await start();
-    await as(tlsOf("other")).call("put", { key: "b" });
-    await owner.users.remove("default");
-    for (const protocol of PROTOCOLS) {
-      await as(tlsOf("1"), protocol).call("put", { key: "b" });
-      const web = as(tlsOf("web"), protocol);
-      await web.call("range", { key: "a/1" });
-      await expect(web.call("range", { key: "b" })).rejects.toMatchObject(DENIED);
-      await expect(as(tlsOf("other"), protocol).call("status")).rejects.toMatchObject(DENIED);
-      for (const tls of [{ ca: authority.certificate }, tlsOf("1", new Authority("another"))])
-        await expect(as(tls, protocol).call("status")).rejects.toMatchObject(NO_LOGIN);
-    }
-  });
-
   test("with a secret, the caller logs in too", async () => {
     const { as } = await start(SECRET);
     await expect(as(tlsOf("1")).call("status")).rejects.toMatchObject(NO_LOGIN);

@@ -19,3 +19,9 @@ export async function scene(
   onTestFinished(async () => void (await Promise.all([owner.close(), user.close()])));
   return { nodes, owner, user, secret };
 }
+
+/** Resolves to the first item, or to the error. */
+export const first = async (items: AsyncIterable<unknown>): Promise<unknown> => {
+  for await (const item of items) return item;
+  return undefined;
+};

@@ -1,13 +1,12 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { OpKind, QueryKind } from "../../kvraft/index.js";
-import type { QueryResult, Query, WriteOp, WriteResult } from "../../kvraft/index.js";
+import { OpKind, type Query, QueryKind, type QueryResult, type WriteOp, type WriteResult } from "../../kvraft/index.js";
 import { StepKind } from "../../kvraft/internal.js";
 import { connect, connectTo } from "../../server/index.js";
 import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
-import { DENIED, LIMIT, scene, SECRET } from "./prefixes.shared.js";
+import { DENIED, first, LIMIT, scene, SECRET } from "./prefixes.shared.js";
 
 describe("permissions hold for lists, watches, transactions, locks and leases", () => {
   test("a key that the lease's owner may not write is not attached, so the owner keeps its lease", async () => {
@@ -59,5 +58,65 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     expect(await web.query([QueryKind.renewLease, mine], LIMIT)).toBe(60_000);
     expect(await web.submit([OpKind.revoke, mine], LIMIT)).toBe(1);
     expect(await owner.clerk.get("a/1", LIMIT)).toBe("");
+  });
+
+  test("list, watch and delete by prefix reject a prefix shorter than the user's own", async () => {
+    const {
+      owner,
+      user: { clerk },
+    } = await scene();
+    for (const key of ["a", "a/1", "b/1"]) await owner.clerk.put(key, "x", LIMIT);
+    expect((await clerk.list("a/", LIMIT)).entries.map(({ key }) => key)).toEqual(["a/1"]);
+    expect(await first(clerk.watch("a/", { from: 1 }))).toMatchObject({ changes: [{ entry: { key: "a/1" } }] });
+    for (const prefix of ["", "a", "b/"]) {
+      await expect(clerk.list(prefix, { ...LIMIT, after: "a/" })).rejects.toMatchObject(DENIED);
+      await expect(first(clerk.watch(prefix, { from: 1 }))).rejects.toMatchObject(DENIED);
+      await expect(clerk.deleteRange(prefix, { ...LIMIT, from: "a/", before: "a0" })).rejects.toMatchObject(DENIED);
+    }
+    expect((await owner.clerk.list("", LIMIT)).entries).toHaveLength(3);
+  });
+
+  test("a transaction that touches one forbidden key changes nothing", async () => {
+    const {
+      owner,
+      user: { clerk },
+    } = await scene();
+    await owner.clerk.put("b", "mine", LIMIT);
+    const attempts = [
+      () =>
+        clerk.transaction((tx) => {
+          tx.put("a/1", "x");
+          tx.put("b", "x");
+        }, LIMIT),
+      () => clerk.transaction((tx) => tx.get("b"), LIMIT),
+      // Comparisons leak data too, and so does the else branch.
+      () => clerk.compare([["b", "value", "=", "mine"]], [["put", "a/1", "x"]], [], LIMIT),
+      () => clerk.compare([], [["put", "a/1", "x"]], [["delete", "b"]], LIMIT),
+      () =>
+        clerk.compare(
+          [],
+          [
+            ["put", "a/1", "x"],
+            ["get", "b"],
+          ],
+          [],
+          LIMIT,
+        ),
+      () =>
+        clerk.compare(
+          [],
+          [
+            ["put", "a/1", "x"],
+            ["deleteRange", ""],
+          ],
+          [],
+          LIMIT,
+        ),
+    ];
+    for (const attempt of attempts) await expect(attempt(), String(attempt)).rejects.toMatchObject(DENIED);
+    expect((await owner.clerk.list("", LIMIT)).entries).toMatchObject([{ key: "b", value: "mine" }]);
+    expect(await clerk.compare([["a/1", "version", "=", 0]], [["put", "a/1", "x"]], [], LIMIT)).toMatchObject({
+      ok: true,
+    });
   });
 });

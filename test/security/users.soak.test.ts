@@ -3,12 +3,16 @@ import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
+import { encode } from "../../runtime/index.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
-import { parseUserSecret } from "../../transport/credentials.js";
+import { parseUserSecret, userCredential } from "../../transport/credentials.js";
+import { FrameDecoder, FrameKind } from "../../transport/frames.js";
+import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { stallFreeClock, stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
+import { say, until, World } from "../transport/world.js";
 import { client, DENIED, LIMIT, SECRET, start } from "./users.shared.js";
 
 describe("a user reads and writes only the keys it was given", () => {
@@ -141,4 +145,68 @@ test("removing a user closes its connections, and a new secret replaces the old 
   await expect(renewed.clerk.get("k", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
   await expect(owner.users.remove("web")).rejects.toMatchObject({ code: "NO_SUCH_USER" });
   for (const node of nodes.all) expect(node.status().clients).toBeLessThanOrEqual(1);
+});
+
+test("a client cannot pose as a node to other clients", async () => {
+  const [nodes, owner] = await start();
+  const mine = (await owner.users.set("mallory", { read: [""] })) as string;
+  const theirs = (await owner.users.set("alice", { read: [""], write: [""] })) as string;
+  await using world = new World();
+  await expect(world.listen({ secret: mine })).rejects.toThrow(/the secret of a user/);
+  // The fake node admits every caller, and authenticates itself with everything that mallory knows.
+  const kinds = new Set<number>();
+  const { seed, nodes: known } = parseUserSecret(mine)!;
+  const port = await world.bare((socket) => {
+    const decoder = new FrameDecoder(10_000);
+    let hello: Uint8Array;
+    const challenge = encode(["kvraft", PROTOCOL_VERSION, "kvraft", "1", "secret", new Uint8Array(32)]);
+    const onFrame = (kind: number, _id: number, body: Buffer): boolean => {
+      kinds.add(kind);
+      const proof = (): Uint8Array =>
+        userCredential({ name: "mallory", seed, nodes: known }).prove("called", transcript(hello, challenge));
+      if (kind === FrameKind.hello) hello = Uint8Array.from(body);
+      if (kind === FrameKind.hello) say(socket, FrameKind.challenge, challenge);
+      if (kind === FrameKind.proof) say(socket, FrameKind.welcome, encode([proof(), [], "", 1 << 20, 5000]));
+      return true;
+    };
+    socket.on("data", (chunk) => decoder.push(chunk, onFrame));
+  });
+  const alice = connect({ nodes: [{ id: 1, host: "127.0.0.1", port }], secret: theirs });
+  onTestFinished(() => alice.close());
+  await expect(alice.clerk.put("password", "hunter2", LIMIT)).rejects.toMatchObject({ code: "REFUSED" });
+  await until(() => kinds.has(FrameKind.refused), "it is told that it was found out");
+  expect([...kinds].sort()).toEqual([FrameKind.hello, FrameKind.proof, FrameKind.refused]);
+  expect(await client(nodes, theirs).clerk.get("k", LIMIT)).toBe("");
+});
+
+test("a client cannot act as a node", async () => {
+  const [nodes, owner] = await start();
+  const secret = (await owner.users.set("web", { read: [""], write: [""] })) as string;
+  const { host, port } = nodes.addresses[0]!;
+  const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft" };
+  const asNode = connectTo({ ...common, as: { nodeId: "2" }, secret });
+  const asClient = connectTo({ ...common, as: "client", secret });
+  onTestFinished(async () => void (await Promise.all([asNode.close(), asClient.close()])));
+  await expect(asNode.ready(LIMIT)).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
+  for (const method of ["kv/Raft.RequestVote", "kv/Raft.AppendEntries", "node/Peer.Meet", "users/Group.Request"]) {
+    await expect(asClient.call(method, [])).rejects.toMatchObject({ code: "UNKNOWN_SERVICE" });
+  }
+});
+
+test("the log records what operators did and what was denied", async () => {
+  const lines: string[] = [];
+  const note = (details: object, message: string): void => {
+    if ("audit" in details) lines.push(`${(details as { user?: string }).user}: ${message}`);
+  };
+  const logger = { debug: note, info: note, warn: note, error: note };
+  const [nodes, owner] = await start({ logger });
+  const web = client(nodes, (await owner.users.set("web", { read: ["app/"] })) as string);
+  await expect(web.clerk.get("x", LIMIT)).rejects.toMatchObject(DENIED);
+  await expect(web.snapshot(1)).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+  await until(() => lines.length === 3, "three lines");
+  expect(lines).toEqual([
+    ': make "web" a user: client, reads ["app/"], writes []',
+    'web: denied: read "x"',
+    "web: denied: take a snapshot of group kv",
+  ]);
 });

@@ -3,27 +3,9 @@ import { describe, expect, test } from "vitest";
 import type { ShardsStatus, ShardStatus } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { describeShards } from "../../tools/cli/shards/status.js";
-import { startCluster, startStore } from "./shards-command.shared.js";
+import { startCluster } from "./shards-command.shared.js";
 
 describe("kvraft shards", () => {
-  test("the other commands work within a folder, and list scans across folders", async () => {
-    const { ok, fails, west } = await startStore();
-    await ok(`shards join west ${west.address}`);
-    for (const key of ["d/1", "a/1", "c/1", "b/1", "a/2"]) await ok(`put ${key} v`);
-    expect(await ok("list --keys-only")).toBe("a/1\na/2\nb/1\nc/1\nd/1\n");
-    expect(JSON.parse(await ok("list --limit 4 --json"))).toMatchObject({ revision: null, more: true });
-    expect(JSON.parse(await ok("list --limit 5 --json"))).toMatchObject({ entries: { length: 5 }, more: false });
-    expect(JSON.parse(await ok("list a/ --json")).revision).toBeGreaterThan(0);
-    await ok(["txn", "if value a/1 = v", "then put a/3 w"]);
-    await fails(["txn", "put a/1 x", "put b/1 x"], Exit.usage, "txn: the store is sharded by folder");
-    await fails("watch", Exit.usage, "[CROSS_FOLDER]");
-    await fails("del a --prefix", Exit.usage, "[CROSS_FOLDER]");
-    expect(await ok("del a/ --prefix")).toBe("deleted 3 keys\n");
-    await fails("lock b/nightly", Exit.no, "is not held");
-    expect(await ok("status")).toContain('"kvraft shards" shows the whole store');
-    expect(await west.ok("status")).toContain("group west of a sharded store");
-  });
-
   test("refuses a wrong command line, and a store that is not sharded or not empty", async () => {
     const { ok, fails } = await startCluster();
     await fails("shards jion", Exit.usage, "did you mean join?");

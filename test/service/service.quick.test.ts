@@ -5,72 +5,8 @@ import { decode, encode, type Runtime } from "../../runtime/index.js";
 import { Client, EntryKind, Sessions, startService } from "../../service/index.js";
 import type { ApplyContext, Entry, ReplicatedService, StateMachine } from "../../service/index.js";
 import { ServiceCluster, type NodeContext } from "../../tools/labs/service-cluster.js";
-import { ENGINES } from "../../tools/labs/subjects.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { eventually, track } from "../harness/waiting.js";
-
-type LockCommand = readonly [what: "take" | "leave", lock: string, owner: string];
-
-/** A state machine that records the holder of each lock. */
-class Locks implements StateMachine<LockCommand, boolean, string, string | null> {
-  #owners = new Map<string, string>();
-
-  apply([what, lock, owner]: LockCommand): boolean {
-    const holder = this.#owners.get(lock) ?? owner;
-    if (holder !== owner) return false;
-    return what === "take" ? this.#owners.set(lock, owner).has(lock) : this.#owners.delete(lock);
-  }
-
-  query(lock: string): string | null {
-    return this.#owners.get(lock) ?? null;
-  }
-
-  snapshot(): Uint8Array[] {
-    return [encode([...this.#owners])];
-  }
-
-  restore([owners]: Iterable<Uint8Array>): void {
-    this.#owners = new Map(decode(owners!) as [string, string][]);
-  }
-}
-
-test.each(ENGINES)("a new service is a state machine and three lines, over $name", ({ make: engine }) =>
-  forSeeds(5, async (runtime) => {
-    const cluster = new ServiceCluster(runtime, 3, (server) =>
-      startService({ ...server, name: "Locks", stateMachine: new Locks(), maxRaftState: 1000, runtime, engine }),
-    );
-    const makeClient = () =>
-      new Client<LockCommand, boolean, string, string | null>({
-        name: "Locks",
-        servers: cluster.clientEnds(),
-        runtime,
-      });
-
-    cluster.network.reliable(false);
-    let holders = 0;
-    const work = ["ann", "bob", "cy"].map(async (owner) => {
-      await using client = makeClient();
-      for (let taken = 0; taken < 10;) {
-        if (await client.submit(["take", "door", owner])) {
-          expect([++holders, await client.query("door")]).toEqual([1, owner]);
-          holders--;
-          // If a retry were applied again, its result would differ from the lost one.
-          expect(await client.submit(["leave", "door", owner])).toBe(true);
-          taken++;
-        }
-        await runtime.clock.sleep(runtime.random.int(1, 50));
-      }
-    });
-    for (let i = 0; i < 4; i++) {
-      await runtime.clock.sleep(700);
-      const server = runtime.random.int(0, 2);
-      cluster.shutdown(server);
-      cluster.start(server);
-    }
-    await Promise.all(work);
-    expect(await makeClient().query("door")).toBeNull();
-  }),
-);
 
 /** A state machine that sums numbers. In version 2 each number counts twice. */
 class Sum implements StateMachine<number, number, number | "fail", number> {

@@ -5,7 +5,7 @@ import { inspect } from "../../../server/backup/inspect.js";
 import { IDLE_MS } from "../../../server/backup/sender.js";
 import type { KvClient } from "../../../server/index.js";
 import { begin, collect } from "../../harness/backups.js";
-import { restoreStory, type RestorableNodes } from "../../harness/sim/sharded-backups.js";
+import { type RestorableNodes, restoreStory } from "../../harness/sim/sharded-backups.js";
 import { failure, fill, KEYS, NEW, ownersOf, stateOf, valuesOf } from "./sharded.shared.js";
 
 async function keysOf(clerk: Clerk): Promise<string[]> {
@@ -13,6 +13,8 @@ async function keysOf(clerk: Clerk): Promise<string[]> {
   for await (const { key } of clerk.scan("tenant")) keys.push(key);
   return keys;
 }
+
+const OLD = { map: [1], east: [2], west: [3] };
 
 describe("a restored sharded store", () => {
   test(
@@ -101,6 +103,60 @@ describe("a restored sharded store", () => {
       await alone.start("map", two);
       expect(await keysOf(nodes.connect([8]).clerk)).toEqual([]);
       expect(await nodes.connect([8], { group: "plain" }).clerk.get("own")).toBe("key");
+    }),
+  );
+
+  test(
+    "continues above all old tokens and versions, also the second time, and tells the old clients",
+    restoreStory(async (nodes) => {
+      const client = await nodes.startStore();
+      const { clerk } = client;
+      await fill(clerk);
+      const known = await clerk.lock("known", { ttlMs: 60_000 });
+      await clerk.put("brief/key", "x", { ttlMs: 3000 });
+      const backup = await collect(client.backup());
+      for (let round = 0; round < 2; round++) {
+        await fill(clerk, "lost");
+        const { version } = (await clerk.entry("tenant1/key"))!;
+        const lock = await clerk.lock("job", { ttlMs: 60_000 });
+        const watch = clerk.watch("tenant1/")[Symbol.asyncIterator]().next();
+        watch.catch(() => {});
+        await nodes.sleep(100);
+        const { revision, placements } = await stateOf(client);
+        await nodes.stop(1, 2, 3);
+        // The groups swap their addresses, so the client's cached placements lead to the wrong ones.
+        const { startAll } = await nodes.restore(backup, round === 0 ? { ...OLD, east: [3], west: [2] } : OLD);
+        await startAll();
+        await expect(watch).rejects.toMatchObject({ code: "COMPACTED" });
+        expect(await valuesOf(clerk)).toEqual(["saved"]);
+        expect([lock.signal.reason, known.signal.reason]).toMatchObject([{ code: "LOCK_LOST" }, { code: "LOCK_LOST" }]);
+        expect((await clerk.entry("tenant1/key"))?.version).toBeGreaterThan(version);
+        expect(await clerk.withLock("job", {}, ({ token }) => token)).toBeGreaterThan(lock.token);
+        expect(await clerk.tryLock("known")).toBeNull();
+        const state = await stateOf(client);
+        expect(state).toMatchObject({ isPaused: false, leftovers: [] });
+        expect(state.revision).toBeGreaterThan(revision);
+        expect(state.placements[0]?.epoch).toBeGreaterThan(Math.max(...placements.map(({ epoch }) => epoch)));
+        await nodes.sleep(4000);
+        expect(await clerk.entry("brief/key")).toBeNull();
+      }
+    }),
+  );
+
+  test(
+    "neither reads nor moves the shards of an old group that runs at one of its addresses",
+    restoreStory(async (nodes) => {
+      const client = await nodes.startStore();
+      await fill(client.clerk);
+      const { start } = await nodes.restore(await collect(client.backup()), { ...NEW, east: OLD.east });
+      await Promise.all([start("map"), start("west")]);
+      const restored = nodes.connect(NEW.map);
+      const places = await Promise.all(KEYS.map((key) => restored.shards.where(key)));
+      const key = KEYS[places.findIndex(({ owner }) => owner?.name === "east")]!;
+      await expect(restored.clerk.put(key, "new", { timeoutMs: 500 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      await restored.shards.leave("east", { timeoutMs: 2000 }).catch(() => {});
+      expect(await ownersOf(restored)).toEqual(await ownersOf(client));
+      expect(await valuesOf(client.clerk)).toEqual(["saved"]);
     }),
   );
 });

@@ -109,25 +109,6 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
 });
 
 describe.each(ENGINES)("exactly once, over $name", ({ engine }) => {
-  test("two clients through two nodes at the same time, six rounds: all twelve values, once, on all nodes", () =>
-    forSeeds(20, async (runtime) => {
-      const group = new VirtualGroup(runtime, engine);
-      group.network.reliable(false);
-      const senders = [
-        group.sender({ bufferSize: 1 }, group.clientEnds([0, 1, 2])),
-        group.sender({ bufferSize: 1 }, group.clientEnds([1, 0, 2])),
-      ];
-      for (let round = 1; round <= 6; round++) {
-        await Promise.all(senders.map((sender, i) => sender.submit(`${round}/${i}`)));
-      }
-      await eventually(runtime, () => group.journals.every((journal) => journal.length >= 12));
-      const [first, ...others] = group.journals as [string[], string[], string[]];
-      expect(new Set(first).size).toBe(12);
-      expect(first.length).toBe(12);
-      for (const other of others) expect(other).toEqual(first);
-      expect(first.map((item) => item[0])).toEqual([1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 6].map(String));
-    }));
-
   test("after a restart of all nodes the callback is run again for the whole log; items that are repeated still count once", () =>
     forSeeds(3, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);

@@ -43,6 +43,26 @@ describe("groups", () => {
       expect(nodes.journal(leader, 1).items).toEqual(["a"]);
     },
   );
+
+  test("are independent logs on one port; buffers of different groups do not mix", async () => {
+    const nodes = await PaxosNodes.start();
+    const client = nodes.client({ sendBufferSize: 2, flushIntervalMs: 60_000 });
+    const first = client.submit("one", 1);
+    const second = client.submit("two", 2);
+    await client.flush();
+    expect(await Promise.all([first, second])).toEqual(["1:one", "1:two"]);
+    for (const id of [1, 2, 3]) {
+      expect(await nodes.reach(id, 1, 1)).toEqual(["one"]);
+      expect(await nodes.reach(id, 2, 1)).toEqual(["two"]);
+    }
+    expect(Object.keys(nodes.node(1).status().groups)).toEqual(["group-1", "group-2"]);
+    const { group, leader } = await new Promise<{ group: number; leader: number | null }>((resolve) => {
+      nodes.node(1).once("leader", resolve);
+      void nodes.kill(2).then(() => nodes.kill(3));
+    });
+    expect([1, 2]).toContain(group);
+    expect(leader).not.toBe(1);
+  });
 });
 
 describe.each(ENGINES)("nodes that are down, over $name", ({ name }) => {
@@ -193,5 +213,17 @@ describe("a client", () => {
     const journals = await Promise.all([1, 2, 3].map((id) => nodes.reach(id, 1, items.length)));
     for (const journal of journals) expect(journal).toEqual(items);
     await until(WAIT_MS, "an idle client", () => client.flush().then(() => true));
+  });
+
+  test("sends its buffer on close, and refuses later calls", async () => {
+    const nodes = await PaxosNodes.start();
+    const client = nodes.client({ sendBufferSize: 100, flushIntervalMs: 60_000 });
+    const answers = [client.submit("a", 1), client.submit("b", 2), client.submit("c", 1)];
+    await client.close();
+    expect(await Promise.all(answers)).toEqual(["1:a", "1:b", "2:c"]);
+    await expect(client.submit("d", 1)).rejects.toMatchObject({ code: "CLOSED", maybeApplied: false });
+    await expect(client.submitAll([], 1)).rejects.toMatchObject({ code: "CLOSED" });
+    expect(() => client.setRemoteAddress("127.0.0.1", 1)).toThrow(/this client is closed/);
+    await client.close();
   });
 });

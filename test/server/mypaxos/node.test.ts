@@ -14,26 +14,6 @@ import { PaxosNodes } from "./paxos-nodes.js";
 const WAIT_MS = 20_000;
 
 describe("groups", () => {
-  test("are independent logs on one port; buffers of different groups do not mix", async () => {
-    const nodes = await PaxosNodes.start();
-    const client = nodes.client({ sendBufferSize: 2, flushIntervalMs: 60_000 });
-    const first = client.submit("one", 1);
-    const second = client.submit("two", 2);
-    await client.flush();
-    expect(await Promise.all([first, second])).toEqual(["1:one", "1:two"]);
-    for (const id of [1, 2, 3]) {
-      expect(await nodes.reach(id, 1, 1)).toEqual(["one"]);
-      expect(await nodes.reach(id, 2, 1)).toEqual(["two"]);
-    }
-    expect(Object.keys(nodes.node(1).status().groups)).toEqual(["group-1", "group-2"]);
-    const { group, leader } = await new Promise<{ group: number; leader: number | null }>((resolve) => {
-      nodes.node(1).once("leader", resolve);
-      void nodes.kill(2).then(() => nodes.kill(3));
-    });
-    expect([1, 2]).toContain(group);
-    expect(leader).not.toBe(1);
-  });
-
   test("flushing one group leaves the buffers of the others unchanged", async () => {
     const nodes = await PaxosNodes.start([1], { nodes: await addresses(1) });
     const client = nodes.client({ flushIntervalMs: 60_000 });
@@ -102,18 +82,6 @@ describe("a node", () => {
 });
 
 describe("a client", () => {
-  test("sends its buffer on close, and refuses later calls", async () => {
-    const nodes = await PaxosNodes.start();
-    const client = nodes.client({ sendBufferSize: 100, flushIntervalMs: 60_000 });
-    const answers = [client.submit("a", 1), client.submit("b", 2), client.submit("c", 1)];
-    await client.close();
-    expect(await Promise.all(answers)).toEqual(["1:a", "1:b", "2:c"]);
-    await expect(client.submit("d", 1)).rejects.toMatchObject({ code: "CLOSED", maybeApplied: false });
-    await expect(client.submitAll([], 1)).rejects.toMatchObject({ code: "CLOSED" });
-    expect(() => client.setRemoteAddress("127.0.0.1", 1)).toThrow(/this client is closed/);
-    await client.close();
-  });
-
   test("close times out, and items that were never sent are certainly not applied", async () => {
     const [nowhere] = (await addresses(1)) as [NodeAddress];
     const client = new PaxosClient({ runtime: stallFreeRuntime() });

@@ -89,4 +89,26 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       await write(cluster, "a");
     }),
   );
+
+  test(
+    "a group that is added after the first members are gone begins with the present ones, and follows them",
+    story(
+      async (cluster, { members }) => {
+        await Promise.all([cluster.join(2), cluster.join(3)]);
+        await members.replace(1, cluster.addressOf(2));
+        await members.add(cluster.addressOf(3));
+        cluster.crash(1);
+        await restart(cluster, [2, 3], MORE);
+        await write(cluster, "a");
+        for (const id of [2, 3]) await cluster.node(id).snapshot("users");
+        await restart(cluster, [2, 3], MORE);
+        await cluster.node(3).clerkOf("more").append("k", "b");
+        await cluster.join(4, MORE, [2]);
+        await cluster.node(3).members.replace(2, cluster.addressOf(4));
+        cluster.crash(2);
+        expect(await cluster.node(4).clerkOf("more").get("k")).toBe("ab");
+      },
+      { nodes: 1, spares: 3 },
+    ),
+  );
 });

@@ -31,3 +31,21 @@ test("at cluster version 1, replaceLostData gives such a node a full copy while 
     },
     { settings: { maxClusterVersion: 1 } },
   ));
+
+test("a new cluster starts with two nodes once the third counts as absent, and the third joins later", () =>
+  withNodes(async (cluster) => {
+    const { clock } = cluster.runtime;
+    const first = await cluster.start(1);
+    const { clerk } = cluster.connect();
+    const write = clerk.put("k", "v");
+    await clock.sleep(60_000);
+    expect(first.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0 } } });
+    const second = await cluster.start(2);
+    const begun = clock.now();
+    await write;
+    expect(clock.now() - begun).toBeGreaterThan(1000);
+    expect(clock.now() - begun).toBeLessThan(4000);
+    const third = await cluster.start(3);
+    await cluster.until(() => kvOf(cluster, 3).store!.revision === 1);
+    expect([first, second, third].map((node) => node.status().isAdmitted)).toEqual([true, true, true]);
+  }));

@@ -57,4 +57,23 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
       },
       { settings: { engine } },
     ));
+
+  test("followers that keep up with constant writes stay ready", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const client = cluster.connect();
+        await untilReady(cluster);
+        const until = cluster.runtime.clock.now() + 4000;
+        const write = async (): Promise<void> => {
+          while (cluster.runtime.clock.now() < until) {
+            await client.clerk.put("k", "v");
+            expect(cluster.running.flatMap((node) => notReady(node.status()))).toEqual([]);
+          }
+        };
+        const [verdict] = await Promise.all([client.canStop(1), write(), write()]);
+        expect(verdict.canStop).toBe(true);
+      },
+      { settings: { engine }, conditions: { delayMs: [2, 10] } },
+    ));
 });

@@ -1,33 +1,6 @@
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
-import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { notReady } from "../../../server/protocol/status.js";
-import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { withNodes } from "../../harness/sim/node-story.js";
-
-const untilReady = (cluster: NodeCluster) =>
-  cluster.until(() => cluster.running.every((node) => notReady(node.status()).length === 0));
-
-describe.each(ENGINE_NAMES)("%s", (engine) => {
-  test("followers that keep up with constant writes stay ready", () =>
-    withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const client = cluster.connect();
-        await untilReady(cluster);
-        const until = cluster.runtime.clock.now() + 4000;
-        const write = async (): Promise<void> => {
-          while (cluster.runtime.clock.now() < until) {
-            await client.clerk.put("k", "v");
-            expect(cluster.running.flatMap((node) => notReady(node.status()))).toEqual([]);
-          }
-        };
-        const [verdict] = await Promise.all([client.canStop(1), write(), write()]);
-        expect(verdict.canStop).toBe(true);
-      },
-      { settings: { engine }, conditions: { delayMs: [2, 10] } },
-    ));
-});
 
 test("a client that knows only some nodes asks the others too", () =>
   withNodes(async (cluster) => {

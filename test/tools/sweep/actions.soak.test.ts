@@ -6,6 +6,11 @@ import { at, before, BOTH, quiet, run } from "./actions.shared.js";
 
 const lineOf = ({ type, atMs }: ClusterEvent): string => `${type} ${atMs}`;
 
+const after =
+  (ms: number): ((event: ClusterEvent) => boolean) =>
+  (event) =>
+    event.atMs >= ms;
+
 describe("actions", () => {
   const each: readonly Action[] = [
     { type: "crash", server: 0, power: false },
@@ -68,6 +73,25 @@ describe("actions", () => {
     const answers = asked.slice(0, 2).map(({ id }) => of("returned").find((event) => event.id === id)!.end);
     expect(answers.map(({ f, type }) => `${f} ${type}`)).toEqual(["put ok", "get ok"]);
     expect(answers[1]!.value).toBe("hello, hello");
+  });
+
+  test("a server that crashed indefinitely stays down until it is restarted, or until the fault phase ends", async () => {
+    const crash = at(1500, { type: "crash", server: 1, power: false });
+    const alone = await run([crash]);
+    expect(
+      alone
+        .of("started")
+        .filter(after(1500))
+        .map(({ atMs }) => Math.floor(atMs / 100)),
+    ).toEqual([40]);
+    const restart = {
+      seq: alone.events.find(({ atMs }) => atMs >= 2500)!.seq,
+      action: { type: "restart", server: 1 },
+    } as const;
+    const restarted = (await run([crash, restart])).of("started").filter(after(1500));
+    expect(restarted).toHaveLength(1);
+    expect(restarted[0]).toMatchObject({ server: 1 });
+    expect(restarted[0]!.atMs).toBeLessThan(2520);
   });
 });
 

@@ -2,7 +2,8 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { checkPlan, ENGINE_NAMES, generateShardedPlan } from "../../../tools/sweep/index.js";
-import { checkPlanRun } from "../../../tools/sweep/runner/index.js";
+import { checkPlanRun, shrinkPlan } from "../../../tools/sweep/runner/index.js";
+import { append, expectViolation, moving, plantInCopy } from "./shards.shared.js";
 
 describe("the sharded sweep", () => {
   afterEach(() => void vi.restoreAllMocks());
@@ -18,4 +19,13 @@ describe("the sharded sweep", () => {
       }
     },
   );
+
+  test("finds a write that a move loses, and shrinks the plan", async () => {
+    plantInCopy(({ keyspace }) => keyspace.delete(keyspace.items.get("f/k")!));
+    await expectViolation("shardWrites", "g2 has f/k deleted");
+    const shrunk = await shrinkPlan(moving({ scans: [0] }, { clients: [{ operations: [append("f/k", 0)] }] }), {
+      maxRuns: 9,
+    });
+    expect(shrunk?.plan.shards?.scans).toEqual([]);
+  });
 });
