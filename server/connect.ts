@@ -21,7 +21,6 @@ import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
 import { Discovery } from "./client/discovery.js";
-import { OUTDATED } from "./client/link.js";
 import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
@@ -154,6 +153,8 @@ export class KvClient implements AsyncDisposable {
       clock.clearTimeout(timer);
     }
     await this.#discovered(timeoutMs);
+    const conflict = this.#discovery.home.refusal();
+    if (conflict !== null) throw conflict;
   }
 
   #discovered(timeoutMs: number): Promise<void> {
@@ -173,6 +174,7 @@ export class KvClient implements AsyncDisposable {
       this.#unreachableAt = Infinity;
     }
     return (
+      this.#discovery.home.refusal() ??
       refusalOf(this.#discovery.trustedEnds) ??
       (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null)
     );
@@ -290,9 +292,9 @@ export class KvClient implements AsyncDisposable {
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
-    const reasons = this.#discovery.links.flatMap(({ address, end, isOutdated, isRemoved }) => {
+    const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
       if (isRemoved) return [];
-      const error = end.state().error ?? (isOutdated ? { message: OUTDATED } : null);
+      const error = end.state().error ?? (objection === null ? null : { message: objection });
       const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
       return error === null ? [] : [`${name}: ${error.message}`];
     });

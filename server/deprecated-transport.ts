@@ -12,7 +12,7 @@ const ENDPOINT_OPTIONS = "runtime sockets clusterId engine tls secret limits log
 );
 const LISTEN_OPTIONS = [
   ...ENDPOINT_OPTIONS,
-  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer instanceId".split(
+  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer onStranger instanceId clusterIdentity".split(
     " ",
   ),
 ];
@@ -25,6 +25,7 @@ const CONNECT_OPTIONS = [
   "group",
   "advertised",
   "instanceId",
+  "clusterIdentity",
 ];
 
 /** The options of `listen`, which serves RPCs over TCP. */

@@ -16,8 +16,9 @@ import {
   transcript,
 } from "./handshake.js";
 import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
-import { instanceRefusal, type InstanceId } from "./instance.js";
+import { identityRefusal, instanceRefusal, isNamedRestore, type InstanceId } from "./instance.js";
 import { clientTls, type Endpoint } from "./settings.js";
+import { hostAndPort } from "./text.js";
 
 /** The server to call, and the identity with which to call it. */
 export interface DialTarget extends Endpoint {
@@ -39,6 +40,7 @@ export interface DialTarget extends Endpoint {
 export interface CalledNode {
   readonly nodeId: string;
   readonly instanceId: InstanceId;
+  readonly clusterIdentity: string | null;
 }
 
 /** Receives the events of one attempt: either `onLost` alone, or `onReady`, any number of frames, and then `onLost`. */
@@ -69,7 +71,7 @@ export class Dial implements ChannelOwner {
   #helloBytes: Uint8Array = new Uint8Array(0);
   /** The handshake bytes that both sides sign or HMAC, or null until the server's challenge arrives. */
   #transcript: Uint8Array | null = null;
-  #called: CalledNode = { nodeId: "", instanceId: null };
+  #called: CalledNode = { nodeId: "", instanceId: null, clusterIdentity: null };
   #isReady = false;
   #isOver = false;
   readonly #timer;
@@ -131,6 +133,7 @@ export class Dial implements ChannelOwner {
       engine,
       onBehalfOf: this.#target.onBehalfOf,
       instanceId: this.#target.instanceId(),
+      clusterIdentity: this.#target.clusterIdentity(),
       advertised: this.#target.advertised,
     });
     this.#channel.send(FrameKind.hello, 0, null, this.#helloBytes);
@@ -138,8 +141,8 @@ export class Dial implements ChannelOwner {
 
   onFrame(kind: number, id: number, body: Buffer): void {
     if (this.#isReady) {
-      // An empty node may have joined another instance since the handshake.
-      const refusal = this.#instanceRefusal();
+      // This side may have joined or chosen another cluster since the handshake.
+      const refusal = this.#instanceRefusal() ?? this.#identityRefusal();
       if (refusal === null) this.#owner.onFrame(kind, id, body);
       else this.close(refusal);
       return;
@@ -174,7 +177,8 @@ export class Dial implements ChannelOwner {
     // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one.
     const hasSecret = credential.proving !== "none";
     if ((challenge.proving === "secret") !== hasSecret) throw new RefusedError("auth", secretMismatch(!hasSecret));
-    this.#called = { nodeId: challenge.nodeId, instanceId: challenge.instanceId ?? null };
+    const { nodeId, instanceId = null, clusterIdentity = null } = challenge;
+    this.#called = { nodeId, instanceId, clusterIdentity };
     const refusal = this.#instanceRefusal();
     if (refusal !== null) throw refusal;
     this.#transcript = transcript(this.#helloBytes, body);
@@ -186,12 +190,22 @@ export class Dial implements ChannelOwner {
     return role === "peer" ? instanceRefusal(this.#called.instanceId, instanceId()) : null;
   }
 
+  #identityRefusal(): RefusedError | null {
+    const { role, clusterIdentity, host, port } = this.#target;
+    const called = this.#called.clusterIdentity;
+    const own = clusterIdentity();
+    if (called === own || (role === "client" && isNamedRestore(this.#called.instanceId))) return null;
+    return identityRefusal(called, own, hostAndPort(host, port));
+  }
+
   #onWelcome(channel: Channel, body: Buffer): void {
     const { limits, runtime, credential } = this.#target;
     const welcome = decodeWelcome(body);
     if (!credential.check("called", this.#transcript as Uint8Array, welcome.proof)) {
       throw new RefusedError("auth", "the called node does not know the secret; it may not be what it claims to be");
     }
+    const refusal = this.#identityRefusal();
+    if (refusal !== null) throw refusal;
     this.#isReady = true;
     runtime.clock.clearTimeout(this.#timer);
     channel.acceptFrames(limits.maxFrameBytes, Infinity);

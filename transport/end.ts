@@ -72,6 +72,8 @@ export interface NodeEnd extends TcpEnd {
   readonly bootId: string;
   /** The server's instance in the last handshake of the main connection. It is undefined before that, and for an empty node. */
   readonly instanceId: InstanceId | undefined;
+  /** The identity of the server's cluster in that handshake, or null if it showed none. */
+  readonly clusterIdentity: string | null;
   /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
   connectFor(caller: ClaimedCaller): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
@@ -116,6 +118,7 @@ const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
 class MultiConnectionEnd implements NodeEnd {
   bootId = "";
   instanceId: InstanceId | undefined;
+  clusterIdentity: string | null = null;
   readonly #onChange: ConnectOptions["onChange"];
   readonly #target: DialTarget;
   readonly #main: Connection;
@@ -212,7 +215,8 @@ class MultiConnectionEnd implements NodeEnd {
     return route;
   }
 
-  onReady(welcome: Welcome, { nodeId, instanceId }: CalledNode): void {
+  onReady(welcome: Welcome, { nodeId, instanceId, clusterIdentity }: CalledNode): void {
+    this.clusterIdentity = clusterIdentity;
     this.instanceId = instanceId === ANY_INSTANCE ? undefined : instanceId;
     this.#error = null;
     this.#node = { nodeId, advertised: welcome.advertised };

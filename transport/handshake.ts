@@ -9,7 +9,9 @@ import { clip, describeValue } from "./text.js";
  * the exact bytes of both messages, so an attacker cannot force an older version. Version 4 knows no ranges: it requires a 4 in
  * the second field, where the lower bound now stands, and ignores the upper bound at the end.
  */
-export const PROTOCOL_VERSION = 5;
+export const PROTOCOL_VERSION = 6;
+/** From this version on, the challenge has the identity of the cluster. Older callers could not decode it. */
+const IDENTITY_VERSION = 6;
 export const MIN_PROTOCOL_VERSION = 4;
 const MAGIC = "kvraft";
 /** The prefix of the handshake bytes that both sides sign or HMAC. It is the same in every protocol version. */
@@ -54,6 +56,8 @@ export interface Hello {
   readonly nodesKey?: Uint8Array | undefined;
   /** A peer's instance. */
   readonly instanceId?: InstanceId | undefined;
+  /** The identity of the cluster that the caller belongs to, or that a client has chosen. Older nodes ignore it. */
+  readonly clusterIdentity?: string | null | undefined;
   /** The "host:port" of a peer, so that a node that does not know it yet can call back. */
   readonly advertised?: string | undefined;
   /** The protocol version of the connection. Set by `decodeHello`. */
@@ -70,7 +74,8 @@ export interface Challenge {
   readonly proving: Proving;
   readonly nonce: Uint8Array;
   readonly instanceId?: InstanceId | undefined;
-  /** The protocol version of the connection. Set by `decodeChallenge`. */
+  readonly clusterIdentity?: string | null | undefined;
+  /** The protocol version of the connection. Without it, `encodeChallenge` assumes the newest. */
   readonly protocol?: number;
 }
 
@@ -97,7 +102,8 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
 }
 
 const CLAIM_FIELDS = 4;
-/** The positions in a hello. From `extra` on come a user's key, or a node's claim and instance. */
+const PEER_FIELDS = 2;
+/** The positions in a hello. From `extra` on come a user's key, or a node's claim, instance and address. The identity is last. */
 const HelloAt = {
   minVersion: 1,
   clusterId: 2,
@@ -118,8 +124,11 @@ export function encodeHello(hello: Hello): Uint8Array {
   // Only a user sends a key, and only a node sends a claim, so the two share a position.
   const key = hello.nodesKey === undefined || role === "peer" ? [] : [hello.nodesKey];
   const rest: unknown[] = client === undefined ? key : [client.role, client.name, client.address, client.verifier];
-  const { instanceId = null, advertised = "" } = hello;
-  if (role === "peer" && (instanceId !== null || advertised !== "")) rest.push(instanceId, advertised);
+  const { instanceId = null, advertised = "", clusterIdentity = null } = hello;
+  if (role === "peer" && (instanceId !== null || advertised !== "" || clusterIdentity !== null)) {
+    rest.push(instanceId, advertised);
+  }
+  if (clusterIdentity !== null) rest.push(...(rest.length === 0 ? [null] : []), clusterIdentity);
   return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...rest]);
 }
 
@@ -137,6 +146,8 @@ export function decodeHello(body: Uint8Array): Hello {
     );
   }
   const nodesKey = fields[HelloAt.extra];
+  const peerFieldsAt = HelloAt.extra + (isForwarder ? CLAIM_FIELDS : 0);
+  const identityAt = role === "peer" ? peerFieldsAt + PEER_FIELDS : HelloAt.extra + 1;
   return {
     clusterId: name(fields, HelloAt.clusterId),
     role,
@@ -149,7 +160,8 @@ export function decodeHello(body: Uint8Array): Hello {
     ...(nodesKey instanceof Uint8Array && { nodesKey }),
     protocol,
     ...(isForwarder && { onBehalfOf: claimAt(fields, HelloAt.extra) }),
-    ...(role === "peer" && peerAt(fields, HelloAt.extra + (isForwarder ? CLAIM_FIELDS : 0))),
+    ...(role === "peer" && peerAt(fields, peerFieldsAt)),
+    ...(fields.length > identityAt && { clusterIdentity: name(fields, identityAt) }),
   };
 }
 
@@ -174,11 +186,15 @@ const ChallengeAt = {
   nonce: 5,
   maxVersion: 6,
   instanceId: 7,
+  clusterIdentity: 8,
 } as const;
 
-export function encodeChallenge({ clusterId, nodeId, proving, nonce, instanceId = null }: Challenge): Uint8Array {
+export function encodeChallenge(challenge: Challenge): Uint8Array {
+  const { clusterId, nodeId, proving, nonce, instanceId = null, clusterIdentity = null } = challenge;
+  const hasIdentity = clusterIdentity !== null && (challenge.protocol ?? PROTOCOL_VERSION) >= IDENTITY_VERSION;
   const instance = instanceId === null ? [] : [instanceId];
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION, ...instance]);
+  const ids = hasIdentity ? [instanceId, clusterIdentity] : instance;
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION, ...ids]);
 }
 
 /** @throws FrameError if the body is not a challenge; RefusedError for an unsupported version. */
@@ -191,7 +207,8 @@ export function decodeChallenge(body: Uint8Array): Challenge {
     nodeId: name(fields, ChallengeAt.nodeId),
     proving: provingAt(fields, ChallengeAt.proving),
     nonce: nonceAt(fields, ChallengeAt.nonce),
-    ...(fields.length > ChallengeAt.instanceId && { instanceId: name(fields, ChallengeAt.instanceId) }),
+    ...((fields[ChallengeAt.instanceId] ?? null) !== null && { instanceId: name(fields, ChallengeAt.instanceId) }),
+    ...(fields.length > ChallengeAt.clusterIdentity && { clusterIdentity: name(fields, ChallengeAt.clusterIdentity) }),
   };
 }
 

@@ -1,5 +1,5 @@
-// A restored cluster has the name, ids and secrets of the cluster that was backed up, but another history. Its instance id tells
-// the two apart, and nodes of different instances refuse each other.
+// Two ids tell clusters apart that share a name, node ids and secrets. The identity is drawn when a cluster begins, and a restore
+// keeps it. The instance id tells a restored cluster from the one that was backed up. Nodes that differ in either refuse each other.
 
 import { RefusedError } from "./errors.js";
 
@@ -16,5 +16,25 @@ export function instanceRefusal(called: InstanceId, caller: InstanceId): Refused
   return new RefusedError(
     "cluster",
     `the called node belongs to ${describe(called)}, the caller to ${describe(caller)}; stop the nodes from before the restore`,
+  );
+}
+
+/** Ends the instance id of a cluster that was restored from a backup without an identity. */
+export const NAMED_RESTORE = "-by-name";
+
+/** Whether only the cluster's name can tell a client that this instance is a restore of its cluster. */
+export function isNamedRestore(id: InstanceId | undefined): boolean {
+  return id?.endsWith(NAMED_RESTORE) === true;
+}
+
+/**
+ * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs an older
+ * release or has not learned it yet, and then the other checks must do.
+ */
+export function identityRefusal(called: string | null, caller: string | null, address: string): RefusedError | null {
+  if (called === null || caller === null || called === caller) return null;
+  return new RefusedError(
+    "cluster",
+    `the node at ${address} belongs to cluster ${called}, the caller to cluster ${caller}; remove that address from the caller's nodes`,
   );
 }

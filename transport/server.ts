@@ -30,6 +30,8 @@ export interface ListenOptions extends EndpointOptions {
   anyNodeId?: boolean;
   /** @internal Called with the id and the address of each peer that has authenticated. */
   onPeer?: (nodeId: string, advertised: string) => void;
+  /** @internal Like `onPeer`, for a peer that is refused because it belongs to another cluster. */
+  onStranger?: (nodeId: string, advertised: string) => void;
   /** The cluster's users. By default, all clients are the same user. */
   users?: Users | undefined;
   /** Allows binding to a non-loopback address without `tls` or `secret`. */
@@ -296,6 +298,10 @@ class TcpServer implements TransportServer, SessionHost {
     this.#handshakes.leave(session.remoteAddress);
     this.#logger.debug({ ...session.caller }, "a connection was accepted");
     return null;
+  }
+
+  onStranger({ role, name, advertised = "" }: Hello): void {
+    if (role === "peer" && advertised !== "") this.#options.onStranger?.(name, advertised);
   }
 
   onCompleted(): void {

@@ -18,7 +18,7 @@ import {
   transcript,
 } from "./handshake.js";
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
-import { instanceRefusal } from "./instance.js";
+import { identityRefusal, instanceRefusal, isNamedRestore } from "./instance.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
 import { MAX_QUOTED_LENGTH } from "./logger.js";
 import { Requests, type RequestHost } from "./requests.js";
@@ -33,6 +33,8 @@ export interface SessionHost extends RequestHost {
   readonly forwarding: { readonly bootId: string; readonly peerOf: PeerOf } | undefined;
   /** Admits an authenticated caller and returns null, or returns the reason why it cannot be served at the moment. */
   admit(session: Session): RefusedError | null;
+  /** Called when an authenticated caller is refused because it belongs to another cluster. */
+  onStranger(hello: Hello): void;
   onClose(session: Session, error: Error): void;
 }
 
@@ -113,8 +115,8 @@ export class Session implements ChannelOwner {
 
   onFrame(kind: number, id: number, body: Buffer): void {
     if (this.isReady && kind === FrameKind.request) {
-      // An empty node may have joined another instance since the handshake.
-      const refusal = this.#instanceRefusal(this.hello as Hello);
+      // An empty node may have joined another cluster since the handshake.
+      const refusal = this.#instanceRefusal(this.hello as Hello) ?? this.#identityRefusal(this.hello as Hello);
       if (refusal !== null) return this.destroy(refusal);
       this.#requests ??= this.#makeRequests();
       this.#requests.take(id, body);
@@ -195,6 +197,8 @@ export class Session implements ChannelOwner {
       proving: wantsSecret ? "secret" : "none",
       nonce: makeNonce(endpoint.runtime),
       instanceId: endpoint.instanceId(),
+      clusterIdentity: endpoint.clusterIdentity(),
+      protocol: hello.protocol as number,
     });
     this.#transcript = transcript(body, challenge);
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
@@ -203,6 +207,15 @@ export class Session implements ChannelOwner {
   #instanceRefusal({ role, onBehalfOf, instanceId = null }: Hello): RefusedError | null {
     const isNode = role === "peer" || onBehalfOf !== undefined;
     return isNode ? instanceRefusal(this.#host.endpoint.instanceId(), instanceId) : null;
+  }
+
+  #identityRefusal({ role, onBehalfOf, clusterIdentity = null }: Hello): RefusedError | null {
+    const { endpoint, advertised } = this.#host;
+    const own = endpoint.clusterIdentity();
+    if (own === clusterIdentity) return null;
+    // Only the client can tell whether such a restore is one of its cluster.
+    if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
+    return identityRefusal(own, clusterIdentity, hostAndPort(advertised.host, advertised.port));
   }
 
   #authMethods(hello: Hello): readonly AuthMethod[] {
@@ -223,6 +236,11 @@ export class Session implements ChannelOwner {
       );
     }
     if (method.caller instanceof RefusedError) throw method.caller;
+    const foreign = this.#identityRefusal(hello);
+    if (foreign !== null) {
+      this.#host.onStranger(hello);
+      throw foreign;
+    }
     const { onBehalfOf } = hello;
     const via = onBehalfOf && `${onBehalfOf.address} via node ${hello.name}`;
     this.caller = { ...method.caller, address: via ?? this.remoteAddress };

@@ -36,6 +36,8 @@ export interface EndpointOptions {
   engine?: string | undefined;
   /** @internal Returns a node's instance; see instance.ts. It changes at most once, from `ANY_INSTANCE`. */
   instanceId?: (() => InstanceId) | undefined;
+  /** @internal Returns the identity of the cluster that this side belongs to, or null if it knows none; see instance.ts. */
+  clusterIdentity?: (() => string | null) | undefined;
   tls?: TransportTls | undefined;
   /** One secret for nodes and clients, or one for each; a client needs only its own. A secret has at least 16 bytes. */
   secret?: Secret | undefined;
@@ -55,6 +57,7 @@ export interface Endpoint {
   readonly clusterId: string;
   readonly engine: string;
   readonly instanceId: () => InstanceId;
+  readonly clusterIdentity: () => string | null;
   readonly tls: TransportTls | undefined;
   readonly secret: Secret | undefined;
   readonly limits: TransportLimits;
@@ -66,13 +69,26 @@ export interface Endpoint {
 /** Validates the options and applies the defaults. @throws InvalidArgumentError naming the option. */
 export function resolveEndpoint(options: EndpointOptions): Endpoint {
   const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret, instanceId = () => null } = options;
-  const { logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
+  const { clusterIdentity = () => null, logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
   const limits = resolveLimits(options.limits);
   const { memory = new Memory(limits.maxBufferedBytes) } = options;
   checkName("clusterId", clusterId);
   checkTls(tls);
   checkSecret(secret);
-  return { runtime, sockets, clusterId, engine, instanceId, tls, secret, limits, logger, memory, coalesce };
+  return {
+    runtime,
+    sockets,
+    clusterId,
+    engine,
+    instanceId,
+    clusterIdentity,
+    tls,
+    secret,
+    limits,
+    logger,
+    memory,
+    coalesce,
+  };
 }
 
 const MIN_SECRET_BYTES = 16;

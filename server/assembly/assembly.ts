@@ -112,7 +112,15 @@ export class Assembly implements NodeParts {
     this.system = new System(this, users);
     this.access = new Access(users, this.runtime.clock, this.logger);
     const { listed: groups, access, runtime } = this;
-    this.backups = new NodeBackups({ config, groups, access, runtime, limits: this.#limits, peers: () => this.#peers });
+    this.backups = new NodeBackups({
+      config,
+      clusterIdentity: () => this.identity.clusterIdentity,
+      groups,
+      access,
+      runtime,
+      limits: this.#limits,
+      peers: () => this.#peers,
+    });
     if (options.measure ?? config.http !== undefined) this.metrics = new NodeMetrics(() => node.status());
     this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
   }
@@ -204,7 +212,7 @@ export class Assembly implements NodeParts {
       if (hasPort) startMovers(this);
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (hasPort) {
-        joining.join(this.#shutdown.signal).catch((error: unknown) => {
+        Promise.all([joining.join(this.shutdown), this.system.name(this.shutdown)]).catch((error: unknown) => {
           if (error instanceof RemovedError) return this.#onRemoved(error);
           for (const group of this.groups.values()) group.fail(error as Error);
         });

@@ -55,6 +55,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   return {
     id: parts.id,
     clusterId,
+    clusterIdentity: parts.identity.clusterIdentity,
     release: RELEASE,
     clusterVersion,
     maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),

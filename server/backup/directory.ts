@@ -38,6 +38,7 @@ export interface DirectoryBackupOptions extends CommonBackupOptions {
 interface NodeFile {
   readonly format: number | string;
   readonly clusterId: string;
+  readonly clusterIdentity?: string | undefined;
   readonly nodes?: readonly number[];
   readonly engine?: string;
   readonly groups?: Readonly<Record<string, number>>;
@@ -87,8 +88,14 @@ async function* partsOf(
       .flatMap(({ groups }) => groups)
       .reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
     const about = { createdAtMs: Date.now(), source: "directory", release: RELEASE } as const;
-    for (const [i, { clusterId, engine, groups }] of clusters.entries()) {
-      const header = { ...about, clusterId, engine, groups: groups.map(({ name }) => name) };
+    for (const [i, { clusterId, clusterIdentity, engine, groups }] of clusters.entries()) {
+      const header = {
+        ...about,
+        clusterId,
+        ...(clusterIdentity && { clusterIdentity }),
+        engine,
+        groups: groups.map(({ name }) => name),
+      };
       yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
       for (const { name, snapshot, entries } of groups) {
         const index = snapshot?.index ?? 0;
@@ -113,6 +120,7 @@ async function* partsOf(
 
 interface StoredCluster {
   readonly clusterId: string;
+  readonly clusterIdentity?: string | undefined;
   readonly engine: EngineName;
   readonly groups: { name: string; snapshot: StoredState["snapshot"]; entries: BackupEntry[] }[];
 }
@@ -131,7 +139,7 @@ async function readCluster(
     const state = await readStored(join(dir, name), (old) => engines[engine].upgrade(old, node.nodes ?? []));
     groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state) });
   }
-  return { clusterId: node.clusterId, engine, groups };
+  return { clusterId: node.clusterId, clusterIdentity: node.clusterIdentity, engine, groups };
 }
 
 async function* piecesOf(snapshot: StoredState["snapshot"]): AsyncGenerator<Uint8Array> {

@@ -24,6 +24,8 @@ export interface BackupHeader {
   /** The release that wrote the file. */
   readonly release: string;
   readonly clusterId: string;
+  /** The random identity of the cluster. A cluster below version 3 has none. */
+  readonly clusterIdentity?: string;
   readonly engine: string;
   /** The names of the groups, in the order in which they follow. */
   readonly groups: readonly string[];
@@ -195,7 +197,8 @@ const isName = (name: unknown): boolean => typeof name === "string" && /^(?!\.\.
 function isHeader(value: unknown): value is BackupHeader {
   const { createdAtMs, source, release, clusterId, engine, groups } = (value ?? {}) as Record<string, unknown>;
   const areNames = Array.isArray(groups) && groups.every(isName) && new Set(groups).size === groups.length;
-  const areStrings = [release, clusterId, engine].every((field) => typeof field === "string");
+  const { clusterIdentity = "" } = (value ?? {}) as Record<string, unknown>;
+  const areStrings = [release, clusterId, clusterIdentity, engine].every((field) => typeof field === "string");
   return isCount(createdAtMs) && (source === "online" || source === "directory") && areStrings && areNames;
 }
 

@@ -9,7 +9,7 @@ import { onlineBackup } from "./online.js";
 import type { BackupOptions } from "./options.js";
 import { BackupSender, type SenderOptions } from "./sender.js";
 
-export interface NodeBackupsOptions extends Pick<SenderOptions, "config" | "groups" | "access"> {
+export interface NodeBackupsOptions extends Pick<SenderOptions, "config" | "clusterIdentity" | "groups" | "access"> {
   readonly runtime: Runtime;
   readonly limits: Partial<TransportLimits> | undefined;
   /** Returns the node's peers, which exist once it has started. */

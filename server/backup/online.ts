@@ -184,11 +184,16 @@ class Download {
   }
 
   async *#cluster(plan: Plan, store: PausedStore | null, isSharded = false): AsyncGenerator<BackupPart> {
-    const { clusterId, engine, groups } = plan;
+    const { clusterId, clusterIdentity, engine, groups } = plan;
     const about = { createdAtMs: this.#createdAtMs, source: "online", release: RELEASE, clusterId, engine } as const;
     yield {
       type: "header",
-      header: { ...about, groups: groups.map(({ name }) => name), ...(isSharded && { isSharded }) },
+      header: {
+        ...about,
+        ...(clusterIdentity && { clusterIdentity }),
+        groups: groups.map(({ name }) => name),
+        ...(isSharded && { isSharded }),
+      },
     };
     for (const group of groups) yield* this.#group(group, store);
   }

@@ -27,6 +27,7 @@ export interface PlannedGroup {
 
 export interface Plan {
   readonly clusterId: string;
+  readonly clusterIdentity?: string | null;
   readonly engine: string;
   readonly groups: readonly PlannedGroup[];
 }

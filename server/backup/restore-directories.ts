@@ -30,6 +30,9 @@ export interface NewCluster {
   readonly clusterId: string;
   readonly engine: EngineName;
   readonly instanceId: string;
+  readonly clusterIdentity: string;
+  /** The address of each node, by id. It is empty for the one node of `openStore`. */
+  readonly addresses: Readonly<Record<string, string>>;
   readonly groups: readonly FirstState[];
 }
 
@@ -141,10 +144,10 @@ async function fill(
       for (const group of cluster.groups) await writeGroup({ ...cluster, ...context }, join(path, group.name), group);
   }
   context.checkCancelled();
-  for (const { dataDir, ids, clusterId, instanceId, engine } of clusters) {
+  for (const { dataDir, ids, groups: _, ...cluster } of clusters) {
     const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
     for (const myid of ids) {
-      await writeRestoredIdentity(nodeDirectory(dataDir, myid), { clusterId, instanceId, engine, myid, members }, disk);
+      await writeRestoredIdentity(nodeDirectory(dataDir, myid), { ...cluster, myid, members }, disk);
     }
   }
 }

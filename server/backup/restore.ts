@@ -16,10 +16,11 @@ import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../r
 import { randomToken } from "../../service/internal.js";
 import { highestNumberIn, type NewStore } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
+import { addressText } from "../config/address-text.js";
 import { ConfigError, configured } from "../config/error.js";
 import { nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
 import { expandHome } from "../config/typed-files.js";
-import { newInstanceId } from "../protocol/instance.js";
+import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
 import { readBackup, type BackupBytes, type BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
@@ -50,6 +51,11 @@ export interface RestoreOptions extends CallOptions {
   readonly above?: number | undefined;
   /** Makes each job of `every` begin anew, so that it does not run again for the periods since the backup. Default: false. */
   readonly skipMissedJobs?: boolean | undefined;
+  /**
+   * Makes a copy with an identity of its own, so that no client or node of the real cluster ever follows it. Use it to test a
+   * backup. Default: false.
+   */
+  readonly trial?: boolean | undefined;
   readonly runtime?: Runtime | undefined;
   /** The file system. Default: the real one. */
   readonly disk?: Disk | undefined;
@@ -59,6 +65,8 @@ export interface RestoreOptions extends CallOptions {
 export interface RestoredCluster {
   readonly clusterId: string;
   readonly engine: EngineName;
+  /** The identity of the backup's cluster. A trial, and a backup that has none, get a new one. */
+  readonly clusterIdentity: string;
   /** Tells the new cluster from the old one, and from other restores. */
   readonly instanceId: string;
   /** The directory of each node. Copy it to that node's machine. */
@@ -87,15 +95,16 @@ export interface RestoreReport extends RestoredCluster {
   readonly shardClusters?: readonly RestoredCluster[];
   /** The jobs of `every`, with the start of the last period that the backup knows to be done. */
   readonly jobs: readonly { readonly group: string; readonly name: string; readonly lastRunMs: number }[];
+  /** Whether the new cluster is a copy that no client follows. */
+  readonly isTrial: boolean;
   /** Whether the jobs begin anew. Otherwise they run again for periods after `lastRunMs`. */
   readonly areMissedJobsSkipped: boolean;
   /** The users, including those that were removed after the backup. Their secrets work only with the old nodes' secret. */
   readonly users: readonly string[];
 }
 
-const OPTIONS = "dataDir nodes shardGroups engine clusterId above skipMissedJobs runtime disk signal timeoutMs".split(
-  " ",
-);
+const OPTIONS =
+  "dataDir nodes shardGroups engine clusterId above skipMissedJobs trial runtime disk signal timeoutMs".split(" ");
 /** A cluster gives out fewer revisions than this, so the time of day stays ahead of every cluster's revision. */
 const REVISIONS_PER_MS = 1000;
 /** This leaves 10^15 revisions before numbers stop being exact. */
@@ -117,7 +126,7 @@ const MAX_SKEW_MS = 60_000;
  * DirectoryLockedError; DiskFullError; DiskFailedError; AbortError; TimeoutError
  */
 export async function restore(backup: BackupBytes, options: RestoreOptions): Promise<RestoreReport> {
-  const { above, skipMissedJobs, ...chosen } = configured(() => resolveOptions(options));
+  const { above, skipMissedJobs, trial, ...chosen } = configured(() => resolveOptions(options));
   const { runtime = realRuntime(), disk = nodeDisk, signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
   const deadline = clock.now() + timeoutMs;
@@ -159,7 +168,18 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   for (const { cluster, dataDir, nodes, clusterId } of placed) {
     const engine = chosen.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
     const groups = await firstStates(replayed, cluster, next);
-    clusters.push({ dataDir, ids: idsOf(nodes), clusterId, engine, instanceId: newInstanceId(floor, runtime), groups });
+    const kept = trial ? undefined : cluster.header.clusterIdentity;
+    const kind = kept === undefined ? "named" : "successor";
+    clusters.push({
+      dataDir,
+      ids: idsOf(nodes),
+      addresses: Object.fromEntries(nodes?.map((node) => [node.id, addressText(node)]) ?? []),
+      clusterId,
+      clusterIdentity: kept ?? newClusterIdentity(runtime),
+      instanceId: newInstanceId(floor, trial ? "trial" : kind, runtime),
+      engine,
+      groups,
+    });
   }
   checkCancelled();
   await writeClusters(clusters, { runtime, disk, checkCancelled });
@@ -170,6 +190,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     revision: floor,
     ...(sharded !== null && { shardClusters: others }),
     jobs: stores.flatMap((each) => replayed.contentsOf(each).jobs.map((job) => ({ group: each.name, ...job }))),
+    isTrial: trial,
     areMissedJobsSkipped: skipMissedJobs,
     users: replayed.users,
   };
@@ -193,7 +214,7 @@ function describe(
   { stores, groups, members }: ReplayedCluster,
   written: NewCluster,
 ): RestoredCluster {
-  const { clusterId, engine, instanceId, dataDir, ids } = written;
+  const { clusterId, clusterIdentity, engine, instanceId, dataDir, ids } = written;
   const shardGroups = Array.from(members, ([name, { name: group, store }]) => {
     return { name, group, shards: replayed.sharded?.shardsOf(store).map(([shard]) => shard) ?? [] };
   });
@@ -201,6 +222,7 @@ function describe(
   return {
     clusterId,
     engine,
+    clusterIdentity,
     instanceId,
     nodes: ids.map((id) => ({ id, directory: nodeDirectory(dataDir, id) })),
     stores: stores.map((each) => {
@@ -226,6 +248,7 @@ interface ResolvedOptions extends Destination {
   readonly engine: EngineName | undefined;
   readonly above: number;
   readonly skipMissedJobs: boolean;
+  readonly trial: boolean;
 }
 
 function resolveOptions(options: RestoreOptions): ResolvedOptions {
@@ -243,6 +266,7 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
     clusterId: clusterId === undefined ? undefined : nodeSettings.clusterId(clusterId, "clusterId"),
     above: integer(0, MAX_FLOOR)(above, "above"),
     skipMissedJobs: boolean(skipMissedJobs, "skipMissedJobs"),
+    trial: boolean(options.trial ?? false, "trial"),
   };
 }
 

@@ -40,6 +40,7 @@ export interface SendingGroup {
 
 export interface SenderOptions {
   readonly config: { readonly myid: number; readonly clusterId: string; readonly engine: string };
+  readonly clusterIdentity: () => string | null;
   readonly groups: ReadonlyMap<string, SendingGroup>;
   readonly access: Pick<Access, "checkOperator" | "operate">;
   readonly clock: Clock;
@@ -112,7 +113,8 @@ export class BackupSender {
       if (store !== null) return { name, kind: "kv", bytes: store.bytes, ...roleOf(group.kv) };
       return { name, kind: name === USERS_GROUP ? "system" : "custom", bytes: snapshotBytes };
     });
-    return { clusterId: config.clusterId, engine: config.engine, groups: list };
+    const clusterIdentity = this.#options.clusterIdentity();
+    return { clusterId: config.clusterId, clusterIdentity, engine: config.engine, groups: list };
   }
 
   async #open(key: string, name: unknown, caller: Caller | undefined): Promise<Opened> {

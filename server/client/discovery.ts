@@ -4,17 +4,17 @@
 // the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
 // node has reported for that member. From then on it is trusted like a seed.
 //
-// The client follows the members with one long poll, and asks again whenever it loses a connection. If a trusted address leads to
-// a later instance of the cluster, which a restore has made, the client moves there for good.
+// The client follows the members with one long poll, and asks again whenever it loses a connection. A trusted address can come
+// to lead to another cluster, so home.ts decides which nodes the client believes.
 
 import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import type { TcpEnd } from "../../transport/index.js";
+import { ANY_INSTANCE, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seeds.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
-import { CurrentInstance } from "../protocol/instance.js";
-import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
+import { digestOf, MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
+import { Home } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
@@ -24,6 +24,10 @@ const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
 const REFRESH_MS = 250;
 /** While a connected address stays unproven, the time between refreshes doubles up to this. */
 const MAX_RECHECK_MS = 30_000;
+/** A client whose seeds have not all answered after this long chooses its cluster among those that have. */
+const CHOICE_MS = 500;
+
+const isOwn = ({ isTrusted, isRetired, objection }: Link): boolean => isTrusted && !isRetired && objection === null;
 
 /** The members of a cluster as a client knows them, and its links to them. */
 export class Discovery {
@@ -34,7 +38,11 @@ export class Discovery {
   readonly seeds: readonly Link[];
   /** How often the client has moved to a restored cluster. */
   restores = 0;
-  readonly #instance = new CurrentInstance();
+  readonly home = new Home();
+  #isOverdue = false;
+  readonly #choiceTimer: TimerHandle;
+  /** The seeds that have been listed as the address of a member. */
+  readonly #advertised = new WeakSet<Link>();
   /** The boot ids of the nodes whose release has no long poll for the members. */
   readonly #withoutPoll = new Set<string>();
   readonly #connected = new WeakSet<Link>();
@@ -65,9 +73,14 @@ export class Discovery {
   }
 
   constructor(seeds: readonly SeedAddress[], options: LinkOptions) {
-    this.#options = options;
+    this.#options = { ...options, clusterIdentity: () => this.home.identity };
     this.#clock = options.runtime.clock;
-    this.links = this.seeds = seeds.map((seed) => new Link(seed, true, options, this.#onLinkChange));
+    this.seeds = seeds.map((seed) => new Link(seed, true, this.#options, this.#onLinkChange));
+    this.links = this.seeds;
+    this.#choiceTimer = this.#clock.setTimeout(() => {
+      this.#isOverdue = true;
+      this.#update();
+    }, CHOICE_MS);
     this.#update();
   }
 
@@ -78,12 +91,29 @@ export class Discovery {
 
   /** The addresses with which another client can reach this cluster now. */
   get addresses(): string[] {
-    return [...new Set(this.links.flatMap(({ isTrusted, address }) => (isTrusted ? addressText(address) : [])))];
+    return [...new Set(this.links.flatMap((link) => (isOwn(link) ? addressText(link.address) : [])))];
   }
 
   /** The connections that are known to lead to this cluster. */
   get trustedEnds(): TcpEnd[] {
-    return this.links.flatMap(({ isTrusted, isRemoved, end }) => (isTrusted && !isRemoved ? [end] : []));
+    return this.links.flatMap(({ isTrusted, isRemoved, isRetired, isUsable, end }) =>
+      isTrusted && !isRemoved && (isUsable || !isRetired) ? [end] : [],
+    );
+  }
+
+  /** Waits briefly for the client to choose its cluster, and resolves to whether it has. */
+  async untilHome(): Promise<boolean> {
+    const isHopeless = (): boolean => this.seeds.every(({ wasTried, isReady }) => wasTried && !isReady);
+    await this.until(() => this.home.isKnown || this.home.conflict !== null || isHopeless(), 2 * CHOICE_MS);
+    return this.home.isKnown;
+  }
+
+  /** Lets the client choose its cluster anew. Returns false if it had not chosen one. */
+  forgetHome(): boolean {
+    if (this.home.identity === null) return false;
+    this.home.forget();
+    this.#listed = null;
+    return true;
   }
 
   /** Calls `listener` whenever the client has moved to a restored cluster. */
@@ -99,7 +129,8 @@ export class Discovery {
   /** Whether no better member list is to be expected soon. */
   get isSettled(): boolean {
     const isPending = ({ address, wasTried }: Link): boolean => address.id === undefined && !wasTried;
-    if (this.#listed !== null) return true;
+    if (this.#listed !== null || this.home.conflict !== null) return true;
+    if (!this.home.isKnown && this.seeds.some(({ isReady }) => isReady)) return false;
     if (this.#asking.size > 0 || this.seeds.some(isPending)) return false;
     return this.seeds.some(({ isUsable }) => isUsable) || this.seeds.every(({ wasTried }) => wasTried);
   }
@@ -149,13 +180,14 @@ export class Discovery {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const timer of [this.#recheckTimer, this.#pollTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    for (const timer of [this.#recheckTimer, this.#pollTimer, this.#choiceTimer])
+      if (timer !== undefined) this.#clock.clearTimeout(timer);
     for (const listener of this.#listeners) listener();
     await Promise.all(this.links.map(({ end }) => end.close()));
   }
 
   readonly #onLinkChange = (link: Link): void => {
-    this.#checkInstances();
+    this.#review();
     if (link.end.isResponsive) this.#ask(link);
     else if (this.#connected.has(link)) this.refresh();
     if (link.end.isResponsive) this.#connected.add(link);
@@ -163,27 +195,31 @@ export class Discovery {
     this.#update();
   };
 
-  /** Moves to the latest instance that a trusted link leads to, and shuts out the links to other instances. */
-  #checkInstances(): void {
-    const met = this.links.filter(({ end }) => end.state().status === "ready");
-    for (const { isTrusted, end } of met) {
-      // A node that was empty at the handshake names no instance. It may since have begun a cluster, which a restore can end.
-      if (!isTrusted || !this.#instance.meet(end.instanceId ?? null)) continue;
+  /** Shuts out the links to other clusters, and takes the newest members that the remaining ones have listed. */
+  #review(): void {
+    const { seeds, links } = this;
+    if (this.home.review({ seeds, links, listed: this.#listed, isOverdue: this.#isOverdue })) {
       // A restored cluster counts its generations anew.
       this.#listed = null;
       this.restores++;
-      for (const other of met) if (other.end.instanceId === undefined) other.end.reconnect();
+      for (const { isReady, end } of links) if (isReady && end.instanceId === undefined) end.reconnect();
     }
-    const { id } = this.#instance;
-    for (const link of met) {
-      const { instanceId = id } = link.end;
-      link.isOutdated = link.isTrusted && instanceId !== id;
-    }
+    // These lists came before the client had chosen its cluster.
+    if (this.#listed === null) for (const link of links) this.#adopt(link);
   }
 
   #onList(link: Link, reply: Membership | null): void {
-    if (reply === null || link.isOutdated) return;
-    if (reply.generation >= (this.#listed?.generation ?? 0)) this.#listed = reply;
+    if (reply === null) return;
+    link.list = reply;
+    this.#review();
+    this.#adopt(link);
+  }
+
+  #adopt({ list, isTrusted, objection }: Link): void {
+    if (list === null || !isTrusted || objection !== null) return;
+    // An empty node lists only its own configuration.
+    if (list.cluster?.instanceId === ANY_INSTANCE && this.home.identity !== null) return;
+    if (list.generation >= (this.#listed?.generation ?? 0)) this.#listed = list;
   }
 
   /** Keeps one long poll for the members in flight. */
@@ -197,8 +233,11 @@ export class Discovery {
     if (link === undefined) return;
     const { bootId } = link.end;
     const sentAtMs = this.#clock.now();
+    const known = link.list === null ? [] : [digestOf(link.list)];
     const onReply = (reply: Membership | null): void => {
       if (this.#isClosed) return;
+      // The steps of a change follow each other closely, and the last one may take away the only node that the client knows.
+      const isNews = reply !== null && known.length > 0 && !known.includes(digestOf(reply));
       this.#onList(link, reply);
       if (this.#polled === link) this.#polled = undefined;
       // A node that is closing answers at once, so the next poll may have to wait.
@@ -207,18 +246,18 @@ export class Discovery {
           this.#pollTimer = undefined;
           this.#poll();
         },
-        Math.max(0, sentAtMs + REFRESH_MS - this.#clock.now()),
+        isNews ? 0 : Math.max(0, sentAtMs + REFRESH_MS - this.#clock.now()),
       );
       this.#update();
     };
-    link.end.call<Membership>(POLL, [], LONG_POLL).then(onReply, (error: unknown) => {
+    link.end.call<Membership>(POLL, known, LONG_POLL).then(onReply, (error: unknown) => {
       if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
       onReply(null);
     });
   }
 
   #ask(link: Link): void {
-    if (!link.isUsable || !link.canForward || this.#asking.has(link)) return;
+    if (!link.isTrusted || !link.end.isResponsive || !link.canForward || this.#asking.has(link)) return;
     this.#asking.add(link);
     const onReply = (reply: Membership | null): void => {
       this.#asking.delete(link);
@@ -230,6 +269,7 @@ export class Discovery {
 
   #update(): void {
     if (this.#isClosed) return;
+    this.#review();
     const listed = this.#listed?.members;
     if (listed !== undefined) this.#relink(listed);
     const all = [...this.seeds, ...this.#learned.values()];
@@ -240,12 +280,12 @@ export class Discovery {
     for (const { nodeId: id, address } of this.seeds) {
       if (id === undefined) continue;
       // A member is shown at the address that the program gave for it, while the client uses that one.
-      const isOwn = address.id === id && members.has(id) && !this.#learned.has(id);
-      if (listed === undefined || isOwn || members.get(id)?.port === 0) members.set(id, { ...address, id });
+      const isGiven = address.id === id && members.has(id) && !this.#learned.has(id);
+      if (listed === undefined || isGiven || members.get(id)?.port === 0) members.set(id, { ...address, id });
     }
     this.members = [...members.values()].sort((a, b) => a.id - b.id);
-    this.#checkInstances();
     this.#markRemoved();
+    this.#review();
     this.#recheckLater();
     this.#poll();
     for (const listener of this.#listeners) listener();
@@ -277,6 +317,9 @@ export class Discovery {
       const { isRemoved: wasRemoved, nodeId } = seed;
       const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
       seed.isRemoved = hasChanged && !listed.members.some(({ id }) => id === nodeId);
+      const isListed = listed?.members.some((member) => seed.isAt(member));
+      if (isListed === true) this.#advertised.add(seed);
+      if (isListed !== undefined) seed.isRetired = !isListed && this.#advertised.has(seed);
       if (seed.isRemoved && !wasRemoved && seed.end.isResponsive && seed.address.id === undefined) seed.end.reconnect();
     }
   }
@@ -285,14 +328,16 @@ export class Discovery {
     return this.seeds.some((seed) =>
       seed.isAt(member)
         ? (seed.address.id ?? member.id) === member.id
-        : seed.address.id === member.id && seed.end.state().error === null && !seed.isOutdated,
+        : seed.address.id === member.id && seed.end.state().error === null && seed.objection === null,
     );
   }
 
   /** Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been starting. */
   #recheckLater(): void {
+    const isUndecided = ({ objection, identity }: Link): boolean =>
+      this.home.hasSuccessor || (objection !== null && (identity === null || this.home.identity === null));
     const isOpen = (link: Link): boolean =>
-      link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null);
+      link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null || isUndecided(link));
     if (!this.links.some(isOpen)) {
       if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
       this.#recheckTimer = undefined;
@@ -301,7 +346,7 @@ export class Discovery {
     }
     this.#recheckTimer ??= this.#clock.setTimeout(() => {
       this.#recheckTimer = undefined;
-      this.#recheckMs = Math.min(2 * this.#recheckMs, MAX_RECHECK_MS);
+      this.#recheckMs = Math.min(2 * this.#recheckMs, this.home.hasSuccessor ? 4 * REFRESH_MS : MAX_RECHECK_MS);
       for (const link of this.links) this.#ask(link);
     }, this.#recheckMs);
   }

@@ -1,16 +1,22 @@
 import { RemoteError, type CallHint, type ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";
-import { ADDRESS_MARK, connectTo, type ConnectOptions, type NodeEnd } from "../../transport/index.js";
+import {
+  ADDRESS_MARK,
+  ANY_INSTANCE,
+  connectTo,
+  type ConnectOptions,
+  type InstanceId,
+  type NodeEnd,
+} from "../../transport/index.js";
 import type { SeedAddress } from "../config/seeds.js";
 import { groupEnd } from "../protocol/group-routes.js";
+import type { Membership } from "../protocol/members.js";
 
 export type LinkOptions = Omit<ConnectOptions, "host" | "port" | "as" | "expectNodeId" | "onChange">;
 
 /** A link reconnects once this many calls have got no reply over this time, with no longer gap between two of them. */
 const REDIAL_FAILURES = 5;
 const REDIAL_MS = 2000;
-
-export const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, or restart this client";
 
 /** A client's connections to one address. */
 export class Link {
@@ -23,8 +29,12 @@ export class Link {
   nodeId: number | undefined;
   /** Whether the first connection attempt has ended. */
   wasTried = false;
-  /** Whether the node behind the address belongs to the cluster as it was before a restore. It then gets no request. */
-  isOutdated = false;
+  /** Why the node behind the address does not count as one of the client's cluster, or null if it does; see home.ts. */
+  objection: string | null = null;
+  /** The members as the node has last listed them on this connection. */
+  list: Membership | null = null;
+  /** Whether this was a member's own address, and is none any longer. The client follows no restore there. */
+  isRetired = false;
   /** Whether the members have changed, and the node behind the address is not among them. */
   isRemoved = false;
   readonly #clock: Clock;
@@ -42,13 +52,35 @@ export class Link {
       const { node } = this.end.state();
       if (node !== null) this.nodeId = Number(node.nodeId);
       this.wasTried = true;
+      if (!this.isReady) this.list = null;
       onChange(this);
     };
     this.end = connectTo({ ...options, host, port, as: "client", expectNodeId: String(id ?? ""), onChange: changed });
   }
 
   get isUsable(): boolean {
-    return this.isTrusted && !this.isOutdated && this.end.isResponsive;
+    return this.isTrusted && this.objection === null && this.end.isResponsive;
+  }
+
+  get isReady(): boolean {
+    return this.end.state().status === "ready";
+  }
+
+  /** The identity of the node's cluster. A node may have learned it since the handshake. */
+  get identity(): string | null {
+    return this.list?.cluster?.identity ?? this.end.clusterIdentity;
+  }
+
+  /** The node's instance, or undefined if it is empty. An empty node of release 0.2.0 never says when it has begun a cluster. */
+  get instanceId(): InstanceId | undefined {
+    if (this.list === null || this.end.instanceId !== undefined) return this.end.instanceId;
+    const { instanceId = null } = this.list.cluster ?? {};
+    return instanceId === ANY_INSTANCE ? undefined : instanceId;
+  }
+
+  /** False if the node knows no leader, or if its release does not say. */
+  get mayHaveLeader(): boolean {
+    return this.list === null ? this.canForward : this.list.cluster?.hasLeader === true;
   }
 
   /** Whether the node lists the members and forwards requests. A node of release 0.1.0 does neither. */
@@ -62,7 +94,7 @@ export class Link {
 
   /** Calls node `id`. Behind an address without an id, each connection may reach another node, so such calls name their target. */
   call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
-    if (this.isOutdated) return Promise.resolve(null);
+    if (this.objection !== null) return Promise.resolve(null);
     if (this.address.id === id || (!this.canForward && this.nodeId === id)) return this.end.call(method, args, hint);
     const end = getOrMake(this.#addressed, id, () => groupEnd(this.end, `${ADDRESS_MARK}${id}`));
     return end.call<R>(method, args, hint).catch(ignoreOldNode);

@@ -7,7 +7,7 @@ import { Method, NotLeaderReplyAt, Status, type ChangingServers, type Reply } fr
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP } from "../config/settings.js";
 import type { Discovery } from "./discovery.js";
-import { OUTDATED, type Link } from "./link.js";
+import type { Link } from "./link.js";
 
 /** A call waits this long after a link was opened for its first connection, before it is forwarded instead. */
 const GRACE_MS = 100;
@@ -56,7 +56,7 @@ export class Router {
     const member = members.find((each) => each.id === id);
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    const own = link?.isOutdated === true ? OUTDATED : (link?.end.about().trouble ?? null);
+    const own = link?.end.about().trouble ?? link?.objection ?? null;
     // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
     const down = this.#discovery.seeds.filter(
       (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
@@ -136,6 +136,8 @@ export class Router {
   }
 
   async #send<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
+    // Until the client knows its cluster, a connection would deliver the call to whichever node answers.
+    if (!this.#discovery.home.isKnown && !(await this.#discovery.untilHome())) return null;
     const direct = this.#directLink(id);
     const gateways = direct === undefined ? this.gateways : [];
     const failures = this.#failures.get(id) ?? 0;

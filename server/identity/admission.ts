@@ -55,7 +55,7 @@ export class RemovedError extends KvraftError {
   }
 }
 
-const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept"];
+const LEADER_METHODS = ["AppendEntries", "InstallSnapshot", "Accept", "Heartbeat"];
 
 /** Why a recipient may accept a sender that it has not met. The sender's list names the recipient, or the sender was added. */
 const Proof = { listed: 1, joined: 2 } as const;

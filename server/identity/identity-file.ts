@@ -23,6 +23,10 @@ export interface Content {
   readonly clusterId: string;
   /** The random id that a restore gave the cluster; see transport/instance.ts. */
   readonly instanceId?: string;
+  /** The random identity of the cluster, from cluster version 3 on; see naming.ts. */
+  readonly clusterIdentity?: string;
+  /** The addresses that a restore was given, by node id. They count where the configuration has none. */
+  readonly addresses?: Readonly<Record<string, string>>;
   readonly myid: number;
   /** The ids of the nodes that began the cluster, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
   readonly nodes: readonly number[];

@@ -5,11 +5,12 @@
 import { join } from "node:path";
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
-import { CLUSTER_VERSION } from "../../service/internal.js";
+import { CLUSTER_VERSION, CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { ConfigError } from "../config/error.js";
+import { newClusterIdentity } from "../protocol/instance.js";
 import { check, FILE, holdsData, holdsLog, makeDirectory, oldestLogs, read, repair, write } from "./identity-file.js";
 import { WrongDirectoryError, type Content, type KnownPeer } from "./identity-file.js";
 
@@ -22,6 +23,7 @@ export const MEMBERS_VERSION = 2;
 /** How a node became a member. */
 interface Admission {
   readonly instanceId?: string | null;
+  readonly clusterIdentity?: string | null | undefined;
   readonly joinedAt?: number;
   /** Whether it has replaced its lost data in the way of cluster version 1. */
   readonly isReplaced?: boolean;
@@ -36,6 +38,8 @@ export class Identity {
   /** Whether the node was started with `join`. */
   readonly #wantsToJoin: boolean;
   #content: Content;
+  /** Called after node.json has changed. */
+  onChange: () => void = () => {};
   /** The newest log file of each group, including those that node.json does not record yet. */
   #newest: Record<string, number> = {};
   #pendingRecord: Promise<void> | null = null;
@@ -94,6 +98,9 @@ export class Identity {
     }
     // A single node has no peer to ask, and a node without persistence has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
+    const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
+    // A sole founder serves at once. If it has lost its disk, the clients of its former cluster must see that from the start.
+    const isNamed = admitted && isPersistent && !config.replaceLostData && clusterVersion >= CLUSTER_VERSION_3;
     const content: Content = {
       format: 1,
       clusterId,
@@ -105,7 +112,8 @@ export class Identity {
       peers: {},
       groups: {},
       ...(!admitted && { blank: true }),
-      clusterVersion: Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION),
+      ...(isNamed && { clusterIdentity: newClusterIdentity(runtime) }),
+      clusterVersion,
     };
     if (isPersistent) await makeDirectory(directory, disk);
     const identity = new Identity(directory, disk, config, content);
@@ -120,6 +128,16 @@ export class Identity {
   /** The id of the cluster's instance, or null if the cluster was never restored. */
   get instanceId(): string | null {
     return this.#content.instanceId ?? null;
+  }
+
+  /** The identity of the cluster, or null if this node knows none. */
+  get clusterIdentity(): string | null {
+    return this.#content.clusterIdentity ?? null;
+  }
+
+  /** The addresses that a restore gave the founders. */
+  get restoredNodes(): { readonly id: number; readonly address: string }[] {
+    return Object.entries(this.#content.addresses ?? {}).map(([id, address]) => ({ id: Number(id), address }));
   }
 
   /** The instance that this node names in handshakes. */
@@ -171,13 +189,14 @@ export class Identity {
   }
 
   /** Persists that this node may vote. @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then. */
-  admit({ instanceId = null, joinedAt, isReplaced = false }: Admission = {}): Promise<void> {
+  admit({ instanceId = null, clusterIdentity = null, joinedAt, isReplaced = false }: Admission = {}): Promise<void> {
     return this.#change(() => {
       const { witness: _, outsider: _o, blank: _b, ...rest } = this.#content;
       return this.#save({
         ...rest,
         admitted: true,
         ...(instanceId !== null && { format: 2, instanceId }),
+        ...(clusterIdentity !== null && { clusterIdentity }),
         ...(joinedAt !== undefined && { joinedAt, clusterVersion: Math.max(this.clusterVersion, MEMBERS_VERSION) }),
         ...(isReplaced && { clusterVersion: 1 }),
       });
@@ -197,6 +216,11 @@ export class Identity {
       await this.#save({ ...this.#content, firstGroups });
       return firstGroups;
     });
+  }
+
+  /** Persists the identity that the cluster has committed. @throws as `admit` */
+  recordCluster(clusterIdentity: string): Promise<void> {
+    return this.#change(() => this.#save({ ...this.#content, clusterIdentity }));
   }
 
   /** Persists that the cluster has reached a version. @throws as `admit` */
@@ -294,6 +318,7 @@ export class Identity {
       await write(this.directory, content, this.#disk);
     }
     this.#content = content;
+    this.onChange();
   }
 }
 
@@ -302,6 +327,9 @@ export interface RestoredNode {
   readonly clusterId: string;
   /** The same for all nodes, and new for each restore. Make it with `randomIncarnation`. */
   readonly instanceId: string;
+  readonly clusterIdentity?: string;
+  /** The address of each node, by id. */
+  readonly addresses?: Readonly<Record<string, string>>;
   readonly engine: string;
   readonly myid: number;
   /** All nodes, this one included. */
@@ -314,7 +342,7 @@ export interface RestoredNode {
  * @throws DiskFullError, DiskFailedError
  */
 export async function writeRestoredIdentity(directory: string, node: RestoredNode, disk: Disk): Promise<void> {
-  const { clusterId, instanceId, engine, myid, members } = node;
+  const { engine, myid, members, ...cluster } = node;
   const peers: Record<string, KnownPeer> = {};
   for (const { id, incarnation } of members) peers[id] = { incarnation, metFresh: false };
   const { incarnation } = peers[myid] as KnownPeer;
@@ -323,7 +351,7 @@ export async function writeRestoredIdentity(directory: string, node: RestoredNod
   await makeDirectory(directory, disk);
   const groups = await oldestLogs(directory, disk);
   const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MEMBERS_VERSION };
-  await write(directory, { format: 2, clusterId, instanceId, ...own }, disk);
+  await write(directory, { format: 2, ...cluster, ...own }, disk);
 }
 
 export function randomIncarnation(runtime: Runtime): string {

@@ -32,6 +32,8 @@ import {
   type Self,
   type Standing,
 } from "../protocol/standing.js";
+import { Moves } from "./moves.js";
+import { reportsOfIntended, type Report } from "./reports.js";
 
 /** How often a member checks whether it is still called, and a node repeats its request to be replaced. */
 const CHECK_MS = 1000;
@@ -63,22 +65,21 @@ interface JoiningOptions {
   readonly logger: Logger;
 }
 
-/** An admitted node's answer. */
-interface Report extends Standing {
-  readonly node: NodeAddress;
-}
-
 export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
   readonly service: Service;
   readonly #options: JoiningOptions;
+  readonly #moves: Moves;
   /** The peers that were logged for returning with a different data directory, each with that directory's incarnation. */
   readonly #reported = new Map<number, string>();
   readonly #logged = new Set<string>();
   #requestedAtMs = -Infinity;
+  /** The identity of the cluster that an empty node was told to join. */
+  #expected: string | null = null;
 
   constructor(options: JoiningOptions) {
     this.#options = options;
+    this.#moves = new Moves(options.peers, (node) => options.cluster.replace(node), options.logger);
     this.service = makeService(JOINING_SERVICE, {
       Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
       Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),
@@ -171,7 +172,9 @@ export class Joining {
   async #consult(options: AdmissionOptions, tryPersist: Persist): ReturnType<NonNullable<AdmissionOptions["consult"]>> {
     const { identity, config, peers, logger } = this.#options;
     const self = this.#self;
-    const { reports, silent } = await this.#ask();
+    const { reports: all, silent } = await this.#ask();
+    const reports = reportsOfIntended(all, config.nodes, identity.clusterIdentity);
+    this.#expected = reports.find(({ clusterIdentity }) => clusterIdentity)?.clusterIdentity ?? null;
     const newest = newestOf(reports.flatMap(({ lists }) => lists));
     const source = reports.find(({ lists }) => lists.includes(newest));
     if (source === undefined) {
@@ -196,7 +199,9 @@ export class Joining {
         const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
         if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
       }
-      const isAdded = await tryPersist(() => identity.admit({ instanceId, joinedAt: newest.generation }));
+      const isAdded = await tryPersist(() =>
+        identity.admit({ instanceId, clusterIdentity: this.#expected, joinedAt: newest.generation }),
+      );
       if (isAdded) logger.info({ generation: newest.generation }, "this node was added to the cluster");
       return null;
     }
@@ -254,8 +259,15 @@ export class Joining {
       // One group may drop this node while it still leads or follows another.
       const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
       const unmet = this.#unmet();
-      if (!isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0) continue;
-      for (const report of (await this.#ask()).reports) {
+      await this.#checkStrangers();
+      const isCalm = !isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0;
+      if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
+      const { reports } = await this.#ask();
+      if (signal.aborted) return;
+      for (const report of reports) this.#checkLoss(report);
+      const own = reports.filter((report) => this.#isOwn(report));
+      this.#moves.follow(this.#lists, own);
+      for (const report of own) {
         if (signal.aborted) return;
         this.#checkRemoval(report);
         if (report.desired !== null && this.#knows(report)) cluster.hear(report.desired);
@@ -299,21 +311,59 @@ export class Joining {
     return isListed || this.#options.identity.incarnationOf(id) === incarnation;
   }
 
+  /** Whether a report comes from this node's cluster. Without identities, the configuration is the only further evidence. */
+  #isOwn(report: Report): boolean {
+    const { identity, config } = this.#options;
+    const ours = identity.clusterIdentity;
+    const theirs = report.clusterIdentity ?? null;
+    if (ours !== null && theirs !== null) return ours === theirs;
+    return this.#knows(report) || (ours === theirs && config.nodes.some(({ id }) => id === report.node.id));
+  }
+
   /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
   #checkRemoval(report: Report): void {
-    const { identity, config } = this.#options;
+    const { identity } = this.#options;
     const self = this.#self;
-    const lists = this.#lists;
-    const { id } = report.node;
-    const seen = newestOf(lists).generation;
-    if (!provesRemoval(report, self, identity.joinedAt ?? 0, seen)) return;
-    const successor = newestOf(report.lists).members.find((member) => member.id === self.id);
-    const isHere = successor?.address === addressText(config.address);
-    // An unrelated cluster with the same name and secret proves nothing. But a node that has bootstrapped alone after losing its
-    // data knows none of the members that call it.
-    const isRelated = config.nodes.some((node) => node.id === id) || this.#knows(report);
-    if (isHere && (isRelated || seen === 0)) throw new DataLostError(identity.directory, id, true);
-    if (isRelated) throw new RemovedError(identity.directory, self.id, id);
+    if (!provesRemoval(report, self, identity.joinedAt ?? 0, newestOf(this.#lists).generation)) return;
+    if (this.#hasSuccessorHere(report)) throw new DataLostError(identity.directory, report.node.id, true);
+    throw new RemovedError(identity.directory, self.id, report.node.id);
+  }
+
+  #hasSuccessorHere({ lists }: Standing): boolean {
+    const successor = newestOf(lists).members.find(({ id }) => id === this.#self.id);
+    return successor?.address === addressText(this.#options.config.address);
+  }
+
+  /** Whether this node began a cluster on an empty disk, which nobody has changed since. It may have had another before. */
+  get #mayBeWiped(): boolean {
+    const { identity } = this.#options;
+    return identity.joinedAt === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
+  }
+
+  /**
+   * A node that has bootstrapped after losing its data knows none of the members that call it, and would serve forever. This is
+   * the one thing that it believes of another cluster.
+   * @throws DataLostError
+   */
+  #checkLoss(report: Report): void {
+    const { identity, config } = this.#options;
+    if (!this.#mayBeWiped || this.#knows(report)) return;
+    const isCalledAsMember =
+      report.clusterIdentity && report.clusterIdentity !== identity.clusterIdentity
+        ? identity.founders.length === 1 && report.leadsAt === addressText(config.address)
+        : provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
+    if (isCalledAsMember) throw new DataLostError(identity.directory, report.node.id, true);
+  }
+
+  /** Asks the nodes of other clusters why they have called. @throws as `#checkLoss` */
+  async #checkStrangers(): Promise<void> {
+    const { identity, peers } = this.#options;
+    const strangers = peers.takeStrangers();
+    if (!this.#mayBeWiped || identity.founders.length > 1) return;
+    for (const node of strangers) {
+      const standing = await peers.standingOfStranger(node);
+      if (standing !== null) this.#checkLoss({ ...standing, node });
+    }
   }
 
   // ---- answering peers ----------------------------------------------------------------------------------------------------
@@ -325,6 +375,9 @@ export class Joining {
     return {
       incarnation,
       instanceId,
+      clusterIdentity: identity.clusterIdentity ?? this.#expected,
+      address: addressText(config.address),
+      leadsAt: this.#leadsAt(caller),
       isAdmitted,
       isWaiting: !isAdmitted && (identity.isJoining || config.replaceLostData),
       hasJoined: joinedAt !== null,
@@ -334,6 +387,14 @@ export class Joining {
       lists: lists.every(({ generation }) => generation >= (joinedAt ?? 0)) ? lists : [],
       desired: cluster.desired(),
     };
+  }
+
+  #leadsAt(id: number): string | null {
+    const { cluster, peers } = this.#options;
+    const led = cluster.logs.filter((log) => log.getState().isLeader);
+    const member = led.flatMap((log) => log.members().committed.members).find((each) => each.id === id);
+    const node = member && peers.addressOf(member);
+    return node === undefined ? null : addressText(node);
   }
 
   #nodeAt(id: number, address: unknown): NodeAddress {

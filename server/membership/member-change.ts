@@ -46,6 +46,8 @@ export interface Probe {
   readonly incarnation: string;
   /** Whether the node has no vote, and waits to be added. */
   readonly isWaiting: boolean;
+  /** The identity of the cluster that the node belongs to, or waits to join. */
+  readonly clusterIdentity?: string | null;
   readonly status: NodeStatus;
 }
 
@@ -132,6 +134,11 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   if (typeof probe === "string") {
     const what = `the leader cannot use ${address} as node ${id}: ${probe}`;
     throw new MemberChangeError("NODE_UNREACHABLE", `${what}. Check the address, and start the node first: ${start}`);
+  }
+  const { clusterIdentity: ours } = survey.own;
+  if (probe.clusterIdentity && ours && probe.clusterIdentity !== ours) {
+    const what = `node ${id} at ${address} was told to join cluster ${probe.clusterIdentity}, and this is cluster ${ours}`;
+    throw new MemberChangeError("NODE_MISMATCH", `${what}; add it there, or start it again: ${start}`);
   }
   const mismatch = mismatchOf(probe.status, survey.own);
   if (mismatch !== null) throw new MemberChangeError("NODE_MISMATCH", `node ${id} at ${address} ${mismatch}`);

@@ -1,4 +1,4 @@
-// The state machine of the system group: the users, and the members that the cluster should have.
+// The state machine of the system group: the users, the identity of the cluster, and the members that the cluster should have.
 
 import type { DesiredMembers, MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";
@@ -27,6 +27,14 @@ const BeginCommandAt = { groups: 1 } as const;
 
 export const beginGroups = (groups: readonly string[]): BeginCommand => [BEGIN_GROUPS, groups];
 
+const SET_IDENTITY = 5;
+
+/** Sets the identity of the cluster, unless it has one. It needs cluster version 3. */
+export type IdentityCommand = readonly [kind: typeof SET_IDENTITY, clusterIdentity: string];
+const IdentityCommandAt = { clusterIdentity: 1 } as const;
+
+export const setIdentity = (clusterIdentity: string): IdentityCommand => [SET_IDENTITY, clusterIdentity];
+
 /** The members with which a group begins. */
 type FirstMembers = MemberList | "founders";
 
@@ -34,6 +42,7 @@ export class SystemState extends UserStore {
   /** Called after the target or a group's first members have changed, while the log entry is still being applied. */
   onTarget: () => void = () => {};
   #target: Target | null = null;
+  #clusterIdentity: string | null = null;
   #firstMembers = new Map<string, FirstMembers>();
 
   /** The desired members, or null if the members have never been changed. */
@@ -41,19 +50,28 @@ export class SystemState extends UserStore {
     return this.#target;
   }
 
+  get clusterIdentity(): string | null {
+    return this.#clusterIdentity;
+  }
+
   /** Returns undefined for a group that has not begun, and for all groups until the members are about to change. */
   firstMembersOf(group: string): FirstMembers | undefined {
     return this.#firstMembers.get(group);
   }
 
-  /** Drops the target and the groups' first members, whose nodes mean nothing to a restored cluster. */
+  /** Drops the target and the groups' first members, whose nodes mean nothing to a restored cluster. Its identity comes from node.json. */
   forgetMembers(): void {
+    this.#clusterIdentity = null;
     this.#target = null;
     this.#firstMembers.clear();
   }
 
   /** A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was not set. */
-  override apply(command: UserCommand | TargetCommand | BeginCommand): boolean {
+  override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand): boolean {
+    if (command[0] === SET_IDENTITY) {
+      this.#clusterIdentity ??= command[IdentityCommandAt.clusterIdentity];
+      return true;
+    }
     if (command[0] === BEGIN_GROUPS) return this.#begin(command[BeginCommandAt.groups]);
     if (command[0] !== SET_TARGET) return super.apply(command);
     if (command[TargetCommandAt.target].generation !== (this.#target?.generation ?? 0) + 1) return false;
@@ -73,14 +91,16 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  /** The target and the first members are two more chunks. Without them, the snapshot is that of cluster version 1. */
+  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 the identity. */
   override snapshot(): Uint8Array[] {
-    if (this.#target === null && this.#firstMembers.size === 0) return super.snapshot();
-    return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers])];
+    const identity = this.#clusterIdentity === null ? [] : [encode(this.#clusterIdentity)];
+    if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
+    return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers]), ...identity];
   }
 
   override restore(chunks: Iterable<Uint8Array>): void {
-    const [users, target, firstMembers] = [...chunks];
+    const [users, target, firstMembers, identity] = [...chunks];
+    this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string);
     super.restore(users === undefined ? [] : [users]);
     this.#target = target === undefined ? null : (decode(target) as Target | null);
     this.#firstMembers = new Map(firstMembers && (decode(firstMembers) as [string, FirstMembers][]));

@@ -3,19 +3,21 @@
 
 import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../../consensus/index.js";
 import { poll, withDeadline } from "../../runtime/index.js";
-import { StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { MEMBERS_VERSION } from "../identity/identity.js";
+import { nameCluster } from "../identity/naming.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
+import { newClusterIdentity } from "../protocol/instance.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import type { MemberAccess } from "./cluster-members.js";
 import { GroupStarts, type StartParts } from "./group-starts.js";
 import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
-import { setTarget, type SystemState, type Target } from "./system-state.js";
+import { setIdentity, setTarget, type SystemState, type Target } from "./system-state.js";
 
 const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */
@@ -83,6 +85,23 @@ export class System {
     };
   }
 
+  /** Gives the cluster its identity; see naming.ts. A cluster without persistence has nowhere to keep one. */
+  async name(signal: AbortSignal): Promise<void> {
+    const { clients, groups, identity, logger, runtime } = this.#parts;
+    const group = groups.get(USERS_GROUP);
+    if (group === undefined || !identity.isPersistent) return;
+    await nameCluster({
+      identity,
+      committed: () => this.#state.clusterIdentity,
+      mayPropose: () => group.raft.getState().isLeader && group.service.versions.cluster >= CLUSTER_VERSION_3,
+      propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { ...LOG_DEADLINE, signal }),
+      draw: () => newClusterIdentity(runtime),
+      clock: runtime.clock,
+      logger,
+      signal,
+    });
+  }
+
   stop(): void {
     this.starts.stop();
     for (const reconciler of this.#reconcilers) reconciler.stop();
@@ -112,7 +131,7 @@ export class System {
         target: before,
         present,
         own: nodeStatus(this.#parts),
-        probe: (node) => this.#probe(node, before),
+        probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),
         probeNew: (node) => this.#probeNew(node, before),
       });
       if (target === before || request.dryRun) return { target, isNew: target !== before };

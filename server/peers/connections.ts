@@ -45,6 +45,11 @@ export class PeerConnections {
     return connection;
   }
 
+  /** Opens a connection that shows no identity, which a node of another cluster accepts. The caller must close it. */
+  anonymous({ id, host, port }: NodeAddress): NodeEnd {
+    return connectTo({ ...this.#options, host, port, expectNodeId: String(id), clusterIdentity: () => null });
+  }
+
   /** Connects to these nodes, and keeps only their connections open while idle. */
   keep(nodes: readonly NodeAddress[]): void {
     this.#kept = new Set(nodes.map(keyOf));

@@ -29,20 +29,32 @@ interface Peer extends NodeAddress {
 }
 
 /** The part of a group's log that says who its members are. */
-export type MemberSource = Pick<ReplicatedLog, "members" | "onMembers">;
+export type MemberSource = Pick<ReplicatedLog, "members" | "onMembers" | "leaderHint">;
 
 /** The other members of the cluster, as the logs of this node's groups name them, and the connections to them. */
 export class Peers {
   /** The members of all groups, this node included, sorted by id. Until a log names any, these are the configured nodes. */
   nodes: readonly NodeAddress[] = [];
   /** The options with which the node's listener admits peers and forwards the requests of clients to them. */
-  readonly listenOptions: Pick<ListenOptions, "forwarding" | "instanceId" | "anyNodeId" | "onPeer">;
+  readonly listenOptions: Pick<
+    ListenOptions,
+    "forwarding" | "instanceId" | "clusterIdentity" | "anyNodeId" | "onPeer" | "onStranger"
+  >;
+  /** The nodes of other clusters that have called this one, by key. */
+  readonly #strangers = new Map<string, NodeAddress>();
   #peers: readonly Peer[] = [];
+  /** The addresses in the lists. */
+  #logged: readonly NodeAddress[] = [];
   #generation = 0;
   #logs: readonly MemberSource[] = [];
   /** The addresses that callers have announced or peers have reported. A node that lags knows its leader only by these. */
   readonly #hints = new Map<number, NodeAddress>();
+  /** The address at which each member has been found, by the key of its logged address, which no longer leads to it. */
+  readonly #moved = new Map<string, NodeAddress>();
+  /** Counts the changes of addresses, so that an end knows when to look its address up again. */
+  #updates = 0;
   readonly #listeners = new Set<() => void>();
+  readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
   readonly #config: ResolvedNode;
   readonly #identity: Identity;
@@ -61,15 +73,31 @@ export class Peers {
     this.#clock = options.runtime.clock;
     this.#bootId = randomToken(options.runtime);
     const instanceId = (): string | null => identity.announcedInstance;
+    const clusterIdentity = (): string | null => identity.clusterIdentity;
     this.listenOptions = {
       forwarding: { bootId: this.#bootId, peerOf: (id) => this.#peers.find((peer) => String(peer.id) === id)?.end },
       instanceId,
+      clusterIdentity,
       anyNodeId: true,
+      onStranger: (id, advertised) => this.#noteStranger(Number(id), advertised),
       onPeer: (id, advertised) => this.hint({ id: Number(id), address: advertised }),
     };
-    const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId };
-    this.#connections = new PeerConnections({ ...options, ...caller, clusterId, engine, secret, tls, isBulk });
+    const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
+    // A connection brings the boot id of a member, and node.json the identity of the cluster.
+    const onChange = (): void => this.#announce();
+    identity.onChange = onChange;
+    this.#connections = new PeerConnections({
+      ...options,
+      ...caller,
+      clusterId,
+      engine,
+      secret,
+      tls,
+      isBulk,
+      onChange,
+    });
     this.#update();
+    for (const node of identity.restoredNodes) this.hint(node);
   }
 
   /** Follows the members of these logs from now on. */
@@ -82,6 +110,36 @@ export class Peers {
   /** Calls `listener` after the ids of the members have changed. */
   onChange(listener: () => void): void {
     this.#listeners.add(listener);
+  }
+
+  /** Calls `listener` whenever `membership` may have changed. Returns the function that unsubscribes it. */
+  onMembership(listener: () => void): () => void {
+    this.#membershipListeners.add(listener);
+    return () => void this.#membershipListeners.delete(listener);
+  }
+
+  #noteStranger(id: number, address: string): void {
+    const node = nodeAt(id, address);
+    if (node !== undefined && this.#strangers.size < MAX_HINTS) this.#strangers.set(keyOf(node), node);
+  }
+
+  /** Returns the nodes of other clusters that have called this one since the last call. */
+  takeStrangers(): NodeAddress[] {
+    const nodes = [...this.#strangers.values()];
+    this.#strangers.clear();
+    return nodes;
+  }
+
+  #announce(): void {
+    for (const listener of this.#membershipListeners) listener();
+  }
+
+  /** Calls `member` at `node` from now on, for as long as the lists have its present address. */
+  redirect(member: Member, node: NodeAddress): void {
+    const logged = nodeAt(member.id, member.address);
+    if (logged === undefined || keyOf(this.#moved.get(keyOf(logged)) ?? logged) === keyOf(node)) return;
+    this.#moved.set(keyOf(logged), node);
+    this.#update();
   }
 
   /** Remembers where a node can be reached. The address counts only if neither a list nor the configuration has one. */
@@ -99,6 +157,10 @@ export class Peers {
     // The committed members stay reachable during a change, because one of them may still lead.
     const lists = this.#logs.map((log) => log.members()).flatMap(({ committed, latest }) => [committed, latest]);
     lists.sort((a, b) => a.generation - b.generation);
+    const logged = lists.flatMap(({ members }) => members.flatMap(({ id, address }) => nodeAt(id, address) ?? []));
+    this.#logged = logged;
+    for (const key of this.#moved.keys()) if (!logged.some((node) => keyOf(node) === key)) this.#moved.delete(key);
+    this.#updates++;
     const named = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
     const all = named.length > 0 ? named : configured;
     const before = String(this.ids);
@@ -110,11 +172,14 @@ export class Peers {
       return connection === undefined ? [] : [{ ...node, end: connection.end }];
     });
     if (String(this.ids) !== before) for (const listener of this.#listeners) listener();
+    this.#announce();
   }
 
   /** Returns a member's address. A bootstrapped list has none, so it comes from the configuration, or else from the member. */
   addressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
-    return nodeAt(id, address) ?? this.#config.nodes.find((node) => node.id === id) ?? this.#hints.get(id);
+    const logged = nodeAt(id, address);
+    if (logged !== undefined) return this.#moved.get(keyOf(logged)) ?? logged;
+    return this.#config.nodes.find((node) => node.id === id) ?? this.#hints.get(id);
   }
 
   get myid(): number {
@@ -128,7 +193,7 @@ export class Peers {
 
   /** Returns every other node that may know the members: members, configured nodes, and nodes that this one has heard of. */
   contacts(): NodeAddress[] {
-    const all = [...this.nodes, ...this.#config.nodes, ...this.#hints.values()];
+    const all = [...this.nodes, ...this.#logged, ...this.#config.nodes, ...this.#hints.values()];
     return [...new Map(all.map((node) => [keyOf(node), node])).values()].filter(({ id }) => id !== this.#config.myid);
   }
 
@@ -154,6 +219,11 @@ export class Peers {
     return {
       generation: this.#generation,
       members: this.nodes.map(({ id, host, port }) => ({ id, host, port, bootId: bootIdOf(id) })),
+      cluster: {
+        identity: this.#identity.clusterIdentity,
+        instanceId: this.#identity.announcedInstance,
+        hasLeader: this.#logs.some((log) => log.leaderHint() !== null),
+      },
     };
   }
 
@@ -170,8 +240,10 @@ export class Peers {
 
   #endAt(id: number, addressOf: () => NodeAddress | undefined, group: string): ClientEnd {
     let route: { readonly connection: PeerConnection; readonly end: ClientEnd } | undefined;
+    let updates = this.#updates;
     const current = (): ClientEnd | undefined => {
-      if (route === undefined || route.connection.isClosed) {
+      if (route === undefined || route.connection.isClosed || updates !== this.#updates) {
+        updates = this.#updates;
         const address = addressOf();
         const connection = address && this.#connections.to(address);
         route = connection && { connection, end: groupEnd(connection.end, group) };
@@ -217,6 +289,21 @@ export class Peers {
       error instanceof RemoteError && error.code === "UNKNOWN_SERVICE" ? "it runs an older release" : null,
     );
     return reply ?? this.#connections.to(node)?.end.about().trouble ?? "it does not answer";
+  }
+
+  /** Asks a node of another cluster for its standing. Resolves to null if it does not answer. */
+  async standingOfStranger(node: NodeAddress): Promise<Standing | null> {
+    const end = this.#connections.anonymous(node);
+    const deadline = { timeoutMs: ADMIN_TIMEOUT_MS };
+    try {
+      await end.ready(deadline);
+      const sent = groupEnd(end, NODE_GROUP).call<Standing>(`${JOINING_SERVICE}.Standing`, []);
+      return await withDeadline(this.#clock, "Standing", deadline, sent);
+    } catch {
+      return null;
+    } finally {
+      await end.close();
+    }
   }
 
   async #send<R>(node: NodeAddress, method: string, args: unknown): Promise<R | null> {

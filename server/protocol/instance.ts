@@ -2,27 +2,27 @@
 // client can tell which of two instances is the later one. A cluster that was never restored has the id null.
 
 import { randomBytes, type Runtime } from "../../runtime/index.js";
+import { NAMED_RESTORE, type InstanceId } from "../../transport/index.js";
 
 const RANDOM_BYTES = 8;
 
-export function newInstanceId(floor: number, runtime: Runtime): string {
-  return `${floor}-${Buffer.from(randomBytes(runtime, RANDOM_BYTES)).toString("hex")}`;
+/** The kinds of restore: of a backup with an identity, of one without, and as a copy that no client may follow. */
+export type RestoreKind = "successor" | "named" | "trial";
+
+/** A trial's id starts with a negative number, so that clients of older releases take it for an earlier instance. */
+export function newInstanceId(floor: number, kind: RestoreKind, runtime: Runtime): string {
+  const id = `${floor}-${randomHex(runtime)}`;
+  return { successor: id, named: id + NAMED_RESTORE, trial: `-${id}` }[kind];
 }
 
-const floorOf = (id: string | null): number => Number.parseInt(id ?? "0", 10) || 0;
+export function floorOf(id: InstanceId | undefined): number {
+  return Number.parseInt(id ?? "0", 10) || 0;
+}
 
-/** The instance that a client talks to. It never returns to an earlier one, whose revisions and tokens are lower. */
-export class CurrentInstance {
-  /** Undefined until the client has met a node. */
-  id: string | null | undefined;
-  readonly #left = new Set<string | null>();
+export function newClusterIdentity(runtime: Runtime): string {
+  return randomHex(runtime);
+}
 
-  /** Notes a trusted node's instance. Returns true if the client thereby leaves the one that it had talked to. */
-  meet(id: string | null): boolean {
-    const before = this.id;
-    if (before === id || this.#left.has(id) || floorOf(id) < floorOf(before ?? null)) return false;
-    this.id = id;
-    if (before !== undefined) this.#left.add(before);
-    return before !== undefined;
-  }
+function randomHex(runtime: Runtime): string {
+  return Buffer.from(randomBytes(runtime, RANDOM_BYTES)).toString("hex");
 }

@@ -1,7 +1,10 @@
 // The RPC with which a client learns the members of a cluster from any node.
 
+import { crc32 } from "node:zlib";
+
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { onAbort, type Clock } from "../../runtime/index.js";
+import type { InstanceId } from "../../transport/index.js";
 import type { NodeAddress } from "../config/settings.js";
 
 /** The service's name in the reserved group "node". */
@@ -17,33 +20,59 @@ export interface Membership {
   readonly generation: number;
   /** The members, sorted by id, with their advertised addresses. */
   readonly members: readonly Member[];
+  /** What the replying node knows of its cluster now, which may be more than at the handshake. Release 0.2.0 omits it. */
+  readonly cluster?: {
+    readonly identity: string | null;
+    /** It is `ANY_INSTANCE` while the node is empty. */
+    readonly instanceId: InstanceId;
+    readonly hasLeader: boolean;
+  };
+}
+
+/** Sums up a list, so that a client can say which one it has. It leaves out `hasLeader`, because an election is no news. */
+export function digestOf({ generation, members, cluster }: Membership): number {
+  return crc32(JSON.stringify([generation, members, cluster?.identity, cluster?.instanceId]));
+}
+
+/** The members as a node knows them. */
+export interface MembershipSource {
+  membership(): Membership;
+  /** Calls `listener` when the list may have changed. Returns the function that unsubscribes it. */
+  onMembership?(listener: () => void): () => void;
 }
 
 /** A node holds a `Poll` this long. */
 const POLL_MS = 2000;
 
 /**
- * `List` answers at once. `Poll` is a long poll for the same list, which `signal` ends early when the node begins to close. So
- * even an idle client that knows only a removed node learns the others from it.
+ * `List` answers at once. `Poll` is a long poll, which answers as soon as the list differs from the digest that the client has sent,
+ * and when `signal` says that the node is closing. So even an idle client learns of a new member before the old one is gone.
  */
 export function makeMembersService(
-  source: { membership(): Membership },
+  source: MembershipSource,
   node?: { readonly clock: Clock; readonly signal: AbortSignal },
 ): Service {
   const List = (): Membership => source.membership();
   if (node === undefined) return makeService(MEMBERS_SERVICE, { List });
   const { clock, signal } = node;
-  const Poll = (_: unknown, caller?: Caller): Membership | Promise<Membership> => {
-    if (signal.aborted || caller?.canLongPoll?.() === false) return List();
+  const Poll = (args: unknown, caller?: Caller): Membership | Promise<Membership> => {
+    // A client of 0.2.0 sends no digest, and gets the next change.
+    const [known = digestOf(List())] = Array.isArray(args) ? (args as unknown[]) : [];
+    const hasChanged = (): boolean => digestOf(List()) !== known;
+    if (hasChanged() || signal.aborted || caller?.canLongPoll?.() === false) return List();
     caller?.onParked?.();
     return new Promise((resolve) => {
       const answer = (): void => {
         clock.clearTimeout(timer);
         removeListener();
+        unsubscribe?.();
         resolve(List());
       };
       const timer = clock.setTimeout(answer, POLL_MS);
       const removeListener = onAbort(signal, answer);
+      const unsubscribe = source.onMembership?.(() => {
+        if (hasChanged()) answer();
+      });
     });
   };
   return makeService(MEMBERS_SERVICE, { List, Poll });

@@ -129,6 +129,8 @@ export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): b
 export interface NodeStatus {
   readonly id: number;
   readonly clusterId: string;
+  /** The random identity of the cluster. It is null below cluster version 3 and without persistence. Release 0.2.0 omits it. */
+  readonly clusterIdentity?: string | null;
   /** The version of the package. Nodes of release 0.1.0 report neither this nor the cluster versions. */
   readonly release?: string;
   /** The cluster version that all groups of this node have reached. */

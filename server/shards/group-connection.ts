@@ -95,6 +95,11 @@ export class GroupConnection {
     const nowMs = this.#options.runtime.clock.now();
     this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
     if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;
+    // The map still names these addresses, so a new cluster may have joined under the old name. It checks each call's store and group.
+    if (refusal.reason === "cluster" && this.discovery.forgetHome()) {
+      this.#refusedSinceMs = nowMs;
+      return null;
+    }
     return refusalBy(this.group, refusal);
   };
 }

@@ -39,6 +39,7 @@ const ownFlags = {
     "begin above this revision, if the clock is behind",
   ),
   skipMissedJobs: setting(boolean, false, "", "do not run the jobs of every() again for the periods since the backup"),
+  trial: setting(boolean, false, "", "make a copy for testing, which no client or node of the real cluster follows"),
 };
 
 /** The report names at most this many jobs and users. `--json` has them all. */
@@ -54,7 +55,12 @@ export function restoreCommand(program: Command, outside: Outside): void {
 
 async function run(file: string, texts: Texts, outside: Outside): Promise<number> {
   const { environment } = outside;
-  const { config = environment["KVRAFT_CONFIG"] || undefined, above, skipMissedJobs } = readFlags(ownFlags, texts);
+  const {
+    config = environment["KVRAFT_CONFIG"] || undefined,
+    above,
+    skipMissedJobs,
+    trial,
+  } = readFlags(ownFlags, texts);
   const shardGroups = texts["shardGroups"] === undefined ? undefined : parseGroups(texts["shardGroups"]);
   const { nodes, dataDir, engine, clusterId } = nodeSettings;
   const shared = { nodes, dataDir, engine, clusterId };
@@ -68,7 +74,7 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
   const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
   const report = await interruptible((signal) =>
-    restore(read(file, outside, bar, signal), { ...options, shardGroups, above, skipMissedJobs, signal }),
+    restore(read(file, outside, bar, signal), { ...options, shardGroups, above, skipMissedJobs, trial, signal }),
   ).finally(() => bar.clear());
   outside.out(visible(`${texts["json"] === undefined ? describe(report) : JSON.stringify(report)}\n`));
   return Exit.ok;
@@ -148,9 +154,10 @@ function describe(report: RestoreReport): string {
     `engine ${engine} and cluster id "${clusterId}"`;
   const directoriesOf = ({ nodes }: RestoredCluster): string[] => nodes.map(({ directory }) => `  ${directory}`);
   const old = report.shardClusters === undefined ? "all old nodes" : "all old nodes, of the map and of every group";
+  const first = report.isTrial ? "this is a trial, which no client of the real cluster follows;" : `stop ${old}, then`;
   lines.push(
     "",
-    `stop ${old}, then copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
+    `${first} copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
     ...directoriesOf(report),
   );
   for (const cluster of shardClusters) {

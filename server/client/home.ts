@@ -1,0 +1,151 @@
+// A client's home is the cluster that it first met. An address says little about that, because machines are reused, so the client
+// believes a node only by the identity and the instance that it shows.
+//
+// - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
+// - A node without an identity counts if the home has none either, or if the home lists that node's boot id.
+// - The home moves only to a restore of itself, and only while it has no leader.
+
+import { identityRefusal, isNamedRestore, RefusedError, type InstanceId } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import { floorOf } from "../protocol/instance.js";
+import type { Membership } from "../protocol/members.js";
+import type { Link } from "./link.js";
+
+const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, or restart this client";
+const NOT_FOLLOWED =
+  "it belongs to a restored copy of the cluster, and the original still serves or has removed this address; " +
+  "to use the copy, stop the original and give this client the copy's addresses";
+const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
+
+/** What a client knows when it reviews its links. */
+export interface Survey {
+  readonly seeds: readonly Link[];
+  readonly links: readonly Link[];
+  /** The newest members that a node of the home has listed. */
+  readonly listed: Membership | null;
+  /** Whether the client has waited long enough for the seeds that have not answered. */
+  readonly isOverdue: boolean;
+}
+
+export class Home {
+  /** The identity of the home. It is null until the client has met one, which a cluster below version 3 never has. */
+  identity: string | null = null;
+  /** Whether the client has accepted any node yet. */
+  isKnown = false;
+  /** Set while the seeds lead to several clusters, none of which has most of them. */
+  conflict: string | null = null;
+  /** Whether a restored cluster waits for the home to lose its leader. */
+  hasSuccessor = false;
+  /** The client never returns to an earlier instance, whose revisions and tokens are lower. */
+  #instance: InstanceId | undefined;
+
+  /** Gives each connected link its `objection`. Returns true if the home has moved to a restored cluster. */
+  review(survey: Survey): boolean {
+    const met = survey.links.filter(({ isReady }) => isReady);
+    const trusted = met.filter(({ isTrusted }) => isTrusted);
+    const hasMoved = this.#follow(trusted);
+    if (this.identity === null) this.#choose(trusted, survey);
+    // Null is an instance too, so `??=` would replace it.
+    if (this.identity === null && this.#instance === undefined) this.#instance = unnamedInstanceOf(trusted);
+    for (const link of met) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);
+    this.isKnown ||= trusted.some(({ objection }) => objection === null);
+    return hasMoved;
+  }
+
+  /** Lets the client choose its home anew. */
+  forget(): void {
+    this.identity = null;
+    this.#instance = undefined;
+    this.isKnown = false;
+  }
+
+  /** The error for a client that cannot choose its home. */
+  refusal(): RefusedError | null {
+    return this.conflict === null ? null : new RefusedError("cluster", this.conflict);
+  }
+
+  /** Moves to the latest restore of the home that a link leads to, unless the home still has a leader. */
+  #follow(trusted: readonly Link[]): boolean {
+    const [successor] = trusted
+      .filter((link) => !link.isRetired && this.#isRestoreOfHome(link))
+      .sort((a, b) => floorOf(b.instanceId) - floorOf(a.instanceId));
+    const isLed = trusted.some((link) => link.isUsable && link.instanceId === this.#instance && link.mayHaveLeader);
+    this.hasSuccessor = successor !== undefined && isLed;
+    if (successor === undefined || isLed) return false;
+    this.identity = successor.identity;
+    this.#instance = successor.instanceId;
+    return true;
+  }
+
+  #isRestoreOfHome({ identity, instanceId }: Link): boolean {
+    if (!this.isKnown || floorOf(instanceId) <= floorOf(this.#instance)) return false;
+    return this.identity === null || identity === this.identity || identity === null || isNamedRestore(instanceId);
+  }
+
+  /** Takes the identity of the home, as soon as the links leave no doubt about it. */
+  #choose(trusted: readonly Link[], { seeds, listed, isOverdue }: Survey): void {
+    const candidates = trusted.filter(({ instanceId }) => {
+      return instanceId !== undefined && (this.#instance === undefined || instanceId === this.#instance);
+    });
+    // The cluster that the client is using already has got its identity.
+    const upgraded = candidates.find((link) => link.identity !== null && isListed(link, listed));
+    const camps = campsOf(candidates.filter((link) => seeds.includes(link) && !link.isRetired));
+    const [first = [], second = []] = camps;
+    const leader = upgraded ?? first[0];
+    this.conflict = null;
+    if (leader === undefined || leader.identity === null) return;
+    const isComplete = isOverdue || seeds.every(({ wasTried }) => wasTried);
+    if (upgraded === undefined && 2 * first.length <= seeds.length && !first.some((link) => listsAll(link, seeds))) {
+      if (!isComplete) return;
+      const rival = second.length === first.length ? second[0]?.identity : undefined;
+      // A node that shows no identity yet may be about to show the same one.
+      if (rival === null) return;
+      if (rival !== undefined && rival !== leader.identity) {
+        this.conflict = describeTie(camps);
+        return;
+      }
+    }
+    this.identity = leader.identity;
+    this.#instance = leader.instanceId;
+  }
+
+  #objectionTo(link: Link, listed: Membership | null): string | null {
+    const { identity, instanceId = this.#instance } = link;
+    const foreign = identityRefusal(identity, this.identity, addressText(link.address));
+    if (foreign !== null && !isNamedRestore(instanceId)) return foreign.message;
+    if (this.#instance !== undefined && instanceId !== this.#instance) {
+      return floorOf(instanceId) < floorOf(this.#instance) && floorOf(instanceId) >= 0 ? OUTDATED : NOT_FOLLOWED;
+    }
+    const isOwn = identity === this.identity || (identity === null && isListed(link, listed));
+    return isOwn ? null : UNPROVEN;
+  }
+}
+
+function unnamedInstanceOf(links: readonly Link[]): InstanceId | undefined {
+  return links.find(({ identity, instanceId }) => identity === null && instanceId !== undefined)?.instanceId;
+}
+
+/** Groups links by their cluster. The largest group comes first, and among equal ones the latest instance. */
+function campsOf(links: readonly Link[]): Link[][] {
+  const keyOf = ({ identity, instanceId }: Link): string => `${identity} ${instanceId}`;
+  return [...new Set(links.map(keyOf))]
+    .map((key) => links.filter((link) => keyOf(link) === key))
+    .sort((a, b) => b.length - a.length || floorOf(b[0]?.instanceId) - floorOf(a[0]?.instanceId));
+}
+
+function isListed({ end }: Link, listed: Membership | null): boolean {
+  return end.bootId !== "" && listed?.members.some(({ bootId }) => bootId === end.bootId) === true;
+}
+
+/** Whether the members of the node behind `link` include every seed. */
+function listsAll({ list }: Link, seeds: readonly Link[]): boolean {
+  return list !== null && seeds.every((seed) => list.members.some((member) => seed.isAt(member)));
+}
+
+function describeTie(camps: readonly (readonly Link[])[]): string {
+  const parts = camps.map((camp) => {
+    const addresses = camp.map(({ address }) => addressText(address)).join(", ");
+    return `cluster ${camp[0]?.identity ?? "without an identity"} at ${addresses}`;
+  });
+  return `the addresses lead to different clusters: ${parts.join("; ")}. Give the addresses of one cluster only`;
+}

@@ -1,0 +1,62 @@
+// Gives a cluster its identity. The leader of the system group commits a random one as soon as the cluster version allows it, and
+// every node then copies it into node.json, so that the node can show it in handshakes before it has replayed any log.
+
+import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import type { Logger } from "../../transport/index.js";
+import type { Identity } from "./identity.js";
+
+const POLL_MS = 100;
+/** A cluster may be held at a lower version for years, so the checks slow down after the start. */
+const SLOW_POLL_MS = 1000;
+const FAST_POLL_FOR_MS = 10_000;
+
+export interface NamingOptions {
+  readonly identity: Identity;
+  /** Returns the identity that the system group has committed, or null. */
+  readonly committed: () => string | null;
+  /** Whether this node leads the system group, at a cluster version that has identities. */
+  readonly mayPropose: () => boolean;
+  readonly propose: (clusterIdentity: string) => Promise<unknown>;
+  readonly draw: () => string;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** Resolves once node.json has the identity that the system group has committed, or the signal is aborted. */
+export async function nameCluster(options: NamingOptions): Promise<void> {
+  const { clock, signal } = options;
+  const attempt = (): Promise<boolean> => step(options).catch(retryLater);
+  try {
+    const isNamed = await poll(clock, { intervalMs: POLL_MS, timeoutMs: FAST_POLL_FOR_MS, signal }, attempt);
+    if (isNamed === undefined) await poll(clock, { intervalMs: SLOW_POLL_MS, signal }, attempt);
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  }
+}
+
+async function step({
+  identity,
+  committed,
+  mayPropose,
+  propose,
+  draw,
+  logger,
+  signal,
+}: NamingOptions): Promise<boolean> {
+  // A sole founder and the nodes of a restore have the identity before the log does.
+  if (committed() === null && mayPropose()) await propose(identity.clusterIdentity ?? draw());
+  const clusterIdentity = committed();
+  if (clusterIdentity === null || signal.aborted) return false;
+  if (clusterIdentity !== identity.clusterIdentity) {
+    await identity.recordCluster(clusterIdentity);
+    logger.info({ clusterIdentity }, "the cluster has its identity");
+  }
+  return true;
+}
+
+/** A lost leadership and a full disk pass, and other parts of the node report them. */
+function retryLater(error: unknown): false {
+  if (!(error instanceof KvraftError)) throw error;
+  return false;
+}

@@ -1,0 +1,68 @@
+// Follows members that return at another address. An address is only where to dial: the incarnation in a node's answer says which
+// member it is. A node calls such a member at its new address at once, because an election may depend on it, and then asks the
+// leader to log that address.
+
+import type { MemberList } from "../../consensus/index.js";
+import { KvraftError } from "../../runtime/index.js";
+import type { Logger } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
+import type { NodeAddress } from "../config/settings.js";
+import type { Peers } from "../peers/peers.js";
+import type { Report } from "./reports.js";
+
+export class Moves {
+  readonly #peers: Peers;
+  readonly #log: (node: NodeAddress) => Promise<unknown>;
+  readonly #logger: Logger;
+  /** The ids of the members whose new address is being logged. */
+  readonly #logging = new Set<number>();
+
+  /** `log` makes the cluster store a member's address. */
+  constructor(peers: Peers, log: (node: NodeAddress) => Promise<unknown>, logger: Logger) {
+    this.#peers = peers;
+    this.#log = log;
+    this.#logger = logger;
+  }
+
+  /** Whether a member is not reached at its logged address, and this node has heard of another one. */
+  isSuspected(lists: readonly MemberList[]): boolean {
+    const peers = this.#peers;
+    const logged = lists
+      .flatMap(({ members }) => members)
+      .filter(({ id, address }) => id !== peers.myid && address !== "");
+    return logged.some((member) => {
+      const used = peers.addressOf(member);
+      if (used !== undefined && addressText(used) !== member.address) return true;
+      const isElsewhere = (node: NodeAddress): boolean => node.id === member.id && addressText(node) !== member.address;
+      return !peers.isConnected(member.id) && peers.contacts().some(isElsewhere);
+    });
+  }
+
+  /** Takes the answers of all nodes of this cluster that could be reached. */
+  follow(lists: readonly MemberList[], reports: readonly Report[]): void {
+    for (const member of lists.flatMap(({ members }) => members)) {
+      if (member.address === "" || member.incarnation === "") continue;
+      const answers = reports.filter(
+        ({ node, incarnation }) => node.id === member.id && incarnation === member.incarnation,
+      );
+      // If the logged address still answers as this incarnation, the other one is an alias or a cloned disk.
+      const found =
+        answers.find(({ node }) => addressText(node) === member.address) ??
+        answers.find(({ node, address }) => addressText(node) === address);
+      if (found === undefined) continue;
+      this.#peers.redirect(member, found.node);
+      if (addressText(found.node) !== member.address) this.#request(found.node);
+    }
+  }
+
+  #request(node: NodeAddress): void {
+    if (this.#logging.has(node.id)) return;
+    this.#logging.add(node.id);
+    void this.#log(node)
+      .catch((err: unknown) => {
+        // Without a leader the request fails, and the next check repeats it.
+        if (!(err instanceof KvraftError)) this.#logger.error({ err }, "logging a member's new address has failed");
+      })
+      .finally(() => this.#logging.delete(node.id));
+  }
+}

@@ -1,0 +1,30 @@
+import type { NodeAddress } from "../config/settings.js";
+import { keyOf } from "../peers/connections.js";
+import type { Standing } from "../protocol/standing.js";
+
+/** The standing of an admitted node, and the address at which it has answered. */
+export interface Report extends Standing {
+  readonly node: NodeAddress;
+}
+
+/**
+ * Keeps the reports of the cluster that a node without a vote is meant to be in: the one in its data directory, or else that of
+ * most of its configured nodes. A reused machine is also called by its former cluster, which counts only if none of those answers.
+ */
+export function reportsOfIntended(
+  reports: readonly Report[],
+  configured: readonly NodeAddress[],
+  known: string | null,
+): Report[] {
+  const seeds = reports.filter(({ node }) => configured.some((each) => keyOf(each) === keyOf(node)));
+  const identityOf = ({ clusterIdentity = null }: Report): string | null => clusterIdentity;
+  const asked = seeds.length > 0 ? seeds : reports;
+  const countOf = (identity: string | null): number => asked.filter((report) => identityOf(report) === identity).length;
+  const [first = null, second] = [...new Set(asked.map(identityOf))].sort((a, b) => countOf(b) - countOf(a));
+  if (known === null && second !== undefined && countOf(first) === countOf(second)) return [];
+  const intended = known ?? first;
+  // A configured node that shows no identity may only lag.
+  return reports.filter(
+    (report) => identityOf(report) === intended || (identityOf(report) === null && seeds.includes(report)),
+  );
+}
