@@ -22,6 +22,8 @@ export interface LeaderView {
   readonly lastChangeIndex: number;
   /** The commit index of one election timeout ago. A learner that has stored this much is caught up. */
   readonly caughtUpIndex: number;
+  /** Whether a learner that has caught up in this group may get its vote. By default it may. */
+  readonly mayPromote?: ((id: number) => boolean) | undefined;
 }
 
 export type MemberStep =
@@ -74,7 +76,8 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
   if (!isSame || view.lastChangeIndex === 0) return change(next);
 
   const future = present.filter((member) => !member.isVoter && wantedAs(member, desired)?.isVoter === true);
-  const ready = future.find(({ id }) => storedBy(id, view) >= Math.max(view.caughtUpIndex, view.lastChangeIndex));
+  const needed = Math.max(view.caughtUpIndex, view.lastChangeIndex);
+  const ready = future.find(({ id }) => storedBy(id, view) >= needed && view.mayPromote?.(id) !== false);
   if (ready !== undefined) return change(present.map((each) => (each === ready ? { ...each, isVoter: true } : each)));
   if (future.length > 0) return { type: "wait", reason: "learner" };
 

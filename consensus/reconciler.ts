@@ -19,6 +19,8 @@ export interface ReconcilerOptions {
   readonly desired: () => DesiredMembers | null;
   /** The log's `electionTimeoutMinMs`. A learner is promoted once it lags by less. */
   readonly electionTimeoutMs?: number;
+  /** Is asked repeatedly whether a learner that has caught up may get its vote. By default it may. */
+  readonly mayPromote?: (id: number) => boolean;
   /** Called before each change and each leadership transfer. */
   readonly onStep?: (step: MemberStep) => void;
   /** Called if a step fails for another reason than a change of leader. The step is retried after an election timeout. */
@@ -42,7 +44,15 @@ export class Reconciler {
   #samples: { readonly at: number; readonly index: number }[] = [];
 
   constructor(options: ReconcilerOptions) {
-    checkOptions("Reconciler", options, ["log", "clock", "desired", "electionTimeoutMs", "onStep", "onError"]);
+    checkOptions("Reconciler", options, [
+      "log",
+      "clock",
+      "desired",
+      "electionTimeoutMs",
+      "mayPromote",
+      "onStep",
+      "onError",
+    ]);
     this.#options = options;
     this.#timeoutMs = options.electionTimeoutMs ?? defaultReplicaConfig.electionTimeoutMinMs;
     const restart = (): void => {
@@ -124,6 +134,7 @@ export class Reconciler {
     while (now - (samples.at(1)?.at ?? now) >= this.#timeoutMs) samples.shift();
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;
-    return { leader: id, followers, lastChangeIndex: this.#lastChangeIndex, caughtUpIndex };
+    const { mayPromote } = this.#options;
+    return { leader: id, followers, lastChangeIndex: this.#lastChangeIndex, caughtUpIndex, mayPromote };
   }
 }

@@ -20,6 +20,8 @@ export const PAUSE_KEY = `${STATE}paused`;
 export const PLACEMENTS = `${STATE}shards/`;
 const PROBLEMS = `${STATE}problems/`;
 export const LEFTOVERS = `${STATE}leftovers/`;
+/** The last known addresses of each group that has left the configuration, for the shards that it still has. */
+const DEPARTED = `${STATE}departed/`;
 export const CONFIGS = `${MAP_FOLDER}/configs/`;
 
 /** The facts about a sharded store that never change. */
@@ -96,9 +98,10 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   const byKey = new Map(entries.map((entry) => [entry.key, entry]));
   const config = parse<ShardConfig>(byKey.get(CONFIG_KEY));
   if (config === undefined) return null;
-  // The newest configuration has the current addresses of a group. A group that has left keeps those with which it was recorded.
+  // The newest configuration has the current addresses of a group. A group that left under release 0.2.0 has only those in its placements.
   const newest = new Map(config.groups.map((group) => [group.name, group]));
-  const resolve = (group: ShardGroup): ShardGroup => newest.get(group.name) ?? group;
+  const resolve = (group: ShardGroup): ShardGroup =>
+    newest.get(group.name) ?? parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group;
   const placements = config.shards.map((_, shard): Placement => {
     const { owner, epoch, to } = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
     const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
@@ -158,7 +161,15 @@ export class ShardMap {
         ? [["delete", PROBLEMS + shard]]
         : [],
     );
-    return this.#write([unchanged(CONFIG_KEY, state)], putConfig(config).concat(obsolete), options);
+    const departed = state.config.groups
+      .filter(({ name }) => !config.groups.some((group) => group.name === name))
+      .map((group) => put(DEPARTED + group.name, group));
+    return this.#write([unchanged(CONFIG_KEY, state)], [...putConfig(config), ...obsolete, ...departed], options);
+  }
+
+  /** Stores new addresses of a group that has left the configuration in `state`. Returns false if there is a newer one. */
+  readdress(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
+    return this.#write([unchanged(CONFIG_KEY, state)], [put(DEPARTED + group.name, group)], options);
   }
 
   /** Records that all shards have reached the configuration in `state`, unless there is a newer one. */

@@ -17,6 +17,7 @@ import { UnavailableError } from "../protocol/unavailable.js";
 import type { MemberAccess } from "./cluster-members.js";
 import { GroupStarts, type StartParts } from "./group-starts.js";
 import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
+import { Promotions } from "./promotions.js";
 import { setIdentity, setTarget, type SystemState, type Target } from "./system-state.js";
 
 const LOG_DEADLINE = { timeoutMs: 5000 };
@@ -65,15 +66,24 @@ export class System {
 
   /** Starts a reconciler for each group. */
   start(): void {
-    const { config, groups, logger, runtime } = this.#parts;
+    const { config, groups, logger, peers, runtime } = this.#parts;
     const { clock } = runtime;
     const electionTimeoutMs = config.electionTimeout;
+    const promotions = new Promotions({
+      statusOf: async (id) => {
+        const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+        return reply?.ok ? reply.status : null;
+      },
+      groups: () => [...groups.values()].flatMap((group) => (this.starts.isWaiting(group) ? [] : group.name)),
+      clock,
+    });
+    const mayPromote = (id: number): boolean => promotions.allows(id);
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
       // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
       const desired = (): DesiredMembers | null => this.#newest();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
       const onError = (err: Error): void => logger.warn({ group, err }, "a change of members failed; retrying");
-      return new Reconciler({ log, clock, desired, electionTimeoutMs, onStep, onError });
+      return new Reconciler({ log, clock, desired, electionTimeoutMs, mayPromote, onStep, onError });
     });
     this.starts.update();
     // Wake them from a timer, because the target changes while a log entry is being applied.
