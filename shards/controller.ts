@@ -94,6 +94,11 @@ export class ShardController {
     return this.#within("propose", options, (call) => this.#propose(next, call));
   }
 
+  /** @internal Stores new addresses of a group that has left, but still has shards. Returns false if `state` is out of date. */
+  async readdress(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
+    return this.#within("readdress", options, (call) => this.#map.readdress(state, group, call));
+  }
+
   /**
    * Stores a configuration as `propose` does, and moves the shards until it or a later one is current.
    * @throws MoveBlockedError or GroupInUseError. The configuration stays stored, and `resume` continues.

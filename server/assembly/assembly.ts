@@ -209,7 +209,7 @@ export class Assembly implements NodeParts {
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
       this.system.start();
-      if (hasPort) startMovers(this);
+      if (hasPort) startMovers(this, () => this.#node.users());
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (hasPort) {
         Promise.all([joining.join(this.shutdown), this.system.name(this.shutdown)]).catch((error: unknown) => {

@@ -1,5 +1,5 @@
 import { onAbort, type Clock } from "../../runtime/index.js";
-import { ignoreExpected, type ShardGroup } from "../../shards/internal.js";
+import { groupsOf, ignoreExpected, type ShardGroup } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
 import type { GroupConnection } from "./group-connection.js";
 import type { StoreRoutes } from "./store-routes.js";
@@ -10,7 +10,8 @@ const CALL_TIMEOUT_MS = 3000;
 
 /**
  * Keeps the addresses in the shard map up to date, so that new clients can reach a group whose machines have all been replaced. It
- * follows the members of each group, and stores a configuration that differs only in their addresses.
+ * follows the members of each group, and stores a configuration that differs only in their addresses. A group that is leaving
+ * is followed until its last shard has moved.
  */
 export class AddressKeeper {
   readonly #routes: StoreRoutes;
@@ -48,8 +49,12 @@ export class AddressKeeper {
   async #update(signal: AbortSignal): Promise<void> {
     const controller = this.#routes.controller();
     const limits = { signal, timeoutMs: CALL_TIMEOUT_MS };
-    const { config } = await controller.state(limits);
-    this.#follow(config.groups);
+    const state = await controller.state(limits);
+    const { config } = state;
+    const departed = [...groupsOf(state).values()].filter(
+      ({ name }) => !config.groups.some((group) => group.name === name),
+    );
+    this.#follow([...config.groups, ...departed]);
     const refreshed = async (group: ShardGroup): Promise<ShardGroup> => {
       const servers = (this.#connections.get(group.name) as GroupConnection).currentServers();
       if (String(servers) === String(group.servers)) return group;
@@ -57,6 +62,11 @@ export class AddressKeeper {
       const report = await controller.admit({ ...group, servers }, { ...limits, dryRun: true }).catch(ignoreExpected);
       return report?.member ? { ...group, servers } : group;
     };
+    for (const group of await Promise.all(departed.map(refreshed))) {
+      if (departed.includes(group)) continue;
+      await controller.readdress(state, group, limits);
+      this.#isStale = true;
+    }
     const groups = await Promise.all(config.groups.map(refreshed));
     const changed = groups.filter((group) => !config.groups.includes(group));
     if (changed.length === 0) return;

@@ -26,7 +26,7 @@ export interface AdmissionContext {
 }
 
 /** The users of the map's cluster, and of the one that joins. */
-interface Users {
+export interface Users {
   readonly own: readonly UserRecord[];
   readonly theirs: readonly UserRecord[];
 }
@@ -127,7 +127,7 @@ function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
 }
 
 /** Makes a cluster's users equal to the store's, as far as time allows. Returns whether they differed. */
-async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
+export async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
   const surplus = new Map(theirs.map((user) => [user.name, user]));
   const changed = own.filter((user) => !isSameUser(user, surplus.get(user.name)));
   for (const { name } of own) surplus.delete(name);

@@ -4,10 +4,13 @@ import type { Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
 import type { StoreRoutes } from "./store-routes.js";
+import { UserKeeper, type UserKeeperOptions } from "./user-keeper.js";
 
 export interface NodeMoverOptions {
   readonly group: Group;
   readonly routes: () => StoreRoutes;
+  /** How to reach the users of all clusters, or null if the store has no authentication. */
+  readonly accounts: Pick<UserKeeperOptions, "connectTo" | "users"> | null;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Stops the mover for good. */
@@ -57,7 +60,7 @@ export class NodeMover {
   }
 
   #start(): AbortController {
-    const { group, routes, clock, logger } = this.#options;
+    const { group, routes, accounts, clock, logger } = this.#options;
     const stop = new AbortController();
     const { signal } = stop;
     const fields = { group: group.name };
@@ -68,14 +71,17 @@ export class NodeMover {
       logger[event.step === "blocked" ? "warn" : "info"]({ ...fields, ...event }, describeStep(event));
       keeper.notice(event.to);
     };
-    Promise.all([routes().controller().run({ signal, onEvent }), keeper.run(signal)]).catch((err: unknown) => {
-      if (signal.aborted && err instanceof KvraftError) return;
-      // A damaged map must not stop the node, which may also serve shards.
-      logger.error({ ...fields, err }, "the shard mover has failed, and will start again");
-      stop.abort();
-      if (this.#running === stop) this.#running = undefined;
-      this.#checkIn(RESTART_MS);
-    });
+    const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
+    Promise.all([routes().controller().run({ signal, onEvent }), keeper.run(signal), userKeeper?.run(signal)]).catch(
+      (err: unknown) => {
+        if (signal.aborted && err instanceof KvraftError) return;
+        // A damaged map must not stop the node, which may also serve shards.
+        logger.error({ ...fields, err }, "the shard mover has failed, and will start again");
+        stop.abort();
+        if (this.#running === stop) this.#running = undefined;
+        this.#checkIn(RESTART_MS);
+      },
+    );
     return stop;
   }
 }

@@ -1,5 +1,6 @@
 // Connects a node's parts to its duties in a sharded store: the mover, and the admission of groups.
 
+import type { ShardGroup } from "../../shards/internal.js";
 import type { NodeParts } from "../assembly/node-parts.js";
 import type { LinkOptions } from "../client/link.js";
 import { optionsForGroup } from "../client/options.js";
@@ -8,6 +9,7 @@ import type { UserRecord } from "../users/users.js";
 import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
+import type { StoreRoutes } from "./store-routes.js";
 
 type LinkParts = Pick<NodeParts, "config" | "transportOptions">;
 
@@ -17,11 +19,17 @@ export function linkOptionsOf({ config: { clusterId, secret, tls }, transportOpt
 }
 
 /** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
-export function startMovers(parts: Pick<NodeParts, "runtime" | "logger" | "shutdown" | "listed" | "clients">): void {
+export function startMovers(
+  parts: LinkParts & Pick<NodeParts, "runtime" | "logger" | "shutdown" | "listed" | "clients" | "users">,
+  users: () => Promise<readonly UserRecord[]>,
+): void {
   const { runtime, logger, shutdown: signal } = parts;
+  const connectTo = (group: ShardGroup): KvClient => new KvClient(optionsForGroup(linkOptionsOf(parts), group));
+  const accounts = parts.users === null ? null : { connectTo, users };
   for (const group of parts.listed.values()) {
     if (group.kv === null) continue;
-    new NodeMover({ group, routes: () => parts.clients.routesOf(group), clock: runtime.clock, logger, signal }).start();
+    const routes = (): StoreRoutes => parts.clients.routesOf(group);
+    new NodeMover({ group, routes, accounts, clock: runtime.clock, logger, signal }).start();
   }
 }
 

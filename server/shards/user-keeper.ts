@@ -1,0 +1,91 @@
+import { onAbort, poll, type Clock } from "../../runtime/index.js";
+import { groupsOf, ignoreExpected, type ShardGroup } from "../../shards/internal.js";
+import type { Logger } from "../../transport/index.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import type { KvClient } from "../connect.js";
+import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
+import type { UserRecord } from "../users/users.js";
+import { copyUsers } from "./admission.js";
+import type { StoreRoutes } from "./store-routes.js";
+
+const POLL_MS = 1000;
+const CALL_TIMEOUT_MS = 2000;
+
+export interface UserKeeperOptions {
+  readonly routes: StoreRoutes;
+  /** Returns a new client of a group's cluster. */
+  readonly connectTo: (group: ShardGroup) => KvClient;
+  /** Returns the users of the map's cluster, with a linearizable read. */
+  readonly users: () => Promise<readonly UserRecord[]>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+interface Followed {
+  readonly client: KvClient;
+  /** The users of both clusters at the last comparison, as text. */
+  lastSeen?: string;
+}
+
+/** A reconciler that gives each shard group the users of the map's cluster, so that a group that was down misses no change. */
+export class UserKeeper {
+  readonly #options: UserKeeperOptions;
+  /** The groups, by their JSON, which includes their addresses. */
+  readonly #followed = new Map<string, Followed>();
+
+  constructor(options: UserKeeperOptions) {
+    this.#options = options;
+  }
+
+  /** Runs until `signal` is aborted, and then closes its connections. */
+  async run(signal: AbortSignal): Promise<void> {
+    onAbort(signal, () => this.#follow([]));
+    await poll(this.#options.clock, { intervalMs: POLL_MS, signal }, async () => {
+      await this.#update(signal).catch(ignoreExpected);
+      return signal.aborted;
+    }).catch((error: unknown) => {
+      if (!signal.aborted) throw error;
+    });
+  }
+
+  async #update(signal: AbortSignal): Promise<void> {
+    const state = await this.#options.routes.controller().state({ signal, timeoutMs: CALL_TIMEOUT_MS });
+    if (signal.aborted) return;
+    const groups = [...groupsOf(state).values()];
+    this.#follow(groups);
+    await Promise.all(groups.map((group) => this.#reconcile(group, state.store.id).catch(ignoreExpected)));
+  }
+
+  async #reconcile(group: ShardGroup, store: string): Promise<void> {
+    const { clock, logger, users } = this.#options;
+    const followed = this.#followed.get(JSON.stringify(group)) as Followed;
+    const { users: theirs, status } = await followed.client.users.read(CALL_TIMEOUT_MS);
+    if (holdsMapOf(status, store) || !servesOnly(store, group, status)) return;
+    const own = await users();
+    const seen = JSON.stringify([own, theirs]);
+    // An operator's change reaches the clusters one after another, so a difference counts only if it lasts.
+    const isLasting = followed.lastSeen === seen;
+    followed.lastSeen = seen;
+    if (isLasting && (await copyUsers(followed.client, { own, theirs }, clock))) {
+      logger.info({ audit: true, shardGroup: group.name }, `group ${group.name} has got the users of the store`);
+    }
+  }
+
+  #follow(groups: readonly ShardGroup[]): void {
+    const wanted = new Map(groups.map((group) => [JSON.stringify(group), group]));
+    for (const [key, { client }] of this.#followed) {
+      if (wanted.has(key)) continue;
+      this.#followed.delete(key);
+      void client.close();
+    }
+    for (const [key, group] of wanted) {
+      if (!this.#followed.has(key)) this.#followed.set(key, { client: this.#options.connectTo(group) });
+    }
+  }
+}
+
+/** An address may lead to another cluster by now. And if a cluster serves two stores, neither can decide its users alone. */
+function servesOnly(store: string, { name, group = DEFAULT_GROUP }: ShardGroup, { groups }: NodeStatus): boolean {
+  const stores = Object.values(groups).flatMap(({ sharding }) => sharding?.store ?? []);
+  return groups[group]?.sharding?.name === name && stores.every((each) => each === store);
+}
