@@ -13,6 +13,7 @@ import { NotPermittedError, VersionError, versionTooLow } from "../../service/in
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { MEMBERS_VERSION } from "../identity/identity.js";
 import type { Sample } from "../monitoring/rates.js";
+import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
 import { allGroups } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -80,8 +81,12 @@ export class ClusterMembers {
     checkOptions("members.list", options, CALL_OPTIONS);
     const { clock, statuses } = this.#cluster;
     const timeoutMs = Math.min((options.timeoutMs ?? Infinity) / 2, STATUS_TIMEOUT_MS);
-    const samples = await withDeadline(clock, "members.list", options, statuses(timeoutMs));
-    const overview = overviewOf(samples);
+    // Each poll of a node that is down takes its whole timeout, so a short call does not wait for nodes that lag.
+    const waitMs = (options.timeoutMs ?? Infinity) > 4 * CATCH_UP_TIMEOUT_MS ? CATCH_UP_TIMEOUT_MS : 0;
+    const checked = checkReadiness(() => statuses(timeoutMs), clock, waitMs);
+    const readiness = await withDeadline(clock, "members.list", options, checked);
+    const { samples } = readiness;
+    const overview = overviewOf(readiness);
     if (overview.members.length === 0) throw new UnavailableError(`no member answers. ${errorsOf(samples)}`);
     return overview;
   }

@@ -2,6 +2,7 @@
 
 import type { DesiredMembers, Member } from "../../consensus/index.js";
 import { USERS_GROUP } from "../config/settings.js";
+import { failuresTolerated, type Readiness, type Voters } from "../monitoring/health.js";
 import type { Sample } from "../monitoring/rates.js";
 import { allGroups, type GroupStatus } from "../protocol/status.js";
 
@@ -28,9 +29,11 @@ export interface MemberOverview {
   /** The present and the desired members, sorted by id. */
   readonly members: readonly MemberStatus[];
   readonly isChanging: boolean;
-  /** Whether the living voters of every group are a majority. */
+  /** Whether every group has a majority of living voters that one of them reaches. */
   readonly hasMajority: boolean;
-  /** How many more voters may fail before a group loses its majority. */
+  /** Whether every group has a leader. */
+  readonly hasLeader?: boolean;
+  /** How many more voters may fail, whichever they are. A voter counts if it has caught up in every group, and can write to its disk. */
   readonly failuresTolerated: number;
 }
 
@@ -71,7 +74,14 @@ export function desiredOf(samples: readonly Sample[]): DesiredMembers | null {
   return samples.flatMap(({ status }) => status?.desired ?? []).sort((a, b) => b.generation - a.generation)[0] ?? null;
 }
 
-export function overviewOf(samples: readonly Sample[]): MemberOverview {
+export function votersOf({ name, members }: GroupView, { samples, problemsOf }: Readiness): Voters {
+  const ids = members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+  const isReady = (sample: Sample): boolean => name in allGroups(sample.status) && problemsOf(sample).length === 0;
+  return { ids, ready: samples.filter((sample) => ids.includes(sample.id) && isReady(sample)) };
+}
+
+export function overviewOf(readiness: Readiness): MemberOverview {
+  const { samples } = readiness;
   const views = groupViews(samples);
   const desired = desiredOf(samples);
   const all = [...(desired?.members ?? []), ...views.flatMap(({ members }) => members)];
@@ -92,16 +102,20 @@ export function overviewOf(samples: readonly Sample[]): MemberOverview {
         change: present.map((member) => desired && changeOf(member, memberOf(desired, id))).find(Boolean) ?? null,
       };
     });
-  const spares = views.map((view) => {
-    const voters = members.filter(({ id }) => memberOf(view, id)?.isVoter);
-    return voters.filter(({ problem }) => problem === null).length - (voters.length >> 1) - 1;
-  });
-  const spare = spares.length === 0 ? -1 : Math.min(...spares);
+  const living = samples.filter((sample) => problemOf(sample) === null);
+  const hasMajority = (view: GroupView): boolean => {
+    const { ids } = votersOf(view, readiness);
+    return failuresTolerated({ ids, ready: living.filter(({ id }) => ids.includes(id)) }) >= 0;
+  };
+  const hasLeader = ({ name }: GroupView): boolean =>
+    samples.some(({ status }) => allGroups(status)[name]?.role === "leader");
+  const spare = views.length === 0 ? 0 : Math.min(...views.map((view) => failuresTolerated(votersOf(view, readiness))));
   return {
     generation: desired?.generation ?? 0,
     members,
     isChanging: members.some(({ change }) => change !== null),
-    hasMajority: spare >= 0,
+    hasMajority: views.length > 0 && views.every(hasMajority),
+    hasLeader: views.length > 0 && views.every(hasLeader),
     failuresTolerated: Math.max(spare, 0),
   };
 }
@@ -160,5 +174,7 @@ function problemOf(sample: Sample | undefined): string | null {
   // A node that was added follows its leaders before it is promoted, and counts as admitted only then.
   const isFollowing = Object.values(sample.status.groups).some(({ leader }) => leader !== null);
   if (!sample.status.isAdmitted && !isFollowing) return "it waits to be admitted";
-  return Object.values(allGroups(sample.status)).find(({ failure }) => failure !== null)?.failure ?? null;
+  const groups = Object.values(allGroups(sample.status));
+  const isFull = groups.some(({ disk }) => disk?.health === "full");
+  return groups.find(({ failure }) => failure !== null)?.failure ?? (isFull ? "its disk is full" : null);
 }

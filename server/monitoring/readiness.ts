@@ -3,19 +3,15 @@
 
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
-import { groupViews } from "../membership/member-overview.js";
-import { notReady, type GroupStatus } from "../protocol/status.js";
+import { USERS_GROUP } from "../config/settings.js";
+import { groupViews, votersOf } from "../membership/member-overview.js";
+import { allGroups, notReady, type GroupStatus } from "../protocol/status.js";
+import { majorityOf, votesWithout, type Readiness } from "./health.js";
 import type { Sample } from "./rates.js";
 
 /** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
-const CATCH_UP_TIMEOUT_MS = 1000;
+export const CATCH_UP_TIMEOUT_MS = 1000;
 const POLL_INTERVAL_MS = 50;
-
-export interface Readiness {
-  readonly samples: readonly Sample[];
-  /** Returns why a node cannot serve a group now, or any group if none is named. Empty if it can. */
-  problemsOf(sample: Sample, group?: string): string[];
-}
 
 /** Whether a node can be stopped without making a group unavailable, and if not, why. */
 export interface StopVerdict {
@@ -26,29 +22,34 @@ export interface StopVerdict {
 }
 
 /** Notes each leader's commit index, and polls until all nodes have applied it or the time is up. */
-export async function checkReadiness(sample: () => Promise<Sample[]>, clock: Clock): Promise<Readiness> {
+export async function checkReadiness(
+  sample: () => Promise<readonly Sample[]>,
+  clock: Clock,
+  timeoutMs = CATCH_UP_TIMEOUT_MS,
+): Promise<Readiness> {
   let samples = await sample();
   const targets = commitIndexes(samples);
   const isBehind = ([name, group]: [string, GroupStatus]): boolean => group.appliedIndex < (targets.get(name) ?? 0);
   const isCaughtUp = ([name, group]: [string, GroupStatus]): boolean =>
     group.isCaughtUp !== false && !isBehind([name, group]);
   const lags = ({ status }: Sample): boolean =>
-    Object.entries(status?.groups ?? {}).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
-  if (samples.some(lags)) {
+    Object.entries(allGroups(status)).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
+  if (timeoutMs > 0 && samples.some(lags)) {
     await clock.sleep(POLL_INTERVAL_MS);
-    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS - POLL_INTERVAL_MS }, async () => {
+    await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs - POLL_INTERVAL_MS }, async () => {
       samples = await sample();
       return !samples.some(lags);
     });
   }
-  const problemsOf = ({ status, error }: Sample, only?: string): string[] => {
+  const assess = (name: string, group: GroupStatus): GroupStatus => ({
+    ...group,
+    isCaughtUp: targets.has(name) && isCaughtUp([name, group]),
+  });
+  const problemsOf = ({ status, error }: Sample): string[] => {
     if (status === null) return [error];
-    if (only !== undefined && !Object.hasOwn(status.groups, only)) return [`it has no group ${only}`];
-    const groups = Object.entries(status.groups).filter(([name]) => only === undefined || name === only);
-    const assessed = groups.map(
-      ([name, group]) => [name, { ...group, isCaughtUp: targets.has(name) && isCaughtUp([name, group]) }] as const,
-    );
-    return notReady({ ...status, groups: Object.fromEntries(assessed) });
+    const groups = Object.entries(status.groups).map(([name, group]) => [name, assess(name, group)] as const);
+    const system = status.system && { system: assess(USERS_GROUP, status.system) };
+    return notReady({ ...status, groups: Object.fromEntries(groups), ...system });
   };
   return { samples, problemsOf };
 }
@@ -56,7 +57,7 @@ export async function checkReadiness(sample: () => Promise<Sample[]>, clock: Clo
 /** Returns the commit index of each group that has a leader. A new leader counts once it has committed an entry. */
 function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   const indexes = new Map<string, number>();
-  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}))) {
+  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(allGroups(status)))) {
     // If the leader is not among the polled nodes, use the commit index of a follower that reports it has caught up.
     if (!group.isSettled && group.isCaughtUp !== true) continue;
     indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));
@@ -72,16 +73,17 @@ export function stopVerdict(readiness: Readiness, id: number): StopVerdict {
   const members = new Set([...samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
   const others = samples.filter((sample) => sample.id !== id);
-  const groups = groupViews(samples).filter(({ name }) => statuses.some((status) => name in status.groups));
-  const reasons = groups.length === 0 ? ["no node answers"] : [];
-  for (const { name, members: list } of groups) {
-    const voters = list.flatMap((member) => (member.isVoter ? member.id : []));
-    const majority = (voters.length >> 1) + 1;
-    const left = others.filter(
-      (each) => voters.includes(each.id) && readiness.problemsOf(each, name).length === 0,
-    ).length;
-    if (left < majority) reasons.push(`group ${name} needs ${majority} caught-up nodes, and would keep ${left}`);
-  }
+  const views = groupViews(samples);
+  const lacking = views.flatMap((view) => {
+    const voters = votersOf(view, readiness);
+    const votes = votesWithout(voters, [id]);
+    const reason = `group ${view.name} needs ${majorityOf(voters)} caught-up nodes, and would keep ${votes}`;
+    return votes < majorityOf(voters) ? { isListed: statuses.some(({ groups }) => view.name in groups), reason } : [];
+  });
+  // An unlisted system group is named only if it is the sole problem.
+  const listed = lacking.filter(({ isListed }) => isListed);
+  const reasons =
+    views.length === 0 ? ["no node answers"] : (listed.length > 0 ? listed : lacking).map(({ reason }) => reason);
   if (reasons.length === 0) return { canStop: true, reasons };
   for (const other of members) {
     if (other === id) continue;

@@ -176,13 +176,17 @@ export function notReady(status: NodeStatus): string[] {
   if (status.isRemoved) return ["the node was removed from the cluster"];
   if (status.isClosing) reasons.push("the node is closing");
   if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
-  for (const [name, group] of Object.entries(status.groups)) {
-    if (group.failure !== null) reasons.push(`group ${name} has stopped: ${group.failure}`);
-    else if (group.leader === null) reasons.push(`group ${name} knows no leader`);
-    else if (group.disk?.health === "full") reasons.push(`group ${name}: the disk is full`);
-    else if (group.isCaughtUp === false) reasons.push(`group ${name} has not caught up with its leader`);
-  }
-  return reasons;
+  reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
+  // Programs do not see an unlisted system group, so it is named only if it is the sole problem.
+  const hidden = reasons.length === 0 && status.system !== undefined ? problemOf(USERS_GROUP, status.system) : null;
+  return hidden === null ? reasons : [hidden];
+}
+
+function problemOf(name: string, { failure, leader, disk, isCaughtUp }: GroupStatus): string | null {
+  if (failure !== null) return `group ${name} has stopped: ${failure}`;
+  if (leader === null) return `group ${name} knows no leader`;
+  if (disk?.health === "full") return `group ${name}: the disk is full`;
+  return isCaughtUp === false ? `group ${name} has not caught up with its leader` : null;
 }
 
 /** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */

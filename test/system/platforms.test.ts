@@ -43,7 +43,7 @@ test("on Windows a node is stopped through its IPC channel, and it starts even i
     const started: Supervisor = new Supervisor({
       command: [process.execPath, "-e", script, stopped],
       logFile: join(folder, "missing", "node.log"),
-      fatalCode: 2,
+      finalCodes: [2],
       onReady: () => resolve(started),
       onExit: () => {},
     });

@@ -117,7 +117,7 @@ function supervise({ group, directory }: Plan, id: number, { report, onUp, onFai
   let isFirst = true;
   return new Supervisor({
     command: [...program, "serve", "--config", nodeFile(directory, id)],
-    fatalCode: Exit.usage,
+    finalCodes: [Exit.usage, Exit.removed],
     logFile: join(directory, `node-${id}.log`),
     onReady: ({ address, http, etcd }, pid) => {
       const ports = `${address}  http://${http}${etcd === undefined ? "" : `  etcd ${etcd}`}`;
@@ -125,12 +125,13 @@ function supervise({ group, directory }: Plan, id: number, { report, onUp, onFai
       if (isFirst) onUp();
       isFirst = false;
     },
-    onExit: (how, errorOutput, restartMs) => {
-      const next = restartMs === null ? "it cannot start" : `restarting it in ${restartMs} ms`;
+    onExit: (how, errorOutput, restartMs, code) => {
+      const final = code === Exit.removed ? "it was removed from the cluster, and stays stopped" : "it cannot start";
+      const next = restartMs === null ? final : `restarting it in ${restartMs} ms`;
       const detail = errorOutput === "" ? "" : `\n  ${errorOutput.replaceAll("\n", "\n  ")}`;
       const event = { event: "exit", group, id, how, lastWords: errorOutput, restartMs };
       report(event, `${name} exited (${how}); ${next}${detail}`);
-      if (restartMs === null) onFailed();
+      if (code === Exit.usage) onFailed();
     },
   });
 }

@@ -65,15 +65,15 @@ async function list({ client, limits }: ClientContext): Promise<CommandResult> {
   return { json: overview, text: describeMembers(overview), isNo: !overview.hasMajority };
 }
 
-export function describeMembers({ failuresTolerated: spare, hasMajority, members }: MemberOverview): string {
+export function describeMembers({ failuresTolerated: spare, hasMajority, hasLeader, members }: MemberOverview): string {
   const rows = members.map(({ id, address, role, problem, leads, lag, change }) => {
     const state = problem === null ? "up" : "down";
     return [String(id), address, role, state, leads.join(",") || "-", String(lag ?? "-"), change ?? "-"];
   });
   const problems = members.flatMap(({ id, problem }) => (problem === null ? [] : `node ${id}: ${problem}`));
-  const verdict = hasMajority
-    ? `${spare} more ${spare === 1 ? "voter" : "voters"} may fail`
-    : "there is no majority; start more of the voters";
+  const whileAlive =
+    hasLeader === false ? "there is no leader yet" : `${spare} more ${spare === 1 ? "voter" : "voters"} may fail`;
+  const verdict = hasMajority ? whileAlive : "there is no majority; start more of the voters";
   return [table([["node", "address", "role", "state", "leads", "lag", "change"], ...rows]), ...problems, verdict].join(
     "\n",
   );

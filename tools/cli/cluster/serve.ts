@@ -89,9 +89,13 @@ async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger
   // This timer is never cleared, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
   setTimeout(() => {
     logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
-    process.exit(Exit.node);
+    // A supervisor must not restart a removed node, however it has ended.
+    process.exit(exitCode === Exit.removed ? exitCode : Exit.node);
   }, closeTimeoutMs + GRACE_MS).unref();
-  await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS });
+  await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS }).catch((err: unknown) => {
+    if (exitCode !== Exit.removed) throw err;
+    logger.error({ err }, "closing has failed");
+  });
   if (process.connected) process.disconnect();
   return exitCode;
 }

@@ -9,11 +9,11 @@ export interface SupervisorOptions {
   readonly command: readonly string[];
   readonly onReady: (message: ReadyMessage, pid: number) => void;
   /** Called when the process exits, with its last error output. It restarts after `restartMs`, or never if that is null. */
-  readonly onExit: (how: string, errorOutput: string, restartMs: number | null) => void;
+  readonly onExit: (how: string, errorOutput: string, restartMs: number | null, code: number | null) => void;
   /** The process's standard error is appended to this file. */
   readonly logFile: string;
-  /** The exit code of a failure that a restart would only repeat. */
-  readonly fatalCode: number;
+  /** The exit codes that a restart would only repeat. */
+  readonly finalCodes: readonly number[];
 }
 
 const INITIAL_BACKOFF_MS = 200;
@@ -87,12 +87,12 @@ export class Supervisor {
     if (this.#isStopping) return;
     // A process that was killed by a signal has printed no error.
     const output = code === null ? "" : errorOutput(this.#options.logFile, logStart);
-    if (code === this.#options.fatalCode) return this.#options.onExit(how, output, null);
+    if (code !== null && this.#options.finalCodes.includes(code)) return this.#options.onExit(how, output, null, code);
     if (performance.now() - startedAt >= BACKOFF_RESET_MS) this.#backoffMs = INITIAL_BACKOFF_MS;
     const backoffMs = this.#backoffMs;
     this.#backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS);
     this.#timer = setTimeout(() => this.start(), backoffMs);
-    this.#options.onExit(how, output, backoffMs);
+    this.#options.onExit(how, output, backoffMs, code);
   }
 }
 

@@ -1,0 +1,90 @@
+import {
+  restore,
+  type KvClient,
+  type NodeAddress,
+  type RestoreOptions,
+  type RestoreReport,
+} from "../../../server/index.js";
+import { SimDisk } from "../../../sim/index.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { collect, copyToMachines, restoreRuntime } from "./restores.js";
+
+/** Uses the machines of a `NodeCluster` for any number of clusters. A node has the id of its machine. */
+export class Pool {
+  readonly net: NodeCluster;
+
+  constructor(net: NodeCluster) {
+    this.net = net;
+  }
+
+  nodes(...ids: number[]): NodeAddress[] {
+    return ids.map((id) => this.net.addressOf(id));
+  }
+
+  at(id: number): string {
+    const { host, port } = this.net.addressOf(id);
+    return `${host}:${port}`;
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.net.runtime.clock.sleep(ms);
+  }
+
+  /** Begins a cluster on these machines, and resolves to its identity. */
+  async found(...ids: number[]): Promise<string> {
+    await Promise.all(ids.map((id) => this.net.start(id, { nodes: this.nodes(...ids) })));
+    await this.net.leader("kv", ids);
+    return this.named(...ids);
+  }
+
+  /** Waits until these nodes have an identity, and resolves to that of the first. */
+  async named(...ids: number[]): Promise<string> {
+    await this.net.until(() => ids.every((id) => this.identityOf(id) !== null));
+    return this.identityOf(ids[0]!)!;
+  }
+
+  identityOf(id: number): string | null {
+    return this.net.node(id).status().clusterIdentity ?? null;
+  }
+
+  /** Starts an empty node that waits to be added to the cluster of node `seed`. */
+  async join(id: number, seed: number): Promise<void> {
+    await this.net.start(id, { join: true, nodes: this.nodes(id, seed) });
+  }
+
+  /** Returns a client that knows these addresses, and no ids. */
+  connect(...ids: number[]): KvClient {
+    return this.net.connect({ nodes: ids.map((id) => this.at(id)) });
+  }
+
+  cut(one: number, other: number): void {
+    this.net.cluster.cut([
+      [one - 1, other - 1],
+      [other - 1, one - 1],
+    ]);
+  }
+
+  throttle(from: number, to: number, bytesPerMs: number): void {
+    this.net.cluster.link(from - 1, to - 1).mostBytesPerMs = bytesPerMs;
+  }
+
+  backup(id: number): Promise<Uint8Array[]> {
+    return collect(this.connect(id).backup());
+  }
+
+  /** Restores a backup to these machines, which must be off, and starts them with the `nodes` that `nodesOf` returns. */
+  async restore(
+    backup: readonly Uint8Array[],
+    ids: number[],
+    options: Partial<RestoreOptions> = {},
+    nodesOf = (_id: number): NodeAddress[] => this.nodes(...ids),
+  ): Promise<RestoreReport> {
+    const runtime = restoreRuntime(this.net.runtime);
+    const disk = new SimDisk(runtime).mount();
+    const dataDir = "/restored";
+    const report = await restore(backup, { dataDir, nodes: this.nodes(...ids), runtime, disk, ...options });
+    await copyToMachines(this.net, disk, report.nodes);
+    await Promise.all(ids.map((id) => this.net.start(id, { dataDir, nodes: nodesOf(id) })));
+    return report;
+  }
+}
