@@ -3,7 +3,7 @@
 import type { DesiredMember, Member } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
-import { nodeSettings, type NodeAddress } from "../config/settings.js";
+import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../config/settings.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 import type { Target } from "./system-state.js";
 
@@ -57,6 +57,8 @@ export interface Survey {
   /** The members of all groups. They differ from the target during a change. */
   readonly present: readonly Member[];
   readonly own: NodeStatus;
+  /** The environment variables in which a node of this cluster can get its credentials. */
+  readonly credentials?: readonly string[];
   /** Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id. */
   readonly probe: (node: NodeAddress) => Promise<Probe | string>;
   /** Like `probe`, but retries for a few seconds, because the node may have been started just now. */
@@ -129,7 +131,7 @@ function checkIsFree(node: NodeAddress, members: readonly Member[]): void {
 async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<DesiredMember> {
   const { id } = node;
   const address = addressText(node);
-  const start = `kvraft serve --join --myid ${id} --nodes ${id}=${address},${survey.own.id}=${survey.own.advertised}`;
+  const start = startCommandOf(node, survey);
   const probe = await survey.probeNew(node);
   if (typeof probe === "string") {
     const what = `the leader cannot use ${address} as node ${id}: ${probe}`;
@@ -149,6 +151,17 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   if (probe.isWaiting) return { id, incarnation, address, isVoter, hasJoined: true };
   const what = `node ${id} at ${address} has data, or was started without --join`;
   throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+}
+
+/** Returns the command that starts an empty node with the settings of this cluster, and says which credentials it needs. */
+function startCommandOf(node: NodeAddress, { own, credentials = [] }: Survey): string {
+  const groups = Object.entries(own.groups).flatMap(([name, { kind }]) => (kind === "kv" ? name : []));
+  const flags = [`--myid ${node.id}`, `--nodes ${node.id}=${addressText(node)},${own.id}=${own.advertised}`];
+  if (own.clusterId !== nodeSettings.clusterId.defaultValue) flags.push(`--cluster-id ${own.clusterId}`);
+  if (own.engine !== nodeSettings.engine.defaultValue) flags.push(`--engine ${own.engine}`);
+  if (String(groups) !== DEFAULT_GROUP) flags.push(`--groups ${groups.join(",")}`);
+  const environment = credentials.length === 0 ? "" : `with ${credentials.join(", ")} set for this cluster, run `;
+  return `${environment}kvraft serve --join ${flags.join(" ")}`;
 }
 
 /** Returns how a node differs from the cluster, and what to do, or null if it fits. */

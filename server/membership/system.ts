@@ -24,6 +24,7 @@ const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */
 const STARTUP_MS = 2500;
 const RETRY_MS = 100;
+const TLS_VARIABLES = ["KVRAFT_TLS_CA_FILE", "KVRAFT_TLS_CERT_FILE", "KVRAFT_TLS_KEY_FILE"];
 
 export class System {
   readonly starts: GroupStarts;
@@ -120,7 +121,7 @@ export class System {
 
   /** Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError */
   async change(request: MemberRequest): Promise<MemberReply> {
-    const { clients, groups, logger, peers, transport } = this.#parts;
+    const { clients, config, groups, logger, peers, transport } = this.#parts;
     const group = groups.get(USERS_GROUP) as Group;
     const client = clients.clientOf(group);
     for (;;) {
@@ -141,6 +142,7 @@ export class System {
         target: before,
         present,
         own: nodeStatus(this.#parts),
+        credentials: [...(config.secret === undefined ? [] : ["KVRAFT_SECRET"]), ...(config.tls ? TLS_VARIABLES : [])],
         probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),
         probeNew: (node) => this.#probeNew(node, before),
       });

@@ -28,6 +28,21 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
     }),
   );
 
+  test("the command that a refused member add suggests has the cluster's settings and credentials", () =>
+    withNodes(
+      async (net) => {
+        const pool = new Pool(net);
+        await pool.found(1);
+        const flags = `--cluster-id shop${engine === "raft" ? "" : " --engine paxos"} --groups kv,more`;
+        const command = `kvraft serve --join --myid 2 --nodes 2=${pool.at(2)},1=${pool.at(1)} ${flags}`;
+        const { members } = net.connect({ nodes: [pool.at(1)], clusterId: "shop" });
+        await expect(members.add(net.addressOf(2))).rejects.toThrow(
+          `with KVRAFT_SECRET set for this cluster, run ${command}`,
+        );
+      },
+      { nodes: 0, spares: 2, settings: { engine, clusterId: "shop", groups: ["kv", "more"] } },
+    ));
+
   test(
     "a restored cluster survives a failure, although no node is configured with all addresses",
     story(async (pool) => {
