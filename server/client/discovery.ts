@@ -4,22 +4,20 @@
 // the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
 // node has reported for that member. From then on it is trusted like a seed.
 //
-// The client follows the members with one long poll, and asks again whenever it loses a connection. A trusted address can come
+// The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can come
 // to lead to another cluster, so home.ts decides which nodes the client believes.
 
-import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { ANY_INSTANCE, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seeds.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
-import { digestOf, MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
+import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
 import { Home } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
+import { MemberPolls } from "./member-polls.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
-const POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
-const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
 /** The least time between two refreshes of the member list. */
 const REFRESH_MS = 250;
 /** While a connected address stays unproven, the time between refreshes doubles up to this. */
@@ -43,12 +41,8 @@ export class Discovery {
   readonly #choiceTimer: TimerHandle;
   /** The seeds that have been listed as the address of a member. */
   readonly #advertised = new WeakSet<Link>();
-  /** The boot ids of the nodes whose release has no long poll for the members. */
-  readonly #withoutPoll = new Set<string>();
   readonly #connected = new WeakSet<Link>();
-  #polls = 0;
-  #polled: Link | undefined;
-  #pollTimer: TimerHandle | undefined;
+  readonly #polls: MemberPolls;
   readonly #options: LinkOptions;
   readonly #clock: Clock;
   readonly #listeners = new Set<() => void>();
@@ -75,6 +69,10 @@ export class Discovery {
   constructor(seeds: readonly SeedAddress[], options: LinkOptions) {
     this.#options = { ...options, clusterIdentity: () => this.home.identity };
     this.#clock = options.runtime.clock;
+    this.#polls = new MemberPolls(this.#clock, (link, reply) => {
+      this.#onList(link, reply);
+      this.#update();
+    });
     this.seeds = seeds.map((seed) => new Link(seed, true, this.#options, this.#onLinkChange));
     this.links = this.seeds;
     this.#choiceTimer = this.#clock.setTimeout(() => {
@@ -180,7 +178,8 @@ export class Discovery {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const timer of [this.#recheckTimer, this.#pollTimer, this.#choiceTimer])
+    this.#polls.close();
+    for (const timer of [this.#recheckTimer, this.#choiceTimer])
       if (timer !== undefined) this.#clock.clearTimeout(timer);
     for (const listener of this.#listeners) listener();
     await Promise.all(this.links.map(({ end }) => end.close()));
@@ -219,41 +218,9 @@ export class Discovery {
     if (list === null || !isTrusted || objection !== null) return;
     // An empty node lists only its own configuration.
     if (list.cluster?.instanceId === ANY_INSTANCE && this.home.identity !== null) return;
-    if (list.generation >= (this.#listed?.generation ?? 0)) this.#listed = list;
-  }
-
-  /** Keeps one long poll for the members in flight. */
-  #poll(): void {
-    if (this.#isClosed || this.#polled?.isUsable === true || this.#pollTimer !== undefined) return;
-    const able = this.links.filter(
-      (each) => each.isUsable && each.canForward && !this.#withoutPoll.has(each.end.bootId),
-    );
-    // The nodes take turns, because one that is cut off from the others never hears of a change.
-    const link = (this.#polled = able[this.#polls++ % able.length]);
-    if (link === undefined) return;
-    const { bootId } = link.end;
-    const sentAtMs = this.#clock.now();
-    const known = link.list === null ? [] : [digestOf(link.list)];
-    const onReply = (reply: Membership | null): void => {
-      if (this.#isClosed) return;
-      // The steps of a change follow each other closely, and the last one may take away the only node that the client knows.
-      const isNews = reply !== null && known.length > 0 && !known.includes(digestOf(reply));
-      this.#onList(link, reply);
-      if (this.#polled === link) this.#polled = undefined;
-      // A node that is closing answers at once, so the next poll may have to wait.
-      this.#pollTimer ??= this.#clock.setTimeout(
-        () => {
-          this.#pollTimer = undefined;
-          this.#poll();
-        },
-        isNews ? 0 : Math.max(0, sentAtMs + REFRESH_MS - this.#clock.now()),
-      );
-      this.#update();
-    };
-    link.end.call<Membership>(POLL, known, LONG_POLL).then(onReply, (error: unknown) => {
-      if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
-      onReply(null);
-    });
+    const known = this.#listed?.generation ?? 0;
+    if (list.generation > known) this.#polls.expectChanges();
+    if (list.generation >= known) this.#listed = list;
   }
 
   #ask(link: Link): void {
@@ -287,7 +254,7 @@ export class Discovery {
     this.#markRemoved();
     this.#review();
     this.#recheckLater();
-    this.#poll();
+    this.#polls.update(this.links);
     for (const listener of this.#listeners) listener();
   }
 

@@ -9,6 +9,11 @@ import { SimDisk } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { collect, copyToMachines, restoreRuntime } from "./restores.js";
 
+const bothWays = (one: number, other: number): [number, number][] => [
+  [one - 1, other - 1],
+  [other - 1, one - 1],
+];
+
 /** Uses the machines of a `NodeCluster` for any number of clusters. A node has the id of its machine. */
 export class Pool {
   readonly net: NodeCluster;
@@ -58,10 +63,11 @@ export class Pool {
   }
 
   cut(one: number, other: number): void {
-    this.net.cluster.cut([
-      [one - 1, other - 1],
-      [other - 1, one - 1],
-    ]);
+    this.net.cluster.cut(bothWays(one, other));
+  }
+
+  heal(one: number, other: number): void {
+    this.net.cluster.heal(bothWays(one, other));
   }
 
   throttle(from: number, to: number, bytesPerMs: number): void {
@@ -69,7 +75,12 @@ export class Pool {
   }
 
   backup(id: number): Promise<Uint8Array[]> {
-    return collect(this.connect(id).backup());
+    return this.backupOf([this.at(id)]);
+  }
+
+  async backupOf(nodes: string[]): Promise<Uint8Array[]> {
+    const client = this.net.connect({ nodes });
+    return collect(client.backup()).finally(() => client.close());
   }
 
   /** Restores a backup to these machines, which must be off, and starts them with the `nodes` that `nodesOf` returns. */
@@ -81,7 +92,7 @@ export class Pool {
   ): Promise<RestoreReport> {
     const runtime = restoreRuntime(this.net.runtime);
     const disk = new SimDisk(runtime).mount();
-    const dataDir = "/restored";
+    const { dataDir = "/restored" } = options;
     const report = await restore(backup, { dataDir, nodes: this.nodes(...ids), runtime, disk, ...options });
     await copyToMachines(this.net, disk, report.nodes);
     await Promise.all(ids.map((id) => this.net.start(id, { dataDir, nodes: nodesOf(id) })));

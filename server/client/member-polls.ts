@@ -1,0 +1,79 @@
+import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { NODE_GROUP } from "../config/settings.js";
+import { digestOf, MEMBERS_SERVICE, type Membership } from "../protocol/members.js";
+import type { Link } from "./link.js";
+
+const POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
+const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
+/** The least time between two polls that bring no news. A node that is closing answers at once. */
+const MIN_INTERVAL_MS = 250;
+/** After a change of members, all nodes are polled for this long. It covers the time that a dead connection takes to fail. */
+const CHANGING_MS = 15_000;
+
+/**
+ * Follows the members with long polls. One poll is usually enough. During a change every node gets one, because the polled node may
+ * be removed and switched off, and its successor may be replaced too before the client notices the silence.
+ */
+export class MemberPolls {
+  readonly #clock: Clock;
+  readonly #onReply: (link: Link, reply: Membership | null) => void;
+  /** The links with a poll in flight, and those that wait for a timer before the next one. */
+  readonly #busy = new Map<Link, TimerHandle | undefined>();
+  /** The boot ids of the nodes whose release has no long poll for the members. */
+  readonly #withoutPoll = new Set<string>();
+  #links: readonly Link[] = [];
+  #turn = 0;
+  #changingUntilMs = -Infinity;
+  #isClosed = false;
+
+  constructor(clock: Clock, onReply: (link: Link, reply: Membership | null) => void) {
+    this.#clock = clock;
+    this.#onReply = onReply;
+  }
+
+  expectChanges(): void {
+    this.#changingUntilMs = this.#clock.now() + CHANGING_MS;
+  }
+
+  /** Starts the polls that are missing. Call it whenever a link has changed. */
+  update(links: readonly Link[]): void {
+    this.#links = links;
+    if (this.#isClosed) return;
+    const able = links.filter((link) => link.isUsable && link.canForward && !this.#withoutPoll.has(link.end.bootId));
+    const idle = able.filter((link) => !this.#busy.has(link));
+    if (this.#clock.now() < this.#changingUntilMs) {
+      for (const link of idle) this.#poll(link);
+    } else if (idle.length > 0 && idle.length === able.length) {
+      // The nodes take turns, because one that is cut off from the others never hears of a change.
+      this.#poll(idle[this.#turn++ % idle.length] as Link);
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const timer of this.#busy.values()) if (timer !== undefined) this.#clock.clearTimeout(timer);
+  }
+
+  #poll(link: Link): void {
+    const { bootId } = link.end;
+    const sentAtMs = this.#clock.now();
+    const known = link.list === null ? [] : [digestOf(link.list)];
+    const next = (): void => {
+      this.#busy.delete(link);
+      this.update(this.#links);
+    };
+    const onReply = (reply: Membership | null): void => {
+      if (this.#isClosed) return;
+      const isNews = reply !== null && known.length > 0 && !known.includes(digestOf(reply));
+      const pauseMs = isNews ? 0 : Math.max(0, sentAtMs + MIN_INTERVAL_MS - this.#clock.now());
+      this.#busy.set(link, this.#clock.setTimeout(next, pauseMs));
+      this.#onReply(link, reply);
+    };
+    this.#busy.set(link, undefined);
+    link.end.call<Membership>(POLL, known, LONG_POLL).then(onReply, (error: unknown) => {
+      if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
+      onReply(null);
+    });
+  }
+}
