@@ -11,7 +11,14 @@ export { ADDRESS_MARK } from "./forwarder.js";
 export { clientNamesOf, DEFAULT_USER, namesAnyNode, type User, type Users } from "./auth-policy.js";
 export { randomUserSecret, parseUserSecret, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
-export { ANY_INSTANCE, identityRefusal, isNamedRestore, NAMED_RESTORE, type InstanceId } from "./instance.js";
+export {
+  ANY_INSTANCE,
+  identityRefusal,
+  isIdentityRefusal,
+  isNamedRestore,
+  NAMED_RESTORE,
+  type InstanceId,
+} from "./instance.js";
 export { transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
 export { HandshakeLimiter } from "./handshake-limiter.js";
 export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";

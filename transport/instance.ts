@@ -27,6 +27,11 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
   return id?.endsWith(NAMED_RESTORE) === true;
 }
 
+const IDENTITY_ADVICE = "remove that address from the caller's nodes";
+
+/** Whether this is the message of an `identityRefusal`, of either side. */
+export const isIdentityRefusal = (message: string): boolean => message.endsWith(IDENTITY_ADVICE);
+
 /**
  * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs an older
  * release or has not learned it yet, and then the other checks must do.
@@ -35,6 +40,6 @@ export function identityRefusal(called: string | null, caller: string | null, ad
   if (called === null || caller === null || called === caller) return null;
   return new RefusedError(
     "cluster",
-    `the node at ${address} belongs to cluster ${called}, the caller to cluster ${caller}; remove that address from the caller's nodes`,
+    `the node at ${address} belongs to cluster ${called}, the caller to cluster ${caller}; ${IDENTITY_ADVICE}`,
   );
 }

@@ -24,7 +24,8 @@ import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type Gr
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
-import { Joining, type JoiningCluster } from "../membership/joining.js";
+import { Joining } from "../membership/joining.js";
+import type { JoiningCluster } from "../membership/joining-options.js";
 import { System } from "../membership/system.js";
 import { SystemState } from "../membership/system-state.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";

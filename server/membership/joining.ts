@@ -1,75 +1,29 @@
 // `Joining` finds out whether a node is a member, and keeps checking. An empty node asks its peers for their standing first. If
 // their members have never changed and it was not started with `join`, it seeks admission (admission.ts). Otherwise it waits until
-// a list names its incarnation, and with `replaceLostData` it requests that change itself. A member asks again whenever no leader
-// calls it, because it may have been removed.
+// a list names its incarnation, and with `replaceLostData` it requests that change itself. staying.ts takes over once it is a member.
 
-import { Members, type MemberList, type ReplicatedLog } from "../../consensus/index.js";
+import { Members, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/index.js";
-import type { Logger } from "../../transport/index.js";
+import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
-import type { ResolvedNode } from "../config/config.js";
 import type { NodeAddress } from "../config/settings.js";
-import {
-  DataLostError,
-  diskFullGuard,
-  introduce,
-  LACKS_MAJORITY,
-  NotAMemberError,
-  RemovedError,
-} from "../identity/admission.js";
-import { seekAdmission, type AdmissionFilter, type AdmissionOptions } from "../identity/admission.js";
+import { DataLostError, diskFullGuard, introduce, LACKS_MAJORITY, NotAMemberError } from "../identity/admission.js";
+import { seekAdmission, type AdmissionOptions } from "../identity/admission.js";
 import type { AdmissionPeer, Meeting } from "../identity/admission.js";
-import { MEMBERS_VERSION, type Identity } from "../identity/identity.js";
-import type { Peers } from "../peers/peers.js";
+import { MEMBERS_VERSION } from "../identity/identity.js";
 import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
-import {
-  JOINING_SERVICE,
-  mayBe,
-  namesExactly,
-  newestOf,
-  provesRemoval,
-  type Self,
-  type Standing,
-} from "../protocol/standing.js";
-import { Moves } from "./moves.js";
-import { reportsOfIntended, type Report } from "./reports.js";
+import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
+import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
+import { askContacts, reportsOfIntended, type Report } from "./reports.js";
+import { Staying } from "./staying.js";
 
-/** How often a member checks whether it is still called, and a node repeats its request to be replaced. */
+/** How often a node repeats its request to be replaced. */
 const CHECK_MS = 1000;
-
-/** The replicated state that `Joining` reads and changes. */
-export interface JoiningCluster {
-  /** The logs of the groups that have begun. */
-  readonly logs: readonly ReplicatedLog[];
-  /** The names of all groups. */
-  readonly groups: readonly string[];
-  /** Returns the lowest cluster version among the groups. */
-  version(): number;
-  desired(): MemberList | null;
-  /** Passes on the desired members that a peer has applied. */
-  hear(desired: MemberList): void;
-  /** Asks `node` what it is, for a leader that has the same id. */
-  probe(node: NodeAddress): Promise<unknown>;
-  /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
-  replace(node: NodeAddress): Promise<unknown>;
-}
-
-interface JoiningOptions {
-  readonly identity: Identity;
-  readonly config: ResolvedNode;
-  readonly peers: Peers;
-  readonly admission: AdmissionFilter;
-  readonly cluster: JoiningCluster;
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
 
 export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
   readonly service: Service;
   readonly #options: JoiningOptions;
-  readonly #moves: Moves;
   /** The peers that were logged for returning with a different data directory, each with that directory's incarnation. */
   readonly #reported = new Map<number, string>();
   readonly #logged = new Set<string>();
@@ -79,7 +33,6 @@ export class Joining {
 
   constructor(options: JoiningOptions) {
     this.#options = options;
-    this.#moves = new Moves(options.peers, (node) => options.cluster.replace(node), options.logger);
     this.service = makeService(JOINING_SERVICE, {
       Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
       Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),
@@ -89,13 +42,11 @@ export class Joining {
   }
 
   get #self(): Self {
-    return { id: this.#options.config.myid, incarnation: this.#options.identity.memberIncarnation };
+    return selfOf(this.#options);
   }
 
   get #lists(): MemberList[] {
-    return this.#options.cluster.logs
-      .map((log) => log.members())
-      .flatMap(({ committed, latest }) => [committed, latest]);
+    return listsOf(this.#options.cluster);
   }
 
   /**
@@ -129,7 +80,7 @@ export class Joining {
     const isFounder = identity.isPersistent && identity.joinedAt === null;
     if (isFounder) this.#warnOfOtherNodes();
     // Peers that were down during admission must also record this node, and may know it with another data directory.
-    await Promise.all([isFounder && introduce(options), this.#watch(signal, tryPersist)]);
+    await Promise.all([isFounder && introduce(options), new Staying(this.#options).watch(signal, tryPersist)]);
   }
 
   #warnOfOtherNodes(): void {
@@ -153,26 +104,13 @@ export class Joining {
     };
   }
 
-  /** Asks all nodes that this one knows of, and returns the answers of those that are admitted. */
-  async #ask(): Promise<{ reports: Report[]; silent: number }> {
-    const { peers } = this.#options;
-    const answers = await Promise.all(
-      peers.contacts().map(async (node) => {
-        const standing = await peers.standingOf(node);
-        return typeof standing === "string" ? [] : [{ ...standing, node }];
-      }),
-    );
-    const reports = answers.flat().filter(({ isAdmitted }) => isAdmitted);
-    return { reports, silent: answers.filter(({ length }) => length === 0).length };
-  }
-
   // ---- becoming a member --------------------------------------------------------------------------------------------------
 
   /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
   async #consult(options: AdmissionOptions, tryPersist: Persist): ReturnType<NonNullable<AdmissionOptions["consult"]>> {
     const { identity, config, peers, logger } = this.#options;
     const self = this.#self;
-    const { reports: all, silent } = await this.#ask();
+    const { reports: all, silent } = await askContacts(peers);
     const reports = reportsOfIntended(all, config.nodes, identity.clusterIdentity);
     this.#expected = reports.find(({ clusterIdentity }) => clusterIdentity)?.clusterIdentity ?? null;
     const newest = newestOf(reports.flatMap(({ lists }) => lists));
@@ -245,127 +183,6 @@ export class Joining {
     this.#logged.add(key);
   }
 
-  // ---- staying a member ---------------------------------------------------------------------------------------------------
-
-  async #watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
-    const { identity, admission, cluster, clock } = this.#options;
-    while (!signal.aborted) {
-      const { fromLeaders, rejected } = admission;
-      await pause(clock, CHECK_MS, signal);
-      if (signal.aborted) return;
-      const version = cluster.version();
-      if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
-      const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
-      // One group may drop this node while it still leads or follows another.
-      const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
-      const unmet = this.#unmet();
-      await this.#checkStrangers();
-      const isCalm = !isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0;
-      if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
-      const { reports } = await this.#ask();
-      if (signal.aborted) return;
-      for (const report of reports) this.#checkLoss(report);
-      const own = reports.filter((report) => this.#isOwn(report));
-      this.#moves.follow(this.#lists, own);
-      for (const report of own) {
-        if (signal.aborted) return;
-        this.#checkRemoval(report);
-        if (report.desired !== null && this.#knows(report)) cluster.hear(report.desired);
-        await this.#resignIfUnwanted(report);
-        const { node, hasJoined, incarnation } = report;
-        if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
-      }
-    }
-  }
-
-  /**
-   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node before the
-   * node has applied them, and a group that it leads would then never change.
-   */
-  async #resignIfUnwanted({ desired }: Report): Promise<void> {
-    const { cluster } = this.#options;
-    if (desired === null || desired.generation <= (cluster.desired()?.generation ?? 0)) return;
-    if (desired.members.some((member) => mayBe(member, this.#self))) return;
-    const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
-    const transfers = cluster.logs.map(async (log) => {
-      if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
-      const target = log.status().followers.find(({ id, active, isVoter }) => active && isVoter && voters.includes(id));
-      await log.transferLeadership(target?.id, { timeoutMs: CHECK_MS });
-    });
-    // A transfer that fails is repeated at the next check.
-    await Promise.allSettled(transfers);
-  }
-
-  /** Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are leaving. */
-  #unmet(): number[] {
-    const { identity } = this.#options;
-    if (identity.joinedAt === null) return [];
-    const changed = this.#lists.flatMap(({ generation, members }) => (generation > 0 ? members : []));
-    const unknown = changed.filter(({ incarnation }) => incarnation === "");
-    return unknown.map(({ id }) => id).filter((id) => id !== this.#self.id && identity.incarnationOf(id) === null);
-  }
-
-  /** Whether the report comes from a data directory that this node knows as a member's. */
-  #knows({ node: { id }, incarnation }: Report): boolean {
-    const isListed = this.#lists.some((list) => namesExactly(list, { id, incarnation }));
-    return isListed || this.#options.identity.incarnationOf(id) === incarnation;
-  }
-
-  /** Whether a report comes from this node's cluster. Without identities, the configuration is the only further evidence. */
-  #isOwn(report: Report): boolean {
-    const { identity, config } = this.#options;
-    const ours = identity.clusterIdentity;
-    const theirs = report.clusterIdentity ?? null;
-    if (ours !== null && theirs !== null) return ours === theirs;
-    return this.#knows(report) || (ours === theirs && config.nodes.some(({ id }) => id === report.node.id));
-  }
-
-  /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
-  #checkRemoval(report: Report): void {
-    const { identity } = this.#options;
-    const self = this.#self;
-    if (!provesRemoval(report, self, identity.joinedAt ?? 0, newestOf(this.#lists).generation)) return;
-    if (this.#hasSuccessorHere(report)) throw new DataLostError(identity.directory, report.node.id, true);
-    throw new RemovedError(identity.directory, self.id, report.node.id);
-  }
-
-  #hasSuccessorHere({ lists }: Standing): boolean {
-    const successor = newestOf(lists).members.find(({ id }) => id === this.#self.id);
-    return successor?.address === addressText(this.#options.config.address);
-  }
-
-  /** Whether this node began a cluster on an empty disk, which nobody has changed since. It may have had another before. */
-  get #mayBeWiped(): boolean {
-    const { identity } = this.#options;
-    return identity.joinedAt === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
-  }
-
-  /**
-   * A node that has bootstrapped after losing its data knows none of the members that call it, and would serve forever. This is
-   * the one thing that it believes of another cluster.
-   * @throws DataLostError
-   */
-  #checkLoss(report: Report): void {
-    const { identity, config } = this.#options;
-    if (!this.#mayBeWiped || this.#knows(report)) return;
-    const isCalledAsMember =
-      report.clusterIdentity && report.clusterIdentity !== identity.clusterIdentity
-        ? identity.founders.length === 1 && report.leadsAt === addressText(config.address)
-        : provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
-    if (isCalledAsMember) throw new DataLostError(identity.directory, report.node.id, true);
-  }
-
-  /** Asks the nodes of other clusters why they have called. @throws as `#checkLoss` */
-  async #checkStrangers(): Promise<void> {
-    const { identity, peers } = this.#options;
-    const strangers = peers.takeStrangers();
-    if (!this.#mayBeWiped || identity.founders.length > 1) return;
-    for (const node of strangers) {
-      const standing = await peers.standingOfStranger(node);
-      if (standing !== null) this.#checkLoss({ ...standing, node });
-    }
-  }
-
   // ---- answering peers ----------------------------------------------------------------------------------------------------
 
   #standing(caller: number): Standing {
@@ -377,7 +194,8 @@ export class Joining {
       instanceId,
       clusterIdentity: identity.clusterIdentity ?? this.#expected,
       address: addressText(config.address),
-      leadsAt: this.#leadsAt(caller),
+      callsAt: this.#callsAt(caller),
+      isLeading: cluster.logs.some((log) => log.getState().isLeader),
       isAdmitted,
       isWaiting: !isAdmitted && (identity.isJoining || config.replaceLostData),
       hasJoined: joinedAt !== null,
@@ -389,10 +207,9 @@ export class Joining {
     };
   }
 
-  #leadsAt(id: number): string | null {
+  #callsAt(id: number): string | null {
     const { cluster, peers } = this.#options;
-    const led = cluster.logs.filter((log) => log.getState().isLeader);
-    const member = led.flatMap((log) => log.members().committed.members).find((each) => each.id === id);
+    const member = cluster.logs.flatMap((log) => log.members().committed.members).find((each) => each.id === id);
     const node = member && peers.addressOf(member);
     return node === undefined ? null : addressText(node);
   }
@@ -460,19 +277,4 @@ export class Joining {
     this.#reported.set(id, incarnation);
     this.#options.logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);
   }
-}
-
-type Persist = ReturnType<typeof diskFullGuard>;
-
-/** Sleeps, but not beyond `signal`, so that no timer outlives the node. */
-function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      clock.clearTimeout(timer);
-      signal.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = clock.setTimeout(end, ms);
-    signal.addEventListener("abort", end);
-  });
 }

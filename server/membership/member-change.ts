@@ -2,6 +2,7 @@
 
 import type { DesiredMember, Member } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
+import { isIdentityRefusal } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../config/settings.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
@@ -133,6 +134,10 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const address = addressText(node);
   const start = startCommandOf(node, survey);
   const probe = await survey.probeNew(node);
+  if (typeof probe === "string" && isIdentityRefusal(probe)) {
+    const what = `node ${id} at ${address} has the data of another cluster`;
+    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+  }
   if (typeof probe === "string") {
     const what = `the leader cannot use ${address} as node ${id}: ${probe}`;
     throw new MemberChangeError("NODE_UNREACHABLE", `${what}. Check the address, and start the node first: ${start}`);

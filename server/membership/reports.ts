@@ -1,10 +1,23 @@
 import type { NodeAddress } from "../config/settings.js";
 import { keyOf } from "../peers/connections.js";
+import type { Peers } from "../peers/peers.js";
 import type { Standing } from "../protocol/standing.js";
 
 /** The standing of an admitted node, and the address at which it has answered. */
 export interface Report extends Standing {
   readonly node: NodeAddress;
+}
+
+/** Asks all nodes that this one knows of, and returns the answers of those that are admitted. */
+export async function askContacts(peers: Peers): Promise<{ reports: Report[]; silent: number }> {
+  const answers = await Promise.all(
+    peers.contacts().map(async (node) => {
+      const standing = await peers.standingOf(node);
+      return typeof standing === "string" ? [] : [{ ...standing, node }];
+    }),
+  );
+  const reports = answers.flat().filter(({ isAdmitted }) => isAdmitted);
+  return { reports, silent: answers.filter(({ length }) => length === 0).length };
 }
 
 /**

@@ -3,9 +3,8 @@
 
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
-import { USERS_GROUP } from "../config/settings.js";
 import { groupViews, votersOf } from "../membership/member-overview.js";
-import { allGroups, notReady, type GroupStatus } from "../protocol/status.js";
+import { notReady, type GroupStatus } from "../protocol/status.js";
 import { majorityOf, votesWithout, type Readiness } from "./health.js";
 import type { Sample } from "./rates.js";
 
@@ -33,7 +32,7 @@ export async function checkReadiness(
   const isCaughtUp = ([name, group]: [string, GroupStatus]): boolean =>
     group.isCaughtUp !== false && !isBehind([name, group]);
   const lags = ({ status }: Sample): boolean =>
-    Object.entries(allGroups(status)).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
+    Object.entries(status?.groups ?? {}).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
   if (timeoutMs > 0 && samples.some(lags)) {
     await clock.sleep(POLL_INTERVAL_MS);
     await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs - POLL_INTERVAL_MS }, async () => {
@@ -48,8 +47,7 @@ export async function checkReadiness(
   const problemsOf = ({ status, error }: Sample): string[] => {
     if (status === null) return [error];
     const groups = Object.entries(status.groups).map(([name, group]) => [name, assess(name, group)] as const);
-    const system = status.system && { system: assess(USERS_GROUP, status.system) };
-    return notReady({ ...status, groups: Object.fromEntries(groups), ...system });
+    return notReady({ ...status, groups: Object.fromEntries(groups) });
   };
   return { samples, problemsOf };
 }
@@ -57,7 +55,7 @@ export async function checkReadiness(
 /** Returns the commit index of each group that has a leader. A new leader counts once it has committed an entry. */
 function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   const indexes = new Map<string, number>();
-  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(allGroups(status)))) {
+  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}))) {
     // If the leader is not among the polled nodes, use the commit index of a follower that reports it has caught up.
     if (!group.isSettled && group.isCaughtUp !== true) continue;
     indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));

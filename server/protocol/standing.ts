@@ -10,12 +10,14 @@ export interface Standing {
   /** The incarnation of the node's data directory, or "" if it has none. */
   readonly incarnation: string;
   readonly instanceId: string | null;
-  /** The identity of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next two fields. */
+  /** The identity of the node's cluster, or of the one that it waits to join. Release 0.2.0 omits this and the next three fields. */
   readonly clusterIdentity?: string | null;
   /** The address that the node's own configuration gives it. */
   readonly address?: string;
-  /** If the node leads a group of which the caller's id is a committed member: the address at which it calls that member. */
-  readonly leadsAt?: string | null;
+  /** If the caller's id is a committed member: the address at which the node calls that member. */
+  readonly callsAt?: string | null;
+  /** Whether the node leads a group. */
+  readonly isLeading?: boolean;
   readonly isAdmitted: boolean;
   /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */
   readonly isWaiting: boolean;

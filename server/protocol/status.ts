@@ -177,9 +177,10 @@ export function notReady(status: NodeStatus): string[] {
   if (status.isClosing) reasons.push("the node is closing");
   if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
   reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
-  // Programs do not see an unlisted system group, so it is named only if it is the sole problem.
-  const hidden = reasons.length === 0 && status.system !== undefined ? problemOf(USERS_GROUP, status.system) : null;
-  return hidden === null ? reasons : [hidden];
+  // A node serves while an unlisted system group elects or catches up, so only a lasting problem counts, and only as the sole one.
+  const { system } = status;
+  const isBroken = system !== undefined && (system.failure !== null || system.disk?.health === "full");
+  return reasons.length === 0 && isBroken ? [problemOf(USERS_GROUP, system) as string] : reasons;
 }
 
 function problemOf(name: string, { failure, leader, disk, isCaughtUp }: GroupStatus): string | null {

@@ -264,6 +264,8 @@ export const TABLE: Record<string, Row> = {
 
 /** Calls whose parameter looks like options, but to which the rule does not apply. */
 export const EXEMPT: readonly string[] = [
+  // Only a node calls it.
+  "ShardController.readdress",
   // The parameter is data, or a runtime.
   "SortedList.add",
   "SortedList.replace",

@@ -22,6 +22,7 @@ export function nodeStory(
       const { clerk } = cluster.connect();
       await clerk.put("k", "a");
       await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
+      await cluster.until(() => cluster.running.every((node) => node.status().clusterIdentity !== null));
       await tell(cluster, (await cluster.leader()).id, clerk);
     });
 }

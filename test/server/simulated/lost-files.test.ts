@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { withNodes, writeFile } from "../../harness/sim/node-story.js";
+import { Pool } from "../../harness/sim/pool.js";
 import { directoryOf, logsIn, settled } from "./lost-files.shared.js";
 
 test("with two diverged histories, each refused node can adopt the other history by following its error message", () =>
@@ -9,11 +10,13 @@ test("with two diverged histories, each refused node can adopt the other history
     await cluster.startAll();
     await cluster.connect().clerk.put("k", "old");
     await settled(cluster, 1);
+    await new Pool(cluster).named(1, 2, 3);
     for (const id of cluster.ids) cluster.crash(id);
     for (const id of [1, 2]) cluster.machine(id).disk.lose(`/data/node-${id}`);
     await Promise.all([1, 2].map((id) => cluster.start(id)));
     const { clerk } = cluster.connect();
     await clerk.put("k", "new");
+    await new Pool(cluster).named(1, 2);
     await cluster.start(3);
     await cluster.until(() => cluster.failures.length >= 2);
     for (const { error } of cluster.failures) expect(error).toMatchObject({ code: "DATA_LOST" });

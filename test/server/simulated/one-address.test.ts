@@ -9,6 +9,7 @@ import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { connectTo, listen } from "../../../transport/index.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { after, clientsOf, connectThrough } from "../../harness/sim/one-address.js";
+import { Pool } from "../../harness/sim/pool.js";
 
 function story(tell: (cluster: NodeCluster, leader: number) => Promise<void>): () => Promise<void> {
   return () =>
@@ -170,7 +171,8 @@ test(
       await end.close();
     }
     let membership: Membership = { generation: 1, members: [member(after(leader))] };
-    const server = new Server(makeMembersService({ membership: () => membership }));
+    const own = { identity: await new Pool(cluster).named(1, 2, 3), instanceId: null, hasLeader: true };
+    const server = new Server(makeMembersService({ membership: () => ({ ...membership, cluster: own }) }));
     const groups = new Map([["node", { servers: { peer: server, client: server } }]]);
     const forwarding = { bootId: "lister", peerOf: () => undefined };
     await listen({

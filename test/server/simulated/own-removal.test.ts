@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import type { MembersView } from "../../../consensus/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
@@ -69,7 +69,14 @@ test.each(["raft", "paxos"] as const)(
         // Node 2 takes over the system group, but never the key/value group.
         await members.replace(1, cluster.addressOf(2), { wait: false });
         cluster.node(2).groupOf("kv").fail(new Error("a bad disk"));
-        await cluster.until(() => cluster.node(2).status().groups["users"]?.members?.members.length === 1);
+        // The group fails just after the node has reported that it has caught up.
+        const status = cluster.node(2).status.bind(cluster.node(2));
+        const report = vi.spyOn(cluster.node(2), "status").mockImplementation(() => {
+          const { groups, ...rest } = status();
+          return { ...rest, groups: { ...groups, kv: { ...groups["kv"], isCaughtUp: true, failure: null } } };
+        });
+        await cluster.until(() => status().groups["users"]?.members?.members.length === 1);
+        report.mockRestore();
         await members.replace(2, cluster.addressOf(3));
         await cluster.until(() => cluster.node(1).status().isRemoved === true);
         expect(await cluster.node(3).clerk.get("k")).toBe("a");

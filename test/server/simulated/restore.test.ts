@@ -6,6 +6,7 @@ import type { KvClient } from "../../../server/index.js";
 import type { StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { Pool } from "../../harness/sim/pool.js";
 import { backupOfDisk, collect, EPOCH_MS, restoreInto } from "../../harness/sim/restores.js";
 
 const codeOf = (call: Promise<unknown>): Promise<unknown> =>
@@ -140,6 +141,7 @@ describe.each([
   test(
     "is not harmed by a returning old node, nor is a client drawn back to the old cluster",
     story(async (cluster, client, clerk) => {
+      await new Pool(cluster).named(...cluster.ids);
       const backup = await collect(client.backup());
       await clerk.put("config/a", "lost");
       const { settings } = await restoreInto(cluster, backup, { engine: from });

@@ -1,0 +1,173 @@
+// Watches that a member is still one. A removed node never gets the entry that removes it, so a member asks the other nodes whenever
+// no leader calls it. An address may lead to another cluster by now, so it believes only the answers of its own.
+
+import type { MemberList } from "../../consensus/index.js";
+import type { Clock } from "../../runtime/index.js";
+import { addressText } from "../config/address-text.js";
+import { DataLostError, RemovedError } from "../identity/admission.js";
+import { MEMBERS_VERSION } from "../identity/identity.js";
+import { mayBe, namesExactly, newestOf, provesRemoval, type Self, type Standing } from "../protocol/standing.js";
+import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
+import { Moves } from "./moves.js";
+import { askContacts, type Report } from "./reports.js";
+
+/** How often a member checks whether it is still called. */
+const CHECK_MS = 1000;
+
+export class Staying {
+  readonly #options: JoiningOptions;
+  readonly #moves: Moves;
+
+  constructor(options: JoiningOptions) {
+    this.#options = options;
+    this.#moves = new Moves(options.peers, (node) => options.cluster.replace(node), options.logger);
+  }
+
+  get #self(): Self {
+    return selfOf(this.#options);
+  }
+
+  get #lists(): MemberList[] {
+    return listsOf(this.#options.cluster);
+  }
+
+  /** Resolves when `signal` is aborted. @throws DataLostError, RemovedError */
+  async watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
+    const { identity, admission, cluster, clock } = this.#options;
+    while (!signal.aborted) {
+      const { fromLeaders, rejected } = admission;
+      await pause(clock, CHECK_MS, signal);
+      if (signal.aborted) return;
+      const version = cluster.version();
+      if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
+      const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
+      // One group may drop this node while it still leads or follows another.
+      const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
+      const unmet = this.#unmet();
+      await this.#checkStrangers();
+      const isCalm = !isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0;
+      if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
+      const { reports } = await askContacts(this.#options.peers);
+      if (signal.aborted) return;
+      for (const report of reports) this.#checkLoss(report);
+      const own = reports.filter((report) => this.#isOwn(report));
+      this.#moves.follow(this.#lists, own);
+      for (const report of own) {
+        if (signal.aborted) return;
+        this.#checkRemoval(report);
+        if (report.desired !== null && this.#knows(report)) cluster.hear(report.desired);
+        await this.#resignIfUnwanted(report);
+        const { node, hasJoined, incarnation } = report;
+        if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
+      }
+    }
+  }
+
+  /**
+   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node before the
+   * node has applied them, and a group that it leads would then never change.
+   */
+  async #resignIfUnwanted({ desired }: Report): Promise<void> {
+    const { cluster } = this.#options;
+    if (desired === null || desired.generation <= (cluster.desired()?.generation ?? 0)) return;
+    if (desired.members.some((member) => mayBe(member, this.#self))) return;
+    const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+    const transfers = cluster.logs.map(async (log) => {
+      if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
+      const target = log.status().followers.find(({ id, active, isVoter }) => active && isVoter && voters.includes(id));
+      await log.transferLeadership(target?.id, { timeoutMs: CHECK_MS });
+    });
+    // A transfer that fails is repeated at the next check.
+    await Promise.allSettled(transfers);
+  }
+
+  /** Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are leaving. */
+  #unmet(): number[] {
+    const { identity } = this.#options;
+    if (identity.joinedAt === null) return [];
+    const changed = this.#lists.flatMap(({ generation, members }) => (generation > 0 ? members : []));
+    const unknown = changed.filter(({ incarnation }) => incarnation === "");
+    return unknown.map(({ id }) => id).filter((id) => id !== this.#self.id && identity.incarnationOf(id) === null);
+  }
+
+  /** Whether the report comes from a data directory that this node knows as a member's. */
+  #knows({ node: { id }, incarnation }: Report): boolean {
+    const isListed = this.#lists.some((list) => namesExactly(list, { id, incarnation }));
+    return isListed || this.#options.identity.incarnationOf(id) === incarnation;
+  }
+
+  /** Whether a report comes from this node's cluster. Without identities, the configuration is the only further evidence. */
+  #isOwn(report: Report): boolean {
+    const { identity, config } = this.#options;
+    const ours = identity.clusterIdentity;
+    const theirs = report.clusterIdentity ?? null;
+    if (ours !== null && theirs !== null) return ours === theirs;
+    return this.#knows(report) || (ours === theirs && config.nodes.some(({ id }) => id === report.node.id));
+  }
+
+  /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
+  #checkRemoval(report: Report): void {
+    const { identity } = this.#options;
+    const self = this.#self;
+    if (!provesRemoval(report, self, identity.joinedAt ?? 0, newestOf(this.#lists).generation)) return;
+    if (this.#hasSuccessorHere(report)) throw new DataLostError(identity.directory, report.node.id, true);
+    throw new RemovedError(identity.directory, self.id, report.node.id);
+  }
+
+  #hasSuccessorHere({ lists }: Standing): boolean {
+    const successor = newestOf(lists).members.find(({ id }) => id === this.#self.id);
+    return successor?.address === addressText(this.#options.config.address);
+  }
+
+  /** Whether this node began a cluster on an empty disk, which nobody has changed since. It may have had another before. */
+  get #mayBeWiped(): boolean {
+    const { identity } = this.#options;
+    return identity.joinedAt === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
+  }
+
+  /**
+   * A node that has bootstrapped after losing its data knows none of the members that call it, and would serve forever. This is
+   * the one thing that it believes of another cluster.
+   * @throws DataLostError
+   */
+  #checkLoss(report: Report): void {
+    const { identity, config } = this.#options;
+    if (!this.#mayBeWiped || this.#knows(report)) return;
+    const isCalledAsMember =
+      report.clusterIdentity && report.clusterIdentity !== identity.clusterIdentity
+        ? report.callsAt === addressText(config.address) && (report.isLeading === true || this.#isFellowFounder(report))
+        : provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
+    if (isCalledAsMember) throw new DataLostError(identity.directory, report.node.id, true);
+  }
+
+  /** Whether this node takes the reporter for one of its own founders. Then most of a cluster has begun anew on empty disks. */
+  #isFellowFounder({ node }: Report): boolean {
+    const { config, identity } = this.#options;
+    const isConfigured = config.nodes.some((each) => each.id === node.id && addressText(each) === addressText(node));
+    return isConfigured && identity.founders.includes(node.id) && identity.incarnationOf(node.id) === null;
+  }
+
+  /** Asks the nodes of other clusters why they have called. @throws as `#checkLoss` */
+  async #checkStrangers(): Promise<void> {
+    const { peers } = this.#options;
+    const strangers = peers.takeStrangers();
+    if (!this.#mayBeWiped) return;
+    for (const node of strangers) {
+      const standing = await peers.standingOfStranger(node);
+      if (standing !== null) this.#checkLoss({ ...standing, node });
+    }
+  }
+}
+
+/** Sleeps, but not beyond `signal`, so that no timer outlives the node. */
+function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      clock.clearTimeout(timer);
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = clock.setTimeout(end, ms);
+    signal.addEventListener("abort", end);
+  });
+}
