@@ -2,7 +2,7 @@
 // member it is. A node calls such a member at its new address at once, because an election may depend on it, and then asks the
 // leader to log that address.
 
-import type { MemberList } from "../../consensus/index.js";
+import type { Member, MemberList } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
@@ -39,7 +39,7 @@ export class Moves {
   }
 
   /** Takes the answers of all nodes of this cluster that could be reached. */
-  follow(lists: readonly MemberList[], reports: readonly Report[]): void {
+  follow(lists: readonly MemberList[], desired: MemberList | null, reports: readonly Report[]): void {
     for (const member of lists.flatMap(({ members }) => members)) {
       if (member.address === "" || member.incarnation === "") continue;
       const answers = reports.filter(
@@ -51,7 +51,9 @@ export class Moves {
         answers.find(({ node, address }) => addressText(node) === address);
       if (found === undefined) continue;
       this.#peers.redirect(member, found.node);
-      if (addressText(found.node) !== member.address) this.#request(found.node);
+      // The request must not undo an operator's change that concerns this member.
+      const isWanted = desired?.members.some((each) => isSame(each, member)) === true;
+      if (isWanted && addressText(found.node) !== member.address) this.#request(found.node);
     }
   }
 
@@ -65,4 +67,8 @@ export class Moves {
       })
       .finally(() => this.#logging.delete(node.id));
   }
+}
+
+function isSame(one: Member, other: Member): boolean {
+  return one.id === other.id && one.incarnation === other.incarnation && one.address === other.address;
 }

@@ -51,7 +51,7 @@ export class Staying {
       if (signal.aborted) return;
       for (const report of reports) this.#checkLoss(report);
       const own = reports.filter((report) => this.#isOwn(report));
-      this.#moves.follow(this.#lists, own);
+      this.#moves.follow(this.#lists, cluster.desired(), own);
       for (const report of own) {
         if (signal.aborted) return;
         this.#checkRemoval(report);
