@@ -132,19 +132,26 @@ export class Staying {
    */
   #checkLoss(report: Report): void {
     const { identity, config } = this.#options;
-    if (!this.#mayBeWiped || this.#knows(report)) return;
+    if (!this.#mayBeWiped) return;
+    const isAlone = identity.founders.length === 1;
     const isCalledAsMember =
       report.clusterIdentity && report.clusterIdentity !== identity.clusterIdentity
-        ? report.callsAt === addressText(config.address) && (report.isLeading === true || this.#isFellowFounder(report))
-        : provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
+        ? report.callsAt === addressText(config.address) &&
+          (isAlone ? report.isLeading === true : this.#isFellowFounder(report))
+        : !this.#knows(report) && provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
     if (isCalledAsMember) throw new DataLostError(identity.directory, report.node.id, true);
   }
 
-  /** Whether this node takes the reporter for one of its own founders. Then most of a cluster has begun anew on empty disks. */
-  #isFellowFounder({ node }: Report): boolean {
+  /**
+   * Whether the reporter is one of this node's own founders, and remembers another disk of it. Then most of a cluster has begun anew
+   * on empty disks. The survivor is called as a member too, but it is the one that remembers another disk.
+   */
+  #isFellowFounder({ node, known, incarnation }: Report): boolean {
     const { config, identity } = this.#options;
     const isConfigured = config.nodes.some((each) => each.id === node.id && addressText(each) === addressText(node));
-    return isConfigured && identity.founders.includes(node.id) && identity.incarnationOf(node.id) === null;
+    const isSameDisk = (identity.incarnationOf(node.id) ?? incarnation) === incarnation;
+    const knowsAnother = known !== null && known !== identity.incarnation;
+    return isConfigured && identity.founders.includes(node.id) && isSameDisk && knowsAnother;
   }
 
   /** Asks the nodes of other clusters why they have called. @throws as `#checkLoss` */

@@ -1,7 +1,7 @@
 // An operator runs two clusters on one pool of machines, which it reuses with any id, while machines crash and links fail. Programs
 // append to their own cluster as ordinary users all the time.
 
-import { expect } from "vitest";
+import assert from "node:assert/strict";
 
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import type { KvClient, NodeAddress } from "../../../server/index.js";
@@ -59,7 +59,7 @@ export class Reuse {
     await Promise.all([...programs, this.#operate()]);
     for (const site of this.#sites) {
       const { entries } = await this.#as(site, ({ clerk }) => clerk.list("app/", LIMIT));
-      expect(new Map(entries.map(({ key, value }) => [key, value]))).toEqual(site.acknowledged);
+      assert.deepEqual(new Map(entries.map(({ key, value }) => [key, value])), site.acknowledged);
     }
   }
 
@@ -88,9 +88,9 @@ export class Reuse {
       this.steps.push(`${Math.round(this.#pool.net.runtime.clock.now())} ms: ${name} in ${members.join(",")}`);
       await act(site);
       await this.#pool.sleep(this.#random.int(0, 2500));
-      expect(this.#pool.net.failures).toEqual([]);
+      assert.deepEqual(this.#pool.net.failures, []);
       for (const { machine } of this.#sites.flatMap((each) => each.members)) {
-        expect(this.#pool.net.node(machine).status().isRemoved, `machine ${machine} has left`).toBe(false);
+        assert.equal(this.#pool.net.node(machine).status().isRemoved, false, `machine ${machine} has left`);
       }
     }
     this.#isOver = true;
@@ -185,7 +185,7 @@ export class Reuse {
     await this.#start(member);
     await this.#pool.sleep(8000);
     const { members } = await this.#as(site, (client) => client.members.list());
-    expect(members.find(({ id }) => id === member.address.id)?.address).toBe(textOf(member.address));
+    assert.equal(members.find(({ id }) => id === member.address.id)?.address, textOf(member.address));
   }
 
   /** Leaves a trial running on a machine of the pool. */

@@ -116,6 +116,22 @@ describe.each(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
   );
 
   test(
+    "stops a majority that has begun anew on empty disks, and never the node that still has the data",
+    story(async (pool) => {
+      await pool.found(1, 2, 3);
+      const nodes = pool.nodes(1, 2, 3);
+      for (const id of [1, 2, 3]) pool.net.crash(id);
+      await Promise.all([2, 3].map((id) => pool.net.start(id, { nodes, dataDir: "/empty" })));
+      await pool.named(2, 3);
+      await pool.net.start(1, { nodes });
+      await pool.sleep(8000);
+      expect(new Set(pool.net.failures.map(({ id, error }) => `${id} ${error.code}`))).toEqual(
+        new Set(["2 DATA_LOST", "3 DATA_LOST"]),
+      );
+    }),
+  );
+
+  test(
     "is kept by a restore, which a client follows only once its own cluster has no leader",
     story(async (pool) => {
       const identity = await pool.found(1, 2, 3);

@@ -31,7 +31,11 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         expect(notReady(node.status())).toEqual([BEHIND]);
         expect(await client.canStop(other)).toEqual({
           canStop: false,
-          reasons: ["group kv needs 2 caught-up nodes, and would keep 1", `node ${slow}: ${BEHIND}`],
+          reasons: [
+            "group kv needs 2 caught-up nodes, and would keep 1",
+            "group users needs 2 caught-up nodes, and would keep 1",
+            `node ${slow}: ${BEHIND}`,
+          ],
         });
         await cluster.until(() => notReady(node.status()).length === 0);
         expect(kvOf(cluster, slow).store!.keys).toBe(101);

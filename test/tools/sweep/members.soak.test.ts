@@ -13,6 +13,6 @@ describe("plans that change the members", () => {
 
   test.each(ENGINE_NAMES)("%s reaches the last target, on bare servers and on nodes", async (engine) => {
     expect(await finalMembers(planOf(engine, changes))).toBe("S1 S2 S3 (S4)");
-    expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 6000 })).toBe("S1 S2 S3 (S4)");
+    expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 9000 })).toBe("S1 S2 S3 (S4)");
   });
 });
