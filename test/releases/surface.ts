@@ -91,7 +91,8 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
     lines.push(...fieldsOf(JSON.parse(stdout), `kvraft ${args[0]} --json `));
   }
   await cluster.crash();
-  return lines;
+  // Any node may lead the system group. Its followers have the same fields as those of the other groups.
+  return lines.filter((line) => !line.includes("system.followers[]"));
 }
 
 /** Lists the JSON fields and metrics of a node that holds a shard map and all shards. */
