@@ -43,7 +43,8 @@ export async function callAdmin(
     const connect = (ms: number): Promise<void> => own.ready({ timeoutMs: Math.min(Math.ceil(ms), CONNECT_MS) });
     if (isRead || router.gateways.length === 0) await connect(left());
     // A write is sent only once. After a restart, the node's own link is a better bet than a forwarder that is reconnecting too.
-    else if (wasReached(own)) await connect(left() / 2).catch(() => {});
+    // So is a link whose first attempt is still in progress.
+    else if (wasReached(own) || own.state().error === null) await connect(left() / 2).catch(() => {});
   }
   const reply = await send();
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");

@@ -139,6 +139,18 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
   );
 
   test(
+    "a new client's admin command waits for its own link to a busy node, which no other node may reach yet",
+    story(async (pool) => {
+      await pool.found(1, 2, 3);
+      pool.net.isolate(1);
+      pool.net.machine(1).pause();
+      pool.net.runtime.clock.setTimeout(() => pool.net.machine(1).resume(), 400);
+      const client = pool.net.connect({ nodes: pool.nodes(1, 2, 3) });
+      expect(await client.snapshot(1, { timeoutMs: 3000 })).toMatchObject({ id: 1 });
+    }),
+  );
+
+  test(
     "no voter is said to be spare if the others could not elect a leader without it",
     story(async (pool) => {
       await pool.found(1, 2, 3);
