@@ -59,13 +59,12 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
     testTimeout: 180_000,
     hookTimeout: 60_000,
   },
-  // These need etcd's clients and programs that run on etcd. Each file runs a cluster and its clients. With more at once, a
-  // busy machine starves the nodes until their requests time out.
+  // These need etcd's clients and programs that run on etcd. Most of them wait most of the time, so all files run at once.
   etcd: {
     include: ["test/**/*.judge.ts"],
     globalSetup: compile,
     pool: "forks",
-    maxWorkers: 3,
+    maxWorkers: 8,
     env,
     testTimeout: 600_000,
     hookTimeout: 600_000,

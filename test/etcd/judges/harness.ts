@@ -58,6 +58,11 @@ export class Cluster extends LocalCluster {
     return cluster;
   }
 
+  /** Linux shares the CPU equally between sessions. Without one of its own, a node starves beside the clients, which each have one. */
+  protected override optionsOf() {
+    return { hasGroup: true };
+  }
+
   urlOf(id: number): string {
     return this.urls[id - 1] as string;
   }
