@@ -59,12 +59,12 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
     testTimeout: 180_000,
     hookTimeout: 60_000,
   },
-  // These need etcd's clients and programs that run on etcd. Most of them wait most of the time, so all files run at once.
+  // These need etcd's clients and programs that run on etcd. They often wait, but all at once would starve each other as they start.
   etcd: {
     include: ["test/**/*.judge.ts"],
     globalSetup: compile,
     pool: "forks",
-    maxWorkers: 8,
+    maxWorkers: 4,
     env,
     testTimeout: 600_000,
     hookTimeout: 600_000,

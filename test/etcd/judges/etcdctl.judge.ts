@@ -24,7 +24,7 @@ async function keysReach(prefix: string, count: number): Promise<void> {
 
 beforeAll(async () => {
   cluster = await Cluster.start();
-  client = connect({ nodes: cluster.nodes });
+  client = connect({ nodes: cluster.nodes, connectTimeoutMs: 60_000 });
 });
 
 afterAll(async () => {
