@@ -69,7 +69,7 @@ const NEVER_IGNORED: readonly (readonly [options: string, calls: readonly string
   ["prefix rangeEnd", [...KEY_READS, "delete"]],
   ["prevKv", [...WRITES, "watch"]],
   ["value", [...LOCKS, "delete"]],
-  // The work would go on for ever.
+  // The work would go on forever.
   ["signal timeoutMs", [...CLIENTS, ...words("call simulate watch observe every run")]],
   // The data would not be on disk.
   ["dataDir", [...SERVERS, "openStorage"]],

@@ -17,7 +17,7 @@ const NOT_FOLLOWED =
   "to use the copy, stop the original and give this client the copy's addresses";
 const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
 
-/** What a client knows when it reviews its links. */
+/** The state of a client from which it decides which links to use. */
 export interface Survey {
   readonly seeds: readonly Link[];
   readonly links: readonly Link[];

@@ -10,7 +10,7 @@ export interface Readiness {
   problemsOf(sample: Sample): string[];
 }
 
-/** A group's voters, and the samples of those that are ready: caught up in every group, and able to write to their disks. */
+/** A group's voters, and the samples of those that are ready: caught up in every listed group, and able to write to their disks. */
 export interface Voters {
   readonly ids: readonly number[];
   readonly ready: readonly Sample[];

@@ -20,7 +20,7 @@ export interface Membership {
   readonly generation: number;
   /** The members, sorted by id, with their advertised addresses. */
   readonly members: readonly Member[];
-  /** What the replying node knows of its cluster now, which may be more than at the handshake. Release 0.2.0 omits it. */
+  /** The replying node's current view of its cluster, which may be newer than at the handshake. Release 0.2.0 omits it. */
   readonly cluster?: {
     readonly identity: string | null;
     /** It is `ANY_INSTANCE` while the node is empty. */

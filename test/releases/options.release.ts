@@ -19,7 +19,7 @@ const OPTIONS = words(
     "limitMs requestId",
 );
 
-/** What each call refuses although a release ignored it. docs/deprecated.md gives the reasons. */
+/** The options that each call refuses although a release ignored them. docs/deprecated.md gives the reasons. */
 const LOSES_SOMETHING: Readonly<Record<string, string>> = {
   // The key or the lock would never expire.
   "Clerk.append": "ttlMs lease",

@@ -1,6 +1,6 @@
 import { readdirSync } from "node:fs";
 
-/** What a vitest command line asks for, beyond its mode. */
+/** The tests that a vitest command line selects, beyond its mode. */
 export interface Selection {
   /** Whether the soak tier runs too. */
   readonly hasSoak: boolean;
