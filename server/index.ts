@@ -46,6 +46,7 @@ export type { PaxosCallback, PaxosStateMachine } from "./mypaxos/callback.js";
 export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
+export type { MemberStateName } from "./membership/member-state.js";
 export type { Sample as NodeAnswer } from "./monitoring/rates.js";
 export type {
   EtcdStatus,

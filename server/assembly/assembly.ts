@@ -26,6 +26,7 @@ import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
 import { Joining } from "../membership/joining.js";
 import type { JoiningCluster } from "../membership/joining-options.js";
+import { needsListing } from "../membership/member-state.js";
 import { System } from "../membership/system.js";
 import { SystemState } from "../membership/system-state.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
@@ -70,7 +71,6 @@ export class Assembly implements NodeParts {
   readonly access: Access;
   readonly system: System;
   readonly backups: NodeBackups;
-  isRemoved = false;
   readonly runtime: Runtime;
   readonly #sockets: Sockets | undefined;
   readonly logger: Logger;
@@ -249,7 +249,6 @@ export class Assembly implements NodeParts {
   }
 
   #onRemoved({ message: reason }: RemovedError): void {
-    this.isRemoved = true;
     this.logger.warn({ node: this.id }, reason);
     this.events.emit("removed", { reason });
     this.close(this.config.closeTimeout).catch((err: unknown) => this.logger.error({ err }, "closing has failed"));
@@ -327,7 +326,7 @@ export class Assembly implements NodeParts {
           endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
           incarnation: identity.memberIncarnation,
           // A node that replaces its lost data learns only from its peers whether it will be added again.
-          isJoining: identity.isJoining || (() => identity.isJoining || isFenced()),
+          isJoining: needsListing(identity.state) || (() => needsListing(identity.state) || isFenced()),
         },
         admission,
         isFenced,

@@ -34,7 +34,6 @@ export interface NodeParts {
   readonly isClosing: boolean;
   readonly identity: Identity;
   readonly peers: Peers;
-  readonly isRemoved: boolean;
   readonly groups: ReadonlyMap<string, Group>;
   /** The groups that programs see. They include the system group only if the cluster has users. */
   readonly listed: ReadonlyMap<string, Group>;

@@ -4,6 +4,7 @@ import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { MEMBERS_VERSION } from "../identity/identity.js";
+import { addedAt, takesPart, type MemberState } from "../membership/member-state.js";
 import type { Sample } from "../monitoring/rates.js";
 import { hasItsPlace } from "../protocol/standing.js";
 import type { GroupStatus, NodeStatus } from "../protocol/status.js";
@@ -17,7 +18,6 @@ export type StatusParts = Pick<
   | "runtime"
   | "startedAt"
   | "isClosing"
-  | "isRemoved"
   | "identity"
   | "peers"
   | "groups"
@@ -28,15 +28,17 @@ export type StatusParts = Pick<
   | "etcd"
 >;
 
-/** An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion. */
-function isAdmitted({ id, identity, groups, system }: StatusParts): boolean {
-  if (!identity.isAdmitted || identity.joinedAt === null) return identity.isAdmitted;
+/** Returns the node's membership state, after checking whether the groups have promoted a node that was added. */
+function currentState({ id, identity, groups, system }: StatusParts): MemberState {
+  if (addedAt(identity.state) === null) return identity.state;
   // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in effect.
   const lists = Array.from(groups.values(), ({ raft }) => {
     const { latest, committed } = raft.members();
     return raft.status().members.includes(id) ? latest : committed;
   });
-  return hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
+  const isPlaced = hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
+  identity.observe({ type: isPlaced ? "placed" : "unplaced" });
+  return identity.state;
 }
 
 export function nodeStatus(parts: StatusParts): NodeStatus {
@@ -52,6 +54,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const clusterVersion = Math.min(...Array.from(parts.listed.values(), ({ service }) => service.versions.cluster));
   const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
   const isUsed = unlisted !== undefined && (clusterVersion >= MEMBERS_VERSION || unlisted.failure !== null);
+  const state = currentState(parts);
   return {
     id: parts.id,
     clusterId,
@@ -67,12 +70,14 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
     engine: parts.config.engine,
-    isAdmitted: isAdmitted(parts),
+    memberState: state.name,
+    // An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion.
+    isAdmitted: takesPart(state) && state.name !== "catching-up",
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
     ...(isUsed && { system: statusOf(unlisted) }),
     desired: parts.system.desired(),
-    isRemoved: parts.isRemoved,
+    isRemoved: state.name === "removed",
     peers,
     clients: connections.filter(({ role }) => role === "client").length,
     queuedBytes: queued,

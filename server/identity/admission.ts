@@ -12,6 +12,7 @@ import { DiskFullError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
+import { addedAt, takesPart } from "../membership/member-state.js";
 import type { MeetReply } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import type { Identity } from "./identity.js";
@@ -98,7 +99,7 @@ export class AdmissionFilter {
     const { id, incarnation } = typeof member === "number" ? { id: member, incarnation: "" } : member;
     return {
       call: (method, args) => {
-        if (!identity.isAdmitted) return Promise.resolve(null);
+        if (!takesPart(identity.state)) return Promise.resolve(null);
         const from = identity.isPersistent ? identity.incarnation : null;
         const to = incarnation || identity.incarnationOf(id);
         const caller = method.endsWith(".Learn") ? this.#callers.get(id) : undefined;
@@ -106,7 +107,7 @@ export class AdmissionFilter {
           return (caller === to ? inner : toCaller).call(method, [from, caller, args, Proof.listed] satisfies Envelope);
         }
         if (identity.isPersistent && to === null) return Promise.resolve(null);
-        const proof = incarnation !== "" ? Proof.listed : identity.joinedAt !== null ? Proof.joined : null;
+        const proof = incarnation !== "" ? Proof.listed : addedAt(identity.state) !== null ? Proof.joined : null;
         const envelope: Envelope = proof === null ? [from, to, args] : [from, to, args, proof];
         return inner.call(method, envelope);
       },
@@ -139,14 +140,15 @@ export class AdmissionFilter {
     if (!Array.isArray(envelope))
       throw new InvalidArgumentError("malformed peer message: sender and recipient are missing");
     const [from, to, args, proof] = envelope as unknown as Envelope;
-    const { isAdmitted, isPersistent, incarnation, joinedAt } = this.#identity;
+    const { state, isPersistent, incarnation } = this.#identity;
+    const isFounder = addedAt(state) === null;
     const id = Number(caller?.name);
     // A peer without persistence never announces an incarnation (the id of its data directory), so `known` is null for it.
     const known = this.#identity.incarnationOf(id);
     const incarnationsMatch = !isPersistent || (from === known && (from === null || to === incarnation));
     // A node that was added answers only to lists that name it. In an older list, its id means the node that it has replaced.
-    const isProven = to === incarnation && (proof === Proof.listed || (proof === Proof.joined && joinedAt === null));
-    if (!isAdmitted || !(isProven || (incarnationsMatch && joinedAt === null))) {
+    const isProven = to === incarnation && (proof === Proof.listed || (proof === Proof.joined && isFounder));
+    if (!takesPart(state) || !(isProven || (incarnationsMatch && isFounder))) {
       this.rejected++;
       throw new KvraftError(
         "NOT_ADMITTED",
@@ -183,8 +185,6 @@ export interface AdmissionOptions {
   readonly statusOf: (id: number) => Promise<NodeStatus | null>;
   /** Asks node `id` to transfer leadership of a group to `target`. */
   readonly transfer: (id: number, group: string, target: number) => Promise<unknown>;
-  /** Whether the operator has set `replaceLostData`. */
-  readonly replace: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -238,17 +238,17 @@ export function diskFullGuard({
  * @throws DataLostError
  */
 export async function seekAdmission(options: AdmissionOptions): Promise<void> {
-  const { identity, replace, clock, logger, signal } = options;
-  if (identity.witness !== null && !replace && !identity.isJoining) {
-    throw new DataLostError(identity.directory, identity.witness, false);
-  }
+  const { identity, clock, logger, signal } = options;
+  const { state } = identity;
+  if (state.name === "data-lost") throw new DataLostError(identity.directory, state.by);
+  const replace = state.name === "replacing";
   const tryPersist = diskFullGuard(options);
   const targets = new Map<string, CatchUpTarget>();
   const absentFrom = clock.now() + ABSENT_MS;
   const logged = new Set<string>();
   while (!signal.aborted) {
     const round = options.consult === undefined ? { ...options, instanceId: null } : await options.consult();
-    if (signal.aborted || identity.isAdmitted) return;
+    if (signal.aborted || takesPart(identity.state)) return;
     if (round === null) {
       await clock.sleep(WAITING_INTERVAL_MS);
       continue;
@@ -276,13 +276,14 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     if (signal.aborted) return;
     if (witness !== null && !replace) {
       const by = witness;
-      await tryPersist(() => identity.refuse(by));
-      throw new DataLostError(identity.directory, by, false);
+      await tryPersist(() => identity.advance({ type: "contradicted", by }));
+      throw new DataLostError(identity.directory, by);
     }
     // A node that replaces lost data is not new, so it needs replies from all peers.
     const isNew = !replace && members.isMajority(1 + fresh) && answered + absent === peers.length;
     const isSure = witness === null && (answered === peers.length || isNew);
-    if (isSure && (await tryPersist(() => identity.admit({ instanceId, isReplaced: isReplacing })))) {
+    const learned = { instanceId, ...(isReplacing && { clusterVersion: 1 }) };
+    if (isSure && (await tryPersist(() => identity.advance({ type: "confirmed" }, learned)))) {
       logger.info({ answered, fresh }, "this node may vote");
       return;
     }
@@ -299,6 +300,12 @@ async function record(identity: Identity, id: number, { incarnation, isJoining }
   if (isJoining !== true) await identity.meet(id, incarnation, false);
 }
 
+/** Notes that peer `by` knows another incarnation of a node that has served. Returns the error with which that node stops. */
+export function displace(identity: Identity, by: number): DataLostError {
+  identity.observe({ type: "contradicted", by });
+  return new DataLostError(identity.directory, by, true);
+}
+
 /**
  * Introduces an admitted node to all peers, including those that it has never met. No consensus message passes between two nodes
  * until they have met.
@@ -311,7 +318,7 @@ export async function introduce(options: AdmissionOptions): Promise<void> {
     while (!signal.aborted && options.isMember?.(id) !== false) {
       const reply = await meet(false);
       if (reply !== null && (await tryPersist(() => record(identity, id, reply)))) {
-        if (reply.known.incarnation !== identity.incarnation) throw new DataLostError(identity.directory, id, true);
+        if (reply.known.incarnation !== identity.incarnation) throw displace(identity, id);
         return;
       }
       await clock.sleep(RETRY_INTERVAL_MS);

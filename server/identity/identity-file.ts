@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { errorOf, KvraftError, type Disk } from "../../runtime/index.js";
 import { Directory, DiskFailedError, DiskFullError, isDiskFull } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
+import type { StoredState } from "../membership/member-state.js";
 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
 export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {}
@@ -17,7 +18,7 @@ export interface KnownPeer {
   readonly metFresh: boolean;
 }
 
-export interface Content {
+export interface Content extends StoredState {
   /** A restored cluster has format 2, because release 0.1.0 would ignore its instance. */
   readonly format: 1 | 2;
   readonly clusterId: string;
@@ -34,19 +35,7 @@ export interface Content {
   readonly engine?: string;
   /** A random id that is generated with the directory, so a new directory for the same node has a different one. */
   readonly incarnation: string;
-  /** Whether this node may take part in elections. */
-  readonly admitted: boolean;
   readonly peers: Readonly<Record<string, KnownPeer>>;
-  /** The id of the peer that refused this node's admission because it knew another incarnation. */
-  readonly witness?: number;
-  /** Whether the refusal came because the peer's cluster has no node with this id. */
-  readonly outsider?: boolean;
-  /** Set from the creation of the directory until its first admission. */
-  readonly blank?: boolean;
-  /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
-  readonly joinedAt?: number;
-  /** The groups that this founder had when the members were first about to change; see group-starts.ts. */
-  readonly firstGroups?: readonly string[];
   /** The cluster version, as far as this node knew it. It only relaxes the checks at startup. If it is absent, it is 1. */
   readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */

@@ -1,6 +1,7 @@
 // The file node.json identifies a data directory: its cluster, node id, founders and engine, and a random id, the incarnation.
 // It also records the incarnations of the peers and the newest log file of each group. With these a node detects that it was
 // started on the wrong directory, that log files are missing, or that a peer has lost its data. See admission.ts.
+// The file also holds the membership state; see ../membership/README.md.
 
 import { join } from "node:path";
 
@@ -10,6 +11,8 @@ import type { LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { ConfigError } from "../config/error.js";
+import { firstState, nextState, takesPart, withState } from "../membership/member-state.js";
+import type { MemberEvent, MemberState } from "../membership/member-state.js";
 import { newClusterIdentity } from "../protocol/instance.js";
 import { check, FILE, holdsData, holdsLog, makeDirectory, oldestLogs, read, repair, write } from "./identity-file.js";
 import { WrongDirectoryError, type Content, type KnownPeer } from "./identity-file.js";
@@ -20,13 +23,11 @@ const INCARNATION_BYTES = 12;
 /** From this cluster version on the members can change, so `nodes` may change too, and `replaceLostData` may stay set. */
 export const MEMBERS_VERSION = 2;
 
-/** How a node became a member. */
-interface Admission {
+/** What a node learns about its cluster when it becomes a member. */
+interface Learned {
   readonly instanceId?: string | null;
   readonly clusterIdentity?: string | null | undefined;
-  readonly joinedAt?: number;
-  /** Whether it has replaced its lost data in the way of cluster version 1. */
-  readonly isReplaced?: boolean;
+  readonly clusterVersion?: number;
 }
 
 /** The identity of a data directory, stored in its file node.json. A node without persistence keeps it in memory. */
@@ -35,9 +36,9 @@ export class Identity {
   /** Whether the node has a data directory. Without one it gets a new incarnation at each start, and peers do not check it. */
   readonly isPersistent: boolean;
   readonly #disk: Disk;
-  /** Whether the node was started with `join`. */
-  readonly #wantsToJoin: boolean;
+  readonly #config: ResolvedNode;
   #content: Content;
+  #state: MemberState;
   /** Called after node.json has changed. */
   onChange: () => void = () => {};
   /** The newest log file of each group, including those that node.json does not record yet. */
@@ -49,9 +50,15 @@ export class Identity {
   private constructor(directory: string, disk: Disk, config: ResolvedNode, content: Content) {
     this.directory = directory;
     this.isPersistent = config.enableDataPersistence;
-    this.#wantsToJoin = config.join;
+    this.#config = config;
     this.#disk = disk;
     this.#content = content;
+    this.#state = this.#firstState();
+  }
+
+  #firstState(): MemberState {
+    const { join: wantsToJoin, replaceLostData } = this.#config;
+    return firstState(this.#content, { join: wantsToJoin, replaceLostData, isSoleFounder: this.founders.length === 1 });
   }
 
   /**
@@ -142,11 +149,7 @@ export class Identity {
 
   /** The instance that this node names in handshakes. */
   get announcedInstance(): string | null {
-    return this.#isBlank ? ANY_INSTANCE : this.instanceId;
-  }
-
-  get #isBlank(): boolean {
-    return this.#content.blank === true && !this.isAdmitted;
+    return this.#content.blank === true && !takesPart(this.#state) ? ANY_INSTANCE : this.instanceId;
   }
 
   /** The incarnation by which member lists name this node. Without a data directory it has no lasting one. */
@@ -159,82 +162,56 @@ export class Identity {
     return this.#content.nodes;
   }
 
-  /** The generation of the members that added this node, or null if none did. */
-  get joinedAt(): number | null {
-    return this.#content.joinedAt ?? null;
-  }
-
-  /** Whether this node is a member only where a list names its incarnation. So is a sole founder that has lost a log. */
-  get isJoining(): boolean {
-    if (this.joinedAt !== null || this.isAdmitted) return this.joinedAt !== null;
-    return this.#isBlank ? this.#wantsToJoin || this.founders.length === 1 : this.founders.length === 1;
-  }
-
   get clusterVersion(): number {
     return this.#content.clusterVersion ?? 1;
   }
 
-  /** Whether `witness` refused this node because it is not a member. */
-  get isOutsider(): boolean {
-    return this.#content.outsider === true;
+  get state(): MemberState {
+    return this.#state;
   }
 
-  get isAdmitted(): boolean {
-    return this.#content.admitted;
-  }
-
-  /** The id of the peer that refused this node for data loss. It is null if none did, or if the node was admitted since. */
-  get witness(): number | null {
-    return this.#content.witness ?? null;
-  }
-
-  /** Persists that this node may vote. @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then. */
-  admit({ instanceId = null, clusterIdentity = null, joinedAt, isReplaced = false }: Admission = {}): Promise<void> {
-    return this.#change(() => {
-      const { witness: _, outsider: _o, blank: _b, ...rest } = this.#content;
-      return this.#save({
-        ...rest,
-        admitted: true,
-        ...(instanceId !== null && { format: 2, instanceId }),
-        ...(clusterIdentity !== null && { clusterIdentity }),
-        ...(joinedAt !== undefined && { joinedAt, clusterVersion: Math.max(this.clusterVersion, MEMBERS_VERSION) }),
-        ...(isReplaced && { clusterVersion: 1 }),
-      });
-    });
-  }
-
-  /** The groups that this founder had when it was sealed, or null if it was not. */
-  get firstGroups(): readonly string[] | null {
-    return this.#content.firstGroups ?? null;
-  }
-
-  /** Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. @throws as `admit` */
-  seal(running: readonly string[]): Promise<readonly string[]> {
+  /**
+   * Persists the state that follows from `event`, and then enters it. So a refusal survives a restart even if its peer is down.
+   * @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then.
+   */
+  advance(event: MemberEvent, { instanceId, clusterIdentity, clusterVersion }: Learned = {}): Promise<void> {
     return this.#change(async () => {
-      if (this.firstGroups !== null) return this.firstGroups;
-      const firstGroups = [...new Set([...running, ...Object.keys(this.#content.groups ?? {})])];
-      await this.#save({ ...this.#content, firstGroups });
-      return firstGroups;
+      const next = nextState(this.#state, event);
+      if (next === null) return;
+      const content: Content = {
+        ...withState(this.#content, next),
+        ...(instanceId && { format: 2, instanceId }),
+        ...(clusterIdentity && { clusterIdentity }),
+        ...(clusterVersion !== undefined && { clusterVersion }),
+      };
+      await this.#save(content, event);
     });
   }
 
-  /** Persists the identity that the cluster has committed. @throws as `admit` */
+  /** Enters the state that follows from `event` at once. It is for the events that a node finds again after a restart. */
+  observe(event: MemberEvent): void {
+    this.#state = nextState(this.#state, event) ?? this.#state;
+  }
+
+  /**
+   * Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. Resolves to null if the node is
+   * no founder.
+   * @throws as `advance`
+   */
+  async seal(running: readonly string[]): Promise<readonly string[] | null> {
+    const groups = [...new Set([...running, ...Object.keys(this.#content.groups ?? {})])];
+    if (this.#state.firstGroups === null) await this.advance({ type: "sealed", groups });
+    return this.#state.name === "founder" ? this.#state.firstGroups : null;
+  }
+
+  /** Persists the identity that the cluster has committed. @throws as `advance` */
   recordCluster(clusterIdentity: string): Promise<void> {
     return this.#change(() => this.#save({ ...this.#content, clusterIdentity }));
   }
 
-  /** Persists that the cluster has reached a version. @throws as `admit` */
+  /** Persists that the cluster has reached a version. @throws as `advance` */
   recordVersion(clusterVersion: number): Promise<void> {
     return this.#change(() => this.#save({ ...this.#content, clusterVersion }));
-  }
-
-  /**
-   * Persists that peer `witness` refused this node for data loss, so that the refusal survives a restart even if that peer is
-   * down.
-   * @throws as `admit`
-   */
-  refuse(witness: number, outsider = false): Promise<void> {
-    return this.#change(() => this.#save({ ...this.#content, witness, outsider }));
   }
 
   /** Returns the hook with which a group's storage records its newest log file, so that the loss of that file is detected. */
@@ -260,7 +237,7 @@ export class Identity {
    * other data. It must then seek admission again, and the peers forget what it had acknowledged. At cluster version 1, it returns an
    * error if nothing is missing: the option is then meant for one start, and if left on it could one day replace data that are only temporarily
    * unavailable.
-   * @throws as `admit`
+   * @throws as `advance`
    */
   async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
     if (!this.isPersistent) return null;
@@ -269,7 +246,7 @@ export class Identity {
     const lost = begun.filter((_, i) => !present[i]);
     if (lost.length === 0) {
       // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
-      if (!this.isAdmitted || this.clusterVersion >= MEMBERS_VERSION) return null;
+      if (!takesPart(this.#state) || this.clusterVersion >= MEMBERS_VERSION) return null;
       const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
     }
@@ -278,6 +255,7 @@ export class Identity {
       const incarnation = randomIncarnation(runtime);
       return this.#save({ ...this.#content, incarnation, admitted: false, groups: Object.fromEntries(kept) });
     });
+    this.#state = this.#firstState();
     return null;
   }
 
@@ -288,14 +266,14 @@ export class Identity {
 
   /**
    * Persists the incarnation of node `id`, unless one is already recorded; `replace` overwrites it. Returns the resulting record.
-   * @throws as `admit`
+   * @throws as `advance`
    */
   meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
     return this.#change(async () => {
-      const { peers, admitted } = this.#content;
+      const { peers } = this.#content;
       const known = peers[id];
       if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
-      const met: KnownPeer = { incarnation, metFresh: !admitted || !this.isPersistent };
+      const met: KnownPeer = { incarnation, metFresh: !takesPart(this.#state) || !this.isPersistent };
       await this.#save({ ...this.#content, peers: { ...peers, [id]: met } });
       return met;
     });
@@ -313,11 +291,12 @@ export class Identity {
   }
 
   /** Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it. */
-  async #save(content: Content): Promise<void> {
+  async #save(content: Content, event?: MemberEvent): Promise<void> {
     if (this.isPersistent) {
       await write(this.directory, content, this.#disk);
     }
     this.#content = content;
+    if (event !== undefined) this.observe(event);
     this.onChange();
   }
 }

@@ -13,6 +13,7 @@ import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
 import { MemberChangeError } from "./member-change.js";
+import { isSealedAgainst, needsListing } from "./member-state.js";
 import { beginGroups, type SystemState } from "./system-state.js";
 
 const LOG_DEADLINE = { timeoutMs: 5000 };
@@ -36,8 +37,7 @@ export class GroupStarts {
 
   /** Whether this node is a sealed founder that must not take the founders for the members of the group. */
   isFenced(group: string): boolean {
-    const { firstGroups } = this.#parts.identity;
-    const isAdded = group !== USERS_GROUP && firstGroups !== null && !firstGroups.includes(group);
+    const isAdded = group !== USERS_GROUP && isSealedAgainst(this.#parts.identity.state, group);
     return isAdded && this.#state.firstMembersOf(group) !== "founders";
   }
 
@@ -54,7 +54,8 @@ export class GroupStarts {
       const first = this.#state.firstMembersOf(name);
       if (typeof first === "object") raft.setFirstMembers(first);
       else if (this.isFenced(name)) raft.setFirstMembers(firstMemberList([]));
-      else if (first === "founders" && !identity.isJoining) raft.setFirstMembers(firstMemberList(identity.founders));
+      else if (first === "founders" && !needsListing(identity.state))
+        raft.setFirstMembers(firstMemberList(identity.founders));
     }
     this.#schedule();
   }

@@ -1,8 +1,8 @@
-// `Joining` finds out whether a node is a member, and keeps checking. An empty node asks its peers for their standing first. If
-// their members have never changed and it was not started with `join`, it seeks admission (admission.ts). Otherwise it waits until
-// a list names its incarnation, and with `replaceLostData` it requests that change itself. staying.ts takes over once it is a member.
+// `Joining` takes a node through the states in which it has no vote (README.md). In each round it asks its peers for their standing.
+// A `founding` node then seeks admission from the other founders (admission.ts). A `waiting` one waits until a list names its
+// incarnation, and with `replaceLostData` it requests that change itself. staying.ts takes over once the node is a member.
 
-import { Members, type MemberList } from "../../consensus/index.js";
+import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
@@ -14,11 +14,26 @@ import { MEMBERS_VERSION } from "../identity/identity.js";
 import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
+import { addedAt, mayBeAdded, needsListing, takesPart, wasRefused } from "./member-state.js";
 import { askContacts, reportsOfIntended, type Report } from "./reports.js";
 import { Staying } from "./staying.js";
 
 /** How often a node repeats its request to be replaced. */
 const CHECK_MS = 1000;
+
+/** What the admitted nodes of the intended cluster have answered in one round. */
+interface View {
+  readonly reports: readonly Report[];
+  /** The number of nodes that did not answer. */
+  readonly silent: number;
+  /** The newest member list, and the report that has it. */
+  readonly newest: MemberList;
+  readonly source: Report;
+  /** The member of that list that has this node's id. */
+  readonly listed: Member | undefined;
+}
+
+type Round = Awaited<ReturnType<NonNullable<AdmissionOptions["consult"]>>>;
 
 export class Joining {
   /** The RPCs with which peers ask this node for its standing, or to be replaced. */
@@ -59,9 +74,8 @@ export class Joining {
     const options: AdmissionOptions = {
       identity,
       myid: config.myid,
-      replace: config.replaceLostData,
       peers: identity.founders.flatMap((id) => (id === config.myid ? [] : this.#peer({ id, address: "" }))),
-      consult: () => this.#consult(options, tryPersist),
+      consult: () => this.#consult(options.peers, tryPersist),
       isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
       statusOf: async (id) => {
         const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
@@ -72,12 +86,11 @@ export class Joining {
       logger,
       signal,
     };
-    if (identity.isOutsider && identity.witness !== null && !identity.isJoining && !config.replaceLostData) {
-      throw new NotAMemberError(config.address, identity.witness);
-    }
-    if (!identity.isAdmitted) await seekAdmission(options);
-    if (!identity.isAdmitted) return;
-    const isFounder = identity.isPersistent && identity.joinedAt === null;
+    const { state } = identity;
+    if (state.name === "outsider") throw new NotAMemberError(config.address, state.by);
+    if (!takesPart(state)) await seekAdmission(options);
+    if (!takesPart(identity.state)) return;
+    const isFounder = identity.isPersistent && identity.state.name === "founder";
     if (isFounder) this.#warnOfOtherNodes();
     // Peers that were down during admission must also record this node, and may know it with another data directory.
     await Promise.all([isFounder && introduce(options), new Staying(this.#options).watch(signal, tryPersist)]);
@@ -107,65 +120,87 @@ export class Joining {
   // ---- becoming a member --------------------------------------------------------------------------------------------------
 
   /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
-  async #consult(options: AdmissionOptions, tryPersist: Persist): ReturnType<NonNullable<AdmissionOptions["consult"]>> {
-    const { identity, config, peers, logger } = this.#options;
+  async #consult(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
+    const { state } = this.#options.identity;
+    const view = await this.#look();
+    if (view === null) {
+      if (!needsListing(state)) return { peers: founders, instanceId: null };
+      this.#logOnce("info", "waiting for a member of the cluster to answer");
+      return null;
+    }
+    const { newest, reports, listed } = view;
     const self = this.#self;
+    const isChanged = newest.generation > 0;
+    const mayBeListed = listed !== undefined && mayBe(listed, self);
+    if (state.name === "founding") return mayBeListed ? this.#roundOf(view, founders) : this.#giveUp(view, tryPersist);
+    if (isChanged && namesExactly(newest, self)) {
+      await this.#enter(view, tryPersist);
+      return null;
+    }
+    const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
+    const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
+    if (state.name === "replacing" && mayBeListed && !(canChange && hasLost)) return this.#roundOf(view, founders);
+    if (state.name !== "waiting" && listed !== undefined && canChange) await this.#requestReplacement(view);
+    else this.#logCommand(view);
+    return null;
+  }
+
+  /** Asks all contacts. Resolves to null if no member of the intended cluster answers. */
+  async #look(): Promise<View | null> {
+    const { identity, config, peers } = this.#options;
     const { reports: all, silent } = await askContacts(peers);
     const reports = reportsOfIntended(all, config.nodes, identity.clusterIdentity);
     this.#expected = reports.find(({ clusterIdentity }) => clusterIdentity)?.clusterIdentity ?? null;
     const newest = newestOf(reports.flatMap(({ lists }) => lists));
     const source = reports.find(({ lists }) => lists.includes(newest));
-    if (source === undefined) {
-      if (!identity.isJoining) return { peers: options.peers, instanceId: null };
-      this.#logOnce("info", "waiting for a member of the cluster to answer");
-      return null;
-    }
+    if (source === undefined) return null;
     for (const member of newest.members) peers.hint(member);
-    const { instanceId } = source;
-    const listed = newest.members.find(({ id }) => id === self.id);
-    const isChanged = newest.generation > 0;
-    const isOutsider = listed === undefined || !mayBe(listed, self);
-    if (isOutsider && !identity.isJoining && !config.replaceLostData) {
-      await tryPersist(() => identity.refuse(source.node.id, listed === undefined));
-      if (listed === undefined) throw new NotAMemberError(config.address, source.node.id);
-      throw new DataLostError(identity.directory, source.node.id);
-    }
-    const isWaiting = identity.isJoining || config.replaceLostData;
-    if (isWaiting && isChanged && namesExactly(newest, self)) {
-      // A founder that is being removed has no incarnation in the lists, and this node will need its vote at once.
-      for (const { node, hasJoined, incarnation } of reports) {
-        const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
-        if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
-      }
-      const isAdded = await tryPersist(() =>
-        identity.admit({ instanceId, clusterIdentity: this.#expected, joinedAt: newest.generation }),
-      );
-      if (isAdded) logger.info({ generation: newest.generation }, "this node was added to the cluster");
-      return null;
-    }
-    const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
-    const hasLost = isOutsider || reports.some(({ known }) => known !== null && known !== self.incarnation);
-    if (!identity.isJoining && !isOutsider && !(config.replaceLostData && canChange && hasLost)) {
-      const others = newest.members.filter(({ id }) => id !== self.id).map((member) => this.#peer(member));
-      return { peers: isChanged ? others : options.peers, instanceId };
-    }
-    if (listed !== undefined && config.replaceLostData && canChange) {
-      const voters = newest.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
-      const intact = voters.filter((id) => reports.some(({ node }) => node.id === id));
-      if (silent === 0 && !new Members(voters, self.id).isMajority(intact.length))
-        this.#logOnce("error", LACKS_MAJORITY);
-      await this.#requestReplacement(reports);
-      return null;
-    }
-    const node = `${self.id}=${addressText(config.address)}`;
-    const command = listed === undefined ? `add ${node}` : `replace ${self.id} ${node}`;
-    const at = addressText(source.node);
-    this.#logOnce("info", `this node waits to be added; run: kvraft member ${command} --nodes ${at}`, command);
-    return null;
+    return { reports, silent, newest, source, listed: newest.members.find(({ id }) => id === config.myid) };
   }
 
-  async #requestReplacement(reports: readonly Report[]): Promise<void> {
+  /** Returns the peers that must confirm a founder. */
+  #roundOf({ newest, source }: View, founders: readonly AdmissionPeer[]): Round {
+    const others = newest.members.filter(({ id }) => id !== this.#self.id).map((member) => this.#peer(member));
+    return { peers: newest.generation > 0 ? others : founders, instanceId: source.instanceId };
+  }
+
+  /** Ends a founding node for which the cluster has no place. @throws DataLostError, NotAMemberError */
+  async #giveUp({ listed, source }: View, tryPersist: Persist): Promise<never> {
+    const { identity, config } = this.#options;
+    const by = source.node.id;
+    await tryPersist(() => identity.advance({ type: listed === undefined ? "unlisted" : "contradicted", by }));
+    throw listed === undefined ? new NotAMemberError(config.address, by) : new DataLostError(identity.directory, by);
+  }
+
+  /** Makes this node the member that the newest list names. */
+  async #enter({ reports, newest, source }: View, tryPersist: Persist): Promise<void> {
+    const { identity, logger } = this.#options;
+    // A founder that is being removed has no incarnation in the lists, and this node will need its vote at once.
+    for (const { node, hasJoined, incarnation } of reports) {
+      const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
+      if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
+    }
+    const { generation } = newest;
+    const clusterVersion = Math.max(identity.clusterVersion, MEMBERS_VERSION);
+    const learned = { instanceId: source.instanceId, clusterIdentity: this.#expected, clusterVersion };
+    const isAdded = await tryPersist(() => identity.advance({ type: "listed", generation }, learned));
+    if (isAdded) logger.info({ generation }, "this node was added to the cluster");
+  }
+
+  #logCommand({ listed, source }: View): void {
+    const { myid, address } = this.#options.config;
+    const node = `${myid}=${addressText(address)}`;
+    const command = listed === undefined ? `add ${node}` : `replace ${myid} ${node}`;
+    const at = addressText(source.node);
+    this.#logOnce("info", `this node waits to be added; run: kvraft member ${command} --nodes ${at}`, command);
+  }
+
+  async #requestReplacement({ reports, newest, silent }: View): Promise<void> {
     const { config, peers, clock } = this.#options;
+    const voters = newest.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+    const intact = voters.filter((id) => reports.some(({ node }) => node.id === id));
+    const hasMajority = new Members(voters, config.myid).isMajority(intact.length);
+    if (silent === 0 && !hasMajority) this.#logOnce("error", LACKS_MAJORITY);
     const nowMs = clock.now();
     if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
       return;
@@ -187,7 +222,7 @@ export class Joining {
 
   #standing(caller: number): Standing {
     const { identity, config, cluster } = this.#options;
-    const { memberIncarnation: incarnation, instanceId, isAdmitted, joinedAt } = identity;
+    const { memberIncarnation: incarnation, instanceId, state } = identity;
     const lists = this.#lists;
     return {
       incarnation,
@@ -196,13 +231,13 @@ export class Joining {
       address: addressText(config.address),
       callsAt: this.#callsAt(caller),
       isLeading: cluster.logs.some((log) => log.getState().isLeader),
-      isAdmitted,
-      isWaiting: !isAdmitted && (identity.isJoining || config.replaceLostData),
-      hasJoined: joinedAt !== null,
+      isAdmitted: takesPart(state),
+      isWaiting: mayBeAdded(state),
+      hasJoined: addedAt(state) !== null,
       clusterVersion: cluster.version(),
       known: identity.incarnationOf(caller),
       // Until its logs have the entries that added it, a node's lists may come from its own configuration.
-      lists: lists.every(({ generation }) => generation >= (joinedAt ?? 0)) ? lists : [],
+      lists: lists.every(({ generation }) => generation >= (addedAt(state) ?? 0)) ? lists : [],
       desired: cluster.desired(),
     };
   }
@@ -223,7 +258,7 @@ export class Joining {
   /** Resolves to this founder's groups, or to null if the leader means another data directory; see group-starts.ts. */
   async #seal(incarnation: unknown): Promise<readonly string[] | null> {
     const { identity, cluster } = this.#options;
-    return identity.isAdmitted && incarnation === identity.incarnation ? identity.seal(cluster.groups) : null;
+    return incarnation === identity.incarnation ? identity.seal(cluster.groups) : null;
   }
 
   /** Handles a peer's request to replace its lost data. Resolves to the reason for a refusal, or to "". */
@@ -256,10 +291,13 @@ export class Joining {
    */
   async meet(id: number, incarnation: string, replace: boolean): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
-    const own = { incarnation: identity.incarnation, isRefused: identity.witness !== null };
-    const reply = identity.isJoining ? { ...own, isJoining: true } : own;
+    const { state } = identity;
+    const own = { incarnation: identity.incarnation, isRefused: wasRefused(state) };
+    const reply = needsListing(state) ? { ...own, isJoining: true } : own;
     // A node that waits to be added knows nothing, and must not help to begin a cluster.
-    if (identity.isJoining && !identity.isAdmitted) return { ...reply, known: { incarnation, metFresh: false } };
+    if (state.name === "waiting" || state.name === "rejoining") {
+      return { ...reply, known: { incarnation, metFresh: false } };
+    }
     if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${config.myid}`);
     const { generation, members } = newestOf(this.#lists);
     const listed = generation > 0 ? members.find((member) => member.id === id)?.incarnation : undefined;

@@ -4,10 +4,11 @@
 import type { MemberList } from "../../consensus/index.js";
 import type { Clock } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
-import { DataLostError, RemovedError } from "../identity/admission.js";
+import { displace, RemovedError } from "../identity/admission.js";
 import { MEMBERS_VERSION } from "../identity/identity.js";
 import { mayBe, namesExactly, newestOf, provesRemoval, type Self, type Standing } from "../protocol/standing.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
+import { addedAt } from "./member-state.js";
 import { Moves } from "./moves.js";
 import { askContacts, type Report } from "./reports.js";
 
@@ -84,7 +85,7 @@ export class Staying {
   /** Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are leaving. */
   #unmet(): number[] {
     const { identity } = this.#options;
-    if (identity.joinedAt === null) return [];
+    if (addedAt(identity.state) === null) return [];
     const changed = this.#lists.flatMap(({ generation, members }) => (generation > 0 ? members : []));
     const unknown = changed.filter(({ incarnation }) => incarnation === "");
     return unknown.map(({ id }) => id).filter((id) => id !== this.#self.id && identity.incarnationOf(id) === null);
@@ -109,8 +110,9 @@ export class Staying {
   #checkRemoval(report: Report): void {
     const { identity } = this.#options;
     const self = this.#self;
-    if (!provesRemoval(report, self, identity.joinedAt ?? 0, newestOf(this.#lists).generation)) return;
-    if (this.#hasSuccessorHere(report)) throw new DataLostError(identity.directory, report.node.id, true);
+    if (!provesRemoval(report, self, addedAt(identity.state) ?? 0, newestOf(this.#lists).generation)) return;
+    if (this.#hasSuccessorHere(report)) throw displace(identity, report.node.id);
+    identity.observe({ type: "dropped" });
     throw new RemovedError(identity.directory, self.id, report.node.id);
   }
 
@@ -122,7 +124,7 @@ export class Staying {
   /** Whether this node began a cluster on an empty disk, which nobody has changed since. It may have had another before. */
   get #mayBeWiped(): boolean {
     const { identity } = this.#options;
-    return identity.joinedAt === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
+    return addedAt(identity.state) === null && identity.instanceId === null && newestOf(this.#lists).generation === 0;
   }
 
   /**
@@ -139,7 +141,7 @@ export class Staying {
         ? report.callsAt === addressText(config.address) &&
           (isAlone ? report.isLeading === true : this.#isFellowFounder(report))
         : !this.#knows(report) && provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
-    if (isCalledAsMember) throw new DataLostError(identity.directory, report.node.id, true);
+    if (isCalledAsMember) throw displace(identity, report.node.id);
   }
 
   /**

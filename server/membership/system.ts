@@ -223,7 +223,7 @@ export class System {
         if (parts.isClosing) throw new StoppedError("the node was closed; a change that was accepted goes on");
         return clusterStatus(parts);
       },
-      isRemoved: (id) => id === parts.id && parts.isRemoved,
+      isRemoved: (id) => id === parts.id && parts.identity.state.name === "removed",
     };
   }
 }

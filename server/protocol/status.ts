@@ -4,6 +4,7 @@ import type { ShardReport } from "../../shards/internal.js";
 import type { StorageStats } from "../../storage/index.js";
 import type { EndState } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
+import type { MemberStateName } from "../membership/member-state.js";
 
 /** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
 export interface StoreStatus {
@@ -149,6 +150,8 @@ export interface NodeStatus {
   readonly uptimeMs: number;
   readonly persistent: boolean;
   readonly engine: string;
+  /** How far the node is on its way into or out of the cluster. Release 0.2.0 omits it. */
+  readonly memberState?: MemberStateName;
   /** Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than wiped. */
   readonly isAdmitted: boolean;
   readonly isClosing: boolean;

@@ -15,11 +15,14 @@ import {
 } from "../../server/identity/admission.js";
 import { Identity } from "../../server/identity/identity.js";
 import { startNode } from "../../server/index.js";
+import { wasRefused } from "../../server/membership/member-state.js";
 import { provesRemoval, type Standing } from "../../server/protocol/standing.js";
 import { SimDisk, simulate } from "../../sim/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { silentLogger } from "../../transport/index.js";
 import { scratch } from "../harness/process/nodes.js";
+
+const CONFIRMED = { type: "confirmed" } as const;
 
 /** Uses the real disk. */
 const open = (config: ResolvedNode): Promise<Identity> => Identity.open(config, realRuntime(), nodeDisk);
@@ -59,7 +62,7 @@ test("missing fields of an old node.json are filled in and persisted; a node wit
       writeFileSync(join(directory, "kv", "wal-0000000000000001.log"), "");
     }
     const found = await open(config);
-    expect(found.isAdmitted).toBe(hasData);
+    expect(found.state.name).toBe(hasData ? "founder" : "founding");
     expect(found.incarnationOf(2)).toBeNull();
     expect((await open(config)).incarnation).toBe(found.incarnation);
   }
@@ -73,13 +76,13 @@ test("a peer counts as known only after that is persisted", async () => {
   const inTheWay = join(identity.directory, "node.json.tmp");
   mkdirSync(inTheWay);
   for (let i = 0; i < 2; i++) await expect(identity.meet(2, "abc", false)).rejects.toThrow(/check the disk/);
-  await expect(identity.admit()).rejects.toThrow(/check the disk/);
-  expect(identity.isAdmitted).toBe(false);
+  await expect(identity.advance(CONFIRMED)).rejects.toThrow(/check the disk/);
+  expect(identity.state.name).toBe("founding");
   rmSync(inTheWay, { recursive: true });
   expect(await identity.meet(2, "abc", false)).toEqual({ incarnation: "abc", metFresh: true });
-  await identity.admit();
+  await identity.advance(CONFIRMED);
   const again = await open(config);
-  expect(again.isAdmitted).toBe(true);
+  expect(again.state.name).toBe("founder");
   expect(await again.meet(2, "other", false)).toEqual({ incarnation: "abc", metFresh: true });
 });
 
@@ -90,15 +93,19 @@ const IDS = [1, 2, 3];
 let seeds = 0;
 
 /** Creates an identity in a new directory, on a disk without latency. */
-function identityOf(myid: number): Promise<Identity> {
+function identityOf(myid: number, settings = {}): Promise<Identity> {
   const nodes = IDS.map((id) => ({ id, host: "127.0.0.1", port: id }));
   const runtime = { clock: realRuntime().clock, random: new SeededRandom(++seeds) };
-  return Identity.open(resolveNode({ nodes, myid, dataDir: "/data" }), runtime, new SimDisk(runtime).mount());
+  return Identity.open(
+    resolveNode({ nodes, myid, dataDir: "/data", ...settings }),
+    runtime,
+    new SimDisk(runtime).mount(),
+  );
 }
 
 /** How a peer behaves towards node 1, whose directory is new. "silent" means connected but not replying. */
 interface Neighbour {
-  readonly identity: Identity;
+  identity: Identity;
   state: "away" | "silent" | "answers";
 }
 
@@ -110,7 +117,7 @@ async function neighbour(id: number, state: Neighbour["state"]): Promise<Neighbo
 async function survivor(state: Neighbour["state"]): Promise<Neighbour> {
   const it = await neighbour(3, state);
   await it.identity.meet(1, "before", false);
-  await it.identity.admit();
+  await it.identity.advance(CONFIRMED);
   return it;
 }
 
@@ -131,7 +138,7 @@ async function seek(
         if (it.state === "silent") await clock.sleep(ASK_MS);
         if (it.state !== "answers") return null;
         const known = await it.identity.meet(1, identity.incarnation, false);
-        return { incarnation: it.identity.incarnation, known, isRefused: it.identity.witness !== null };
+        return { incarnation: it.identity.incarnation, known, isRefused: wasRefused(it.identity.state) };
       },
     });
     const options: AdmissionOptions = {
@@ -140,7 +147,6 @@ async function seek(
       peers: neighbours.map((it, i) => other(it, i + 2)),
       statusOf: async () => null,
       transfer: async () => null,
-      replace: false,
       clock,
       logger: silentLogger,
       signal: new AbortController().signal,
@@ -170,7 +176,7 @@ test.each([
   const third = await survivor(state);
   const { error } = await seek(identity, [await neighbour(2, "answers"), third], async (pass) => {
     await pass(ms);
-    expect(identity.isAdmitted).toBe(false);
+    expect(identity.state.name).toBe("founding");
     third.state = "answers";
   });
   expect(error).toMatchObject({ code: "DATA_LOST" });
@@ -189,10 +195,11 @@ test("a refusal survives a restart while the witness is down, and the refused no
   // A third node, also new, can reach only the node that was refused.
   const refused: Neighbour = { identity, state: "answers" };
   const other = await identityOf(1);
+  const fresh = await identityOf(2);
   const { error } = await seek(other, [refused, await neighbour(3, "away")], async (pass) => {
     await pass(5000);
-    expect(other.isAdmitted).toBe(false);
-    await refused.identity.admit();
+    expect(other.state.name).toBe("founding");
+    refused.identity = fresh;
   });
   expect(error).toBeNull();
 });
@@ -208,9 +215,9 @@ test("the admission filter passes only messages between nodes that know each oth
   const refused = { code: "NOT_ADMITTED" };
   await one.meet(2, two.incarnation, false);
   expect(await ask()).toBeNull();
-  await one.admit();
+  await one.advance(CONFIRMED);
   await expect(ask()).rejects.toMatchObject(refused);
-  await two.admit();
+  await two.advance(CONFIRMED);
   await expect(ask()).rejects.toMatchObject(refused);
   await two.meet(1, one.incarnation, false);
   expect(await ask()).toEqual({ heard: "hello" });
@@ -229,10 +236,10 @@ test("the admission filter passes only messages between nodes that know each oth
 
 test("once the members have changed, a message reaches only the incarnation that the sender's list names", async () => {
   const one = await identityOf(1);
-  const two = await identityOf(2);
+  const two = await identityOf(2, { join: true });
   await two.meet(1, one.incarnation, false);
   await one.meet(2, two.incarnation, false);
-  await Promise.all([one.admit(), two.admit({ joinedAt: 1 })]);
+  await Promise.all([one.advance(CONFIRMED), two.advance({ type: "listed", generation: 1 })]);
   const handler = new AdmissionFilter(two).service(makeService("Raft", { Ask: () => "heard" })).handlers.get("Ask")!;
   const ask = (incarnation: string, name = "1"): Promise<unknown> => {
     const call = async (_: string, args: unknown): Promise<never> => handler(args, { role: "node", name }) as never;

@@ -35,7 +35,7 @@ export const admissionMutants: readonly Mutant[] = [
   {
     name: "successor-votes-in-first-list",
     bug: "a node that was added votes for its id in the bootstrapped list",
-    edits: [["server/identity/admission.ts", "(incarnationsMatch && joinedAt === null)", "incarnationsMatch"]],
+    edits: [["server/identity/admission.ts", "(incarnationsMatch && isFounder)", "incarnationsMatch"]],
     scripts: ["test/server/admission.test.ts"],
   },
   {
@@ -44,8 +44,8 @@ export const admissionMutants: readonly Mutant[] = [
     edits: [
       [
         "server/identity/admission.ts",
-        "if (!isAdmitted || !(isProven || (incarnationsMatch && joinedAt === null))) {",
-        "if (!isAdmitted) {",
+        "if (!takesPart(state) || !(isProven || (incarnationsMatch && isFounder))) {",
+        "if (!takesPart(state)) {",
       ],
     ],
     scripts: ["test/server/admission.test.ts"],
@@ -61,9 +61,9 @@ export const admissionMutants: readonly Mutant[] = [
     bug: "a node that was refused for lost data forgets that at its next start",
     edits: [
       [
-        "server/identity/identity.ts",
-        "return this.#change(() => this.#save({ ...this.#content, witness, outsider }));",
-        "return Promise.resolve();",
+        "server/membership/member-state.ts",
+        'return { ...stored, witness: state.by, outsider: state.name === "outsider" };',
+        "return stored;",
       ],
     ],
     scripts: ["test/server/simulated/admission.test.ts"],

@@ -1,0 +1,156 @@
+// A node's membership state, which decides whether it may vote. `firstState` finds the state at a start, and `nextState` is the only
+// way to another one. Both are pure. `Identity` holds the state and persists it; README.md in this folder has the tables.
+
+/** A node's membership state, as `status()` names it. */
+export type MemberStateName =
+  | "founding"
+  | "waiting"
+  | "replacing"
+  | "rejoining"
+  | "data-lost"
+  | "outsider"
+  | "founder"
+  | "catching-up"
+  | "member"
+  | "removed"
+  | "displaced";
+
+type Phase =
+  | { readonly name: "founding" | "waiting" | "rejoining" | "founder" }
+  | { readonly name: "replacing"; readonly wasRefused: boolean }
+  /** `by` is the id of the peer that has refused this node. */
+  | { readonly name: "data-lost" | "outsider"; readonly by: number }
+  /** `addedAt` is the generation of the members that added this node. It is null for a founder. */
+  | { readonly name: "catching-up" | "member"; readonly addedAt: number }
+  | { readonly name: "removed" | "displaced"; readonly addedAt: number | null };
+
+export type MemberState = Phase & {
+  /** The groups that this node had when it was sealed as a founder. The seal holds in all later states; see group-starts.ts. */
+  readonly firstGroups: readonly string[] | null;
+};
+
+export type MemberEvent =
+  | { readonly type: "confirmed" | "placed" | "unplaced" | "dropped" }
+  | { readonly type: "listed"; readonly generation: number }
+  | { readonly type: "contradicted" | "unlisted"; readonly by: number }
+  | { readonly type: "sealed"; readonly groups: readonly string[] };
+
+/** The fields of node.json that hold the state. All releases share them. */
+export interface StoredState {
+  /** Whether this node may take part in consensus. */
+  readonly admitted: boolean;
+  /** Set from the creation of the directory until its first admission. */
+  readonly blank?: boolean;
+  /** The id of the peer that refused this node's admission. */
+  readonly witness?: number;
+  /** Whether the refusal came because the peer's cluster has no node with this id. Otherwise the peer knew another incarnation. */
+  readonly outsider?: boolean;
+  /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
+  readonly joinedAt?: number;
+  /** The groups that this founder had when the members were first about to change. */
+  readonly firstGroups?: readonly string[];
+}
+
+export interface StartSettings {
+  readonly join: boolean;
+  readonly replaceLostData: boolean;
+  /** Whether node.json names no founder besides this node. */
+  readonly isSoleFounder: boolean;
+}
+
+/** Returns the state in which a node starts. */
+export function firstState(stored: StoredState, settings: StartSettings): MemberState {
+  return { ...firstPhase(stored, settings), firstGroups: stored.firstGroups ?? null };
+}
+
+function firstPhase(stored: StoredState, { join, replaceLostData, isSoleFounder }: StartSettings): Phase {
+  const { admitted, blank = false, witness, outsider = false, joinedAt } = stored;
+  if (admitted) return joinedAt === undefined ? { name: "founder" } : { name: "catching-up", addedAt: joinedAt };
+  const hasNoFellowFounders = joinedAt !== undefined || isSoleFounder || (blank && join);
+  if (hasNoFellowFounders) return { name: replaceLostData ? "rejoining" : "waiting" };
+  if (replaceLostData) return { name: "replacing", wasRefused: witness !== undefined };
+  if (witness === undefined) return { name: "founding" };
+  return { name: outsider ? "outsider" : "data-lost", by: witness };
+}
+
+/** Returns the state after `event`, or null if the event does not apply in `state`. */
+export function nextState(state: MemberState, event: MemberEvent): MemberState | null {
+  const { firstGroups } = state;
+  if (event.type === "sealed") {
+    return state.name === "founder" ? { ...state, firstGroups: firstGroups ?? event.groups } : null;
+  }
+  const phase = nextPhase(state, event);
+  return phase && { ...phase, firstGroups };
+}
+
+function nextPhase(state: MemberState, event: MemberEvent): Phase | null {
+  switch (state.name) {
+    case "founding":
+      if (event.type === "contradicted") return { name: "data-lost", by: event.by };
+      if (event.type === "unlisted") return { name: "outsider", by: event.by };
+      return event.type === "confirmed" ? { name: "founder" } : null;
+    case "replacing":
+    case "rejoining":
+    case "waiting":
+      if (event.type === "listed") return { name: "catching-up", addedAt: event.generation };
+      return event.type === "confirmed" && state.name === "replacing" ? { name: "founder" } : null;
+    case "catching-up":
+      return event.type === "placed" ? { name: "member", addedAt: state.addedAt } : endOf(state, event);
+    case "member":
+      return event.type === "unplaced" ? { name: "catching-up", addedAt: state.addedAt } : endOf(state, event);
+    case "founder":
+      return endOf(state, event);
+    case "data-lost":
+    case "outsider":
+    case "removed":
+    case "displaced":
+      return null;
+  }
+}
+
+function endOf(state: MemberState, { type }: MemberEvent): Phase | null {
+  if (type === "dropped") return { name: "removed", addedAt: addedAt(state) };
+  return type === "contradicted" ? { name: "displaced", addedAt: addedAt(state) } : null;
+}
+
+/** Returns `stored` with the fields that record `state`. The states that it leaves alone follow from the settings, or from peers. */
+export function withState<S extends StoredState>(stored: S, state: MemberState): S {
+  if (state.name === "data-lost" || state.name === "outsider") {
+    return { ...stored, witness: state.by, outsider: state.name === "outsider" };
+  }
+  if (!takesPart(state)) return stored;
+  const { witness: _w, outsider: _o, blank: _b, ...rest } = stored;
+  const joinedAt = addedAt(state);
+  const { firstGroups } = state;
+  return { ...rest, admitted: true, ...(joinedAt !== null && { joinedAt }), ...(firstGroups && { firstGroups }) } as S;
+}
+
+/** Whether the node sends and accepts consensus messages. One that is leaving still does, because it may have to hand over a group. */
+export function takesPart(state: MemberState): boolean {
+  return state.name === "founder" || "addedAt" in state;
+}
+
+/** Returns the generation of the members that added the node, or null if it is a founder or takes no part. */
+export function addedAt(state: MemberState): number | null {
+  return "addedAt" in state ? state.addedAt : null;
+}
+
+/** Whether a member list stands for this node only if it names the node's incarnation. The founders' list names none. */
+export function needsListing(state: MemberState): boolean {
+  return state.name === "waiting" || state.name === "rejoining" || addedAt(state) !== null;
+}
+
+/** Whether a change of members may add the node. */
+export function mayBeAdded({ name }: MemberState): boolean {
+  return name === "waiting" || name === "replacing" || name === "rejoining";
+}
+
+/** Whether a peer has refused this data directory. The node then helps no other to begin a cluster. */
+export function wasRefused(state: MemberState): boolean {
+  return state.name === "replacing" ? state.wasRefused : "by" in state;
+}
+
+/** Whether the node has promised not to begin `group` with the founders. */
+export function isSealedAgainst({ firstGroups }: MemberState, group: string): boolean {
+  return firstGroups !== null && !firstGroups.includes(group);
+}
