@@ -75,7 +75,10 @@ export class KvClient implements AsyncDisposable {
   #isClosed = false;
 
   /** Use `connect`. */
-  constructor(options: SeedOptions) {
+  constructor(options: SeedOptions);
+  /** @internal Creates a client that believes only the cluster with this identity. */
+  constructor(options: SeedOptions, identity: string | undefined);
+  constructor(options: SeedOptions, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
     const { sockets, limits, connectTimeoutMs, onWaiting, ...settings } = others;
@@ -89,7 +92,7 @@ export class KvClient implements AsyncDisposable {
       onWaiting?.(waiting);
     };
     const link = { runtime, sockets, clusterId, secret, tls, logger, limits };
-    this.#discovery = new Discovery(seeds, link);
+    this.#discovery = new Discovery(seeds, link, identity);
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
@@ -111,7 +114,7 @@ export class KvClient implements AsyncDisposable {
       clock: runtime.clock,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) => (await this.#callAny("AdmitGroup", request, timeoutMs)).admission!,
-      connectTo: (other) => new KvClient(optionsForGroup(link, other)),
+      connectTo: (other) => new KvClient(optionsForGroup(link, other), other.clusterIdentity),
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,

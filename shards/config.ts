@@ -12,6 +12,11 @@ export interface ShardGroup {
   readonly group?: string;
   /** The `clusterId` of the group's cluster, if it differs from that of the map's cluster. */
   readonly clusterId?: string;
+  /**
+   * The identity of the group's cluster, once the map has recorded it. Nothing that another cluster says at the group's addresses
+   * counts. Placements have it; a configuration never does.
+   */
+  readonly clusterIdentity?: string;
 }
 
 /** A numbered assignment of shards to groups. It is a goal: the mover brings each shard to its group. */
@@ -36,12 +41,21 @@ const addresses: Check<readonly string[]> = (value, field) => {
   if (list.length > 0) return list;
   throw mustBe(field, "a list of at least one address", value);
 };
-const groupFields = allOf({ name: groupName, servers: addresses }, { group: nonEmpty, clusterId: nonEmpty });
+const groupFields = allOf(
+  { name: groupName, servers: addresses },
+  { group: nonEmpty, clusterId: nonEmpty, clusterIdentity: nonEmpty },
+);
 const configFields = allOf({
   number: integer(),
   shards: listOf((value, field) => (value === null ? null : groupName(value, field)), "group names"),
-  groups: listOf(groupFields, "groups"),
+  groups: listOf((value, field) => withoutIdentity(groupFields(value, field)), "groups"),
 });
+
+/** Returns a group as the map stores it. Release 0.2.0 refuses a configuration with an unknown field. */
+export function withoutIdentity(group: ShardGroup): ShardGroup {
+  const { clusterIdentity, ...stored } = group;
+  return clusterIdentity === undefined ? group : stored;
+}
 
 /** Returns a validated copy of a group. @throws InvalidArgumentError */
 export function checkGroup(group: unknown): ShardGroup {

@@ -99,6 +99,11 @@ export class ShardController {
     return this.#within("readdress", options, (call) => this.#map.readdress(state, group, call));
   }
 
+  /** @internal Records the identity of a group's cluster. Returns false if `state` is out of date. */
+  async identify(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
+    return this.#within("identify", options, (call) => this.#map.identify(state, group, call));
+  }
+
   /**
    * Stores a configuration as `propose` does, and moves the shards until it or a later one is current.
    * @throws MoveBlockedError or GroupInUseError. The configuration stays stored, and `resume` continues.

@@ -6,7 +6,7 @@
 
 import type { CallOptions } from "../runtime/index.js";
 import type { Clerk, Comparison, Entry, TxnOp } from "../kvraft/internal.js";
-import type { ShardConfig, ShardGroup } from "./config.js";
+import { withoutIdentity, type ShardConfig, type ShardGroup } from "./config.js";
 import { NotShardedError } from "./errors.js";
 
 /** All keys of the map are in this folder. */
@@ -22,6 +22,8 @@ const PROBLEMS = `${STATE}problems/`;
 export const LEFTOVERS = `${STATE}leftovers/`;
 /** The last known addresses of each group that has left the configuration, for the shards that it still has. */
 const DEPARTED = `${STATE}departed/`;
+/** The identity of each group's cluster. It has a key of its own, which release 0.2.0 ignores. */
+export const IDENTITIES = `${STATE}identities/`;
 export const CONFIGS = `${MAP_FOLDER}/configs/`;
 
 /** The facts about a sharded store that never change. */
@@ -65,24 +67,32 @@ export interface ShardMapState {
   readonly isPaused: boolean;
   readonly placements: readonly Placement[];
   readonly leftovers: readonly Leftover[];
+  /** @internal The recorded identity of each group's cluster, by the group's name. */
+  readonly identities?: ReadonlyMap<string, string>;
 }
 
 type StoredPlacement = Pick<Placement, "owner" | "epoch" | "to">;
 type StoredLeftover = Leftover & { readonly isDormant?: true };
 const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
 
+/** Adds the identity that the map has recorded for a group, if there is one. */
+export function identified({ identities }: Pick<ShardMapState, "identities">, group: ShardGroup): ShardGroup {
+  const clusterIdentity = identities?.get(group.name);
+  return clusterIdentity === undefined ? group : { ...group, clusterIdentity };
+}
+
 /** Returns the group that a shard is moving to or should move to, or null if it is where it belongs. */
-export function targetOf({ config }: ShardMapState, { shard, owner, to }: Placement): ShardGroup | null {
-  const name = config.shards[shard];
-  return to ?? (name === owner?.name ? null : (config.groups.find((group) => group.name === name) ?? null));
+export function targetOf(state: ShardMapState, { shard, owner, to }: Placement): ShardGroup | null {
+  const name = state.config.shards[shard];
+  if (to !== null || name === owner?.name) return to;
+  const target = state.config.groups.find((group) => group.name === name);
+  return target === undefined ? null : identified(state, target);
 }
 
 /** Returns the groups that are in the newest configuration, or still own or receive a shard, by name. */
-export function groupsOf({
-  config,
-  placements,
-}: Pick<ShardMapState, "config" | "placements">): Map<string, ShardGroup> {
-  const groups = [...config.groups, ...placements.flatMap(({ owner, to }) => [owner ?? [], to ?? []].flat())];
+export function groupsOf(state: Pick<ShardMapState, "config" | "placements" | "identities">): Map<string, ShardGroup> {
+  const placed = state.placements.flatMap(({ owner, to }) => [owner ?? [], to ?? []].flat());
+  const groups = [...state.config.groups.map((group) => identified(state, group)), ...placed];
   return new Map(groups.map((group) => [group.name, group]));
 }
 
@@ -90,7 +100,7 @@ export function groupsOf({
 const parse = <T>(entry: Pick<Entry, "value"> | null | undefined): T | undefined =>
   entry ? (JSON.parse(String(entry.value)) as T) : undefined;
 const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];
-/** The condition that a key has not been written since a state was read. Only the pause is ever deleted. */
+/** The condition that a key has not been written since a state was read. It does not notice a deletion. */
 const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
 
 /** Parses the keys of the map. Returns null if it has no first configuration. */
@@ -98,10 +108,14 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   const byKey = new Map(entries.map((entry) => [entry.key, entry]));
   const config = parse<ShardConfig>(byKey.get(CONFIG_KEY));
   if (config === undefined) return null;
+  const identities = new Map<string, string>();
+  for (const entry of entries) {
+    if (entry.key.startsWith(IDENTITIES)) identities.set(entry.key.slice(IDENTITIES.length), parse(entry) as string);
+  }
   // The newest configuration has the current addresses of a group. A group that left under release 0.2.0 has only those in its placements.
-  const newest = new Map(config.groups.map((group) => [group.name, group]));
+  const newest = new Map(config.groups.map((group) => [group.name, identified({ identities }, group)]));
   const resolve = (group: ShardGroup): ShardGroup =>
-    newest.get(group.name) ?? parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group;
+    newest.get(group.name) ?? identified({ identities }, parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group);
   const placements = config.shards.map((_, shard): Placement => {
     const { owner, epoch, to } = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
     const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
@@ -114,6 +128,7 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
     revision,
     config,
     placements,
+    identities,
     isPaused: byKey.has(PAUSE_KEY),
     store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
     current: parse(byKey.get(CURRENT_KEY)) as number,
@@ -169,7 +184,14 @@ export class ShardMap {
 
   /** Stores new addresses of a group that has left the configuration in `state`. Returns false if there is a newer one. */
   readdress(state: ShardMapState, group: ShardGroup, options: CallOptions): Promise<boolean> {
-    return this.#write([unchanged(CONFIG_KEY, state)], [put(DEPARTED + group.name, group)], options);
+    return this.#write([unchanged(CONFIG_KEY, state)], [put(DEPARTED + group.name, withoutIdentity(group))], options);
+  }
+
+  /** Records the identity of a group's cluster, or that it has none. Returns false if that or the configuration has changed since `state`. */
+  identify(state: ShardMapState, { name, clusterIdentity }: ShardGroup, options: CallOptions): Promise<boolean> {
+    const key = IDENTITIES + name;
+    const op: TxnOp = clusterIdentity === undefined ? ["delete", key] : put(key, clusterIdentity);
+    return this.#write([unchanged(CONFIG_KEY, state), unchanged(key, state)], [op], options);
   }
 
   /** Records that all shards have reached the configuration in `state`, unless there is a newer one. */
@@ -193,7 +215,8 @@ export class ShardMap {
       unchanged(CONFIG_KEY, state),
       [PAUSE_KEY, "version", "=", 0],
     ];
-    return this.#write(conditions, [put(key, { owner, epoch, to }), ["delete", PROBLEMS + shard]], options);
+    const placement = { owner: owner && withoutIdentity(owner), epoch, to: withoutIdentity(to) };
+    return this.#write(conditions, [put(key, placement), ["delete", PROBLEMS + shard]], options);
   }
 
   /** Makes the target of a move the owner, and records the old owner's copy as a leftover. Returns false if that has been done. */
@@ -210,7 +233,11 @@ export class ShardMap {
   /** Hides the leftover of a group that has left and does not reply, until the group joins again. It may still hold the copy then. */
   async shelve(leftover: Leftover, options: CallOptions): Promise<void> {
     const key = `${LEFTOVERS}${leftover.shard}/${leftover.epoch}`;
-    await this.#write([[key, "version", ">", 0]], [put(key, { ...leftover, isDormant: true })], options);
+    await this.#write(
+      [[key, "version", ">", 0]],
+      [put(key, { ...leftover, group: withoutIdentity(leftover.group), isDormant: true })],
+      options,
+    );
   }
 
   async forget({ shard, epoch }: Leftover, options: CallOptions): Promise<void> {

@@ -72,15 +72,18 @@ export function placeClusters({ clusters, sharded }: Replayed, to: Destination):
 
 export const serversOf = ({ nodes = [] }: PlacedCluster): string[] => nodes.map(addressText);
 
-/** Returns the groups as the new map lists them. */
-export function groupsAt(placed: readonly PlacedCluster[]): Map<string, ShardGroup> {
+/** Returns the groups as the new map lists them. `identities` has the new identity of each cluster. */
+export function groupsAt(placed: readonly PlacedCluster[], identities: readonly string[]): Map<string, ShardGroup> {
   const groups = new Map<string, ShardGroup>();
-  for (const each of placed) {
+  // A cluster that had no identity may go on with a release that shows none. The map's leader records it after the upgrade.
+  const hadIdentity = (each: PlacedCluster | undefined): boolean => each?.cluster.header.clusterIdentity !== undefined;
+  for (const [i, each] of placed.entries()) {
     const { clusterId } = each;
     for (const [name, { name: group }] of each.cluster.members) {
       const optional = {
         ...(group !== DEFAULT_GROUP && { group }),
         ...(clusterId !== placed[0]?.clusterId && { clusterId }),
+        ...(hadIdentity(placed[0]) && hadIdentity(each) && { clusterIdentity: identities[i] as string }),
       };
       groups.set(name, { name, servers: serversOf(each), ...optional });
     }

@@ -157,25 +157,27 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   const floor = Math.max(known + 1, nowMs * REVISIONS_PER_MS);
   if (nowMs < header.createdAtMs - MAX_SKEW_MS && options.above === undefined) throw clockBehind(header, nowMs);
 
+  const identities = placed.map(
+    ({ cluster }) => (trial ? undefined : cluster.header.clusterIdentity) ?? newClusterIdentity(runtime),
+  );
   const next: NewStore = {
     id: sharded === null ? "" : randomToken(runtime),
     floor,
     address: serversOf(placed[0] as PlacedCluster).join(","),
-    groups: groupsAt(placed),
+    groups: groupsAt(placed, identities),
     droppedFrom: (store: KvStore) => (skipMissedJobs ? progressKeysOf(store) : new Set()),
   };
   const clusters: NewCluster[] = [];
-  for (const { cluster, dataDir, nodes, clusterId } of placed) {
+  for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
     const engine = chosen.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
     const groups = await firstStates(replayed, cluster, next);
-    const kept = trial ? undefined : cluster.header.clusterIdentity;
-    const kind = kept === undefined ? "named" : "successor";
+    const kind = cluster.header.clusterIdentity === undefined ? "named" : "successor";
     clusters.push({
       dataDir,
       ids: idsOf(nodes),
       addresses: Object.fromEntries(nodes?.map((node) => [node.id, addressText(node)]) ?? []),
       clusterId,
-      clusterIdentity: kept ?? newClusterIdentity(runtime),
+      clusterIdentity: identities[i] as string,
       instanceId: newInstanceId(floor, trial ? "trial" : kind, runtime),
       engine,
       groups,

@@ -36,7 +36,7 @@ export class Discovery {
   readonly seeds: readonly Link[];
   /** How often the client has moved to a restored cluster. */
   restores = 0;
-  readonly home = new Home();
+  readonly home: Home;
   #isOverdue = false;
   readonly #choiceTimer: TimerHandle;
   /** The seeds that have been listed as the address of a member. */
@@ -66,7 +66,9 @@ export class Discovery {
     return isSelection ? given.sort((a, b) => a.id - b.id) : this.members;
   }
 
-  constructor(seeds: readonly SeedAddress[], options: LinkOptions) {
+  /** If `identity` is given, the client believes only the nodes of that cluster. */
+  constructor(seeds: readonly SeedAddress[], options: LinkOptions, identity?: string) {
+    this.home = new Home(identity);
     this.#options = { ...options, clusterIdentity: () => this.home.identity };
     this.#clock = options.runtime.clock;
     this.#polls = new MemberPolls(this.#clock, (link, reply) => {
@@ -104,14 +106,6 @@ export class Discovery {
     const isHopeless = (): boolean => this.seeds.every(({ wasTried, isReady }) => wasTried && !isReady);
     await this.until(() => this.home.isKnown || this.home.conflict !== null || isHopeless(), 2 * CHOICE_MS);
     return this.home.isKnown;
-  }
-
-  /** Lets the client choose its cluster anew. Returns false if it had not chosen one. */
-  forgetHome(): boolean {
-    if (this.home.identity === null) return false;
-    this.home.forget();
-    this.#listed = null;
-    return true;
   }
 
   /** Calls `listener` whenever the client has moved to a restored cluster. */

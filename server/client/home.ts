@@ -2,6 +2,7 @@
 // believes a node only by the identity and the instance that it shows.
 //
 // - If the first addresses lead to several clusters, the home is that of most of them. A tie is an error.
+// - If the shard map names the identity, no other one counts, however many addresses lead to it.
 // - A node without an identity counts if the home has none either, or if the home lists that node's boot id.
 // - The home moves only to a restore of itself, and only while it has no leader.
 
@@ -38,6 +39,13 @@ export class Home {
   hasSuccessor = false;
   /** The client never returns to an earlier instance, whose revisions and tokens are lower. */
   #instance: InstanceId | undefined;
+  readonly #isGiven: boolean;
+
+  /** `identity` is that of the home, if the client knows it beforehand. */
+  constructor(identity?: string) {
+    this.identity = identity ?? null;
+    this.#isGiven = identity !== undefined;
+  }
 
   /** Gives each connected link its `objection`. Returns true if the home has moved to a restored cluster. */
   review(survey: Survey): boolean {
@@ -45,18 +53,12 @@ export class Home {
     const trusted = met.filter(({ isTrusted }) => isTrusted);
     const hasMoved = this.#follow(trusted);
     if (this.identity === null) this.#choose(trusted, survey);
+    else if (this.#instance === undefined) this.#instance = latestInstanceOf(trusted, this.identity);
     // Null is an instance too, so `??=` would replace it.
     if (this.identity === null && this.#instance === undefined) this.#instance = unnamedInstanceOf(trusted);
     for (const link of met) link.objection = this.#objectionTo(link, hasMoved ? null : survey.listed);
     this.isKnown ||= trusted.some(({ objection }) => objection === null);
     return hasMoved;
-  }
-
-  /** Lets the client choose its home anew. */
-  forget(): void {
-    this.identity = null;
-    this.#instance = undefined;
-    this.isKnown = false;
   }
 
   /** The error for a client that cannot choose its home. */
@@ -79,6 +81,7 @@ export class Home {
 
   #isRestoreOfHome({ identity, instanceId }: Link): boolean {
     if (!this.isKnown || floorOf(instanceId) <= floorOf(this.#instance)) return false;
+    if (this.#isGiven) return identity === this.identity;
     return this.identity === null || identity === this.identity || identity === null || isNamedRestore(instanceId);
   }
 
@@ -123,6 +126,11 @@ export class Home {
 
 function unnamedInstanceOf(links: readonly Link[]): InstanceId | undefined {
   return links.find(({ identity, instanceId }) => identity === null && instanceId !== undefined)?.instanceId;
+}
+
+function latestInstanceOf(links: readonly Link[], identity: string): InstanceId | undefined {
+  const instances = links.filter((link) => link.identity === identity).map(({ instanceId }) => instanceId);
+  return instances.sort((a, b) => floorOf(b) - floorOf(a))[0];
 }
 
 /** Groups links by their cluster. The largest group comes first, and among equal ones the latest instance. */

@@ -4,6 +4,7 @@
 import type { CallHint, ClientEnd } from "../../labrpc/internal.js";
 import { getOrMake, type Clock } from "../../runtime/index.js";
 import { Method, NotLeaderReplyAt, Status, type ChangingServers, type Reply } from "../../service/internal.js";
+import { isIdentityRefusal } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP } from "../config/settings.js";
 import type { Discovery } from "./discovery.js";
@@ -22,8 +23,11 @@ export class Router {
   readonly #clock: Clock;
   /** For each member, how often its forwarding node has failed. The count selects the next one. */
   readonly #failures = new Map<number, number>();
+  readonly #strangerAdvice: string | undefined;
 
-  constructor(discovery: Discovery, clock: Clock) {
+  /** `strangerAdvice` replaces the remedy for another cluster at an address, if the program has not chosen the addresses. */
+  constructor(discovery: Discovery, clock: Clock, strangerAdvice?: string) {
+    this.#strangerAdvice = strangerAdvice;
     this.#discovery = discovery;
     this.#clock = clock;
   }
@@ -56,13 +60,15 @@ export class Router {
     const member = members.find((each) => each.id === id);
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    const own = link?.end.about().trouble ?? link?.objection ?? null;
+    const own = this.#advised(link?.end.about().trouble ?? link?.objection ?? null);
     // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
     const down = this.#discovery.seeds.filter(
       (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
     );
     if (link?.isUsable === true || this.gateways.length > 0 || down.length === 0) return { name, trouble: own };
-    const reasons = down.map(({ end }) => end.about()).map((seed) => `${seed.name}: ${seed.trouble ?? "no answer"}`);
+    const reasons = down
+      .map(({ end }) => end.about())
+      .map((seed) => `${seed.name}: ${this.#advised(seed.trouble) ?? "no answer"}`);
     return { name, trouble: `${own ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
   }
 
@@ -126,8 +132,13 @@ export class Router {
 
   #aboutSeeds(): { readonly name: string; readonly trouble: string | null } {
     const seeds = this.#discovery.seeds.map(({ end }) => end.about());
-    const troubles = seeds.flatMap(({ trouble }) => trouble ?? []);
+    const troubles = seeds.flatMap(({ trouble }) => this.#advised(trouble) ?? []);
     return { name: seeds.map(({ name }) => name).join(", "), trouble: troubles.join("; ") || null };
+  }
+
+  #advised(trouble: string | null): string | null {
+    if (trouble === null || this.#strangerAdvice === undefined || !isIdentityRefusal(trouble)) return trouble;
+    return `${trouble.slice(0, trouble.lastIndexOf("; "))}; ${this.#strangerAdvice}`;
   }
 
   #directLink(id: number): Link | undefined {

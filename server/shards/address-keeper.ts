@@ -1,30 +1,37 @@
-import { onAbort, type Clock } from "../../runtime/index.js";
-import { groupsOf, ignoreExpected, type ShardGroup } from "../../shards/internal.js";
+import { KvraftError, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
+import { groupsOf, ignoreExpected, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
 import type { GroupConnection } from "./group-connection.js";
+import { identifyJoined } from "./identities.js";
 import type { StoreRoutes } from "./store-routes.js";
 
 /** The map is read at this interval, and whenever the members of a group change. */
 const POLL_MS = 5000;
 const CALL_TIMEOUT_MS = 3000;
 
+export interface AddressKeeperOptions {
+  readonly routes: StoreRoutes;
+  /** Whether the map records the identities of its groups. */
+  readonly keepsIdentities: () => boolean;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
 /**
  * Keeps the addresses in the shard map up to date, so that new clients can reach a group whose machines have all been replaced. It
  * follows the members of each group, and stores a configuration that differs only in their addresses. A group that is leaving
- * is followed until its last shard has moved.
+ * is followed until its last shard has moved. It also records the identity of a group that has joined without one.
  */
 export class AddressKeeper {
-  readonly #routes: StoreRoutes;
-  readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #options: AddressKeeperOptions;
   readonly #connections = new Map<string, GroupConnection>();
+  readonly #busy = new Set<GroupConnection>();
   #isStale = false;
   #wake: (() => void) | undefined;
 
-  constructor(routes: StoreRoutes, clock: Clock, logger: Logger) {
-    this.#routes = routes;
-    this.#clock = clock;
-    this.#logger = logger;
+  constructor(options: AddressKeeperOptions) {
+    this.#options = options;
   }
 
   /** Starts to follow a group at once if it is new. */
@@ -47,34 +54,68 @@ export class AddressKeeper {
   }
 
   async #update(signal: AbortSignal): Promise<void> {
-    const controller = this.#routes.controller();
+    const controller = this.#options.routes.controller();
     const limits = { signal, timeoutMs: CALL_TIMEOUT_MS };
     const state = await controller.state(limits);
+    this.#follow([...groupsOf(state).values()]);
+    const connections = [...this.#connections.values()];
+    for (const connection of connections) {
+      this.#inBackground(connection, () => this.#identify(connection, state, limits));
+    }
+    const moved = await Promise.all(connections.map((connection) => this.#moved(connection, limits)));
+    await this.#store(state, moved.flat(), limits);
+  }
+
+  /** Runs one task at a time for each group, so that a dead group delays no other. */
+  #inBackground(connection: GroupConnection, task: () => Promise<void>): void {
+    if (this.#busy.has(connection)) return;
+    this.#busy.add(connection);
+    void task()
+      .catch((err: unknown) => {
+        if (!(err instanceof KvraftError)) this.#options.logger.error({ err }, "following a shard group has failed");
+      })
+      .finally(() => this.#busy.delete(connection));
+  }
+
+  async #identify(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {
+    const { keepsIdentities, logger, routes } = this.#options;
+    const { group, discovery } = connection;
+    if (group.clusterIdentity !== undefined || discovery.home.identity === null || !keepsIdentities()) return;
+    const clusterIdentity = await connection.lastingIdentity(CALL_TIMEOUT_MS);
+    if (clusterIdentity === undefined) return;
+    if (!(await identifyJoined(routes.controller(), state, { ...group, clusterIdentity }, limits))) return;
+    logger.info({ shardGroup: group.name, clusterIdentity }, `the shard map has the identity of group ${group.name}`);
+    this.#onChange();
+  }
+
+  /** Returns the group with its new addresses, or nothing if the map has them. */
+  async #moved(connection: GroupConnection, limits: CallOptions): Promise<ShardGroup[]> {
+    const group = { ...connection.group, servers: connection.currentServers() };
+    if (String(group.servers) === String(connection.group.servers)) return [];
+    if (group.clusterIdentity !== undefined) return [group];
+    // An address may lead to another cluster by now, so the members count only if they are this group.
+    const controller = this.#options.routes.controller();
+    const report = await controller.admit(group, { ...limits, dryRun: true }).catch(ignoreExpected);
+    return report?.member ? [group] : [];
+  }
+
+  async #store(state: ShardMapState, moved: readonly ShardGroup[], limits: CallOptions): Promise<void> {
+    const { logger, routes } = this.#options;
+    const controller = routes.controller();
     const { config } = state;
-    const departed = [...groupsOf(state).values()].filter(
-      ({ name }) => !config.groups.some((group) => group.name === name),
-    );
-    this.#follow([...config.groups, ...departed]);
-    const refreshed = async (group: ShardGroup): Promise<ShardGroup> => {
-      const servers = (this.#connections.get(group.name) as GroupConnection).currentServers();
-      if (String(servers) === String(group.servers)) return group;
-      // An address may lead to another cluster by now, so the members count only if they are this group.
-      const report = await controller.admit({ ...group, servers }, { ...limits, dryRun: true }).catch(ignoreExpected);
-      return report?.member ? { ...group, servers } : group;
-    };
-    for (const group of await Promise.all(departed.map(refreshed))) {
-      if (departed.includes(group)) continue;
+    for (const group of moved) {
+      if (config.groups.some(({ name }) => name === group.name)) continue;
       await controller.readdress(state, group, limits);
       this.#isStale = true;
     }
-    const groups = await Promise.all(config.groups.map(refreshed));
-    const changed = groups.filter((group) => !config.groups.includes(group));
+    const groups = readdressed(config.groups, moved);
+    const changed = groups.filter(({ servers }, i) => String(servers) !== String(config.groups[i]?.servers));
     if (changed.length === 0) return;
     const isStored = await controller.propose({ ...config, number: config.number + 1, groups }, limits);
     this.#isStale = true;
     if (!isStored) return;
     for (const { name, servers } of changed)
-      this.#logger.info({ shardGroup: name, servers }, `the shard map has the new addresses of group ${name}`);
+      logger.info({ shardGroup: name, servers }, `the shard map has the new addresses of group ${name}`);
   }
 
   #follow(groups: readonly ShardGroup[]): void {
@@ -86,11 +127,12 @@ export class AddressKeeper {
     }
     for (const group of groups) {
       if (this.#connections.has(group.name)) continue;
-      const connection = this.#routes.open(group);
+      const connection = this.#options.routes.open(group);
       this.#connections.set(group.name, connection);
-      let known = String(group.servers);
+      const summary = (): string => `${connection.discovery.home.identity} ${connection.currentServers().join()}`;
+      let known = summary();
       connection.discovery.onChange(() => {
-        if (known !== (known = String(connection.currentServers()))) this.#onChange();
+        if (known !== (known = summary())) this.#onChange();
       });
     }
   }
@@ -102,8 +144,29 @@ export class AddressKeeper {
 
   async #pause(): Promise<void> {
     const woken = new Promise<void>((resolve) => (this.#wake = resolve));
-    const timer = this.#clock.setTimeout(this.#wake as () => void, POLL_MS);
+    const timer = this.#options.clock.setTimeout(this.#wake as () => void, POLL_MS);
     await woken;
-    this.#clock.clearTimeout(timer);
+    this.#options.clock.clearTimeout(timer);
   }
+}
+
+/**
+ * Returns the groups of a configuration with the addresses in `moved`. No two may share an address, and a group that is down still
+ * lists the machines that it has given up. It loses such an address to the new user, unless that is its last one.
+ */
+function readdressed(groups: readonly ShardGroup[], moved: readonly ShardGroup[]): ShardGroup[] {
+  const result = new Map(groups.map((group) => [group.name, group]));
+  for (const { name, servers: wanted, group = DEFAULT_GROUP } of moved) {
+    const old = result.get(name);
+    if (old === undefined) continue;
+    let servers = wanted;
+    for (const other of result.values()) {
+      if (other === old || (other.group ?? DEFAULT_GROUP) !== group) continue;
+      const left = other.servers.filter((address) => !servers.includes(address));
+      if (left.length > 0) result.set(other.name, { ...other, servers: left });
+      else servers = servers.filter((address) => !other.servers.includes(address));
+    }
+    if (servers.length > 0) result.set(name, { ...old, servers });
+  }
+  return [...result.values()];
 }

@@ -12,6 +12,7 @@ import { holdsMapOf } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { isSameUser, removeUser, setUser, type UserRecord } from "../users/users.js";
 import { refusalBy } from "./group-connection.js";
+import { identifyAdmitted, missingShard } from "./identities.js";
 import type { Admission } from "./protocol.js";
 import type { StoreRoutes } from "./store-routes.js";
 
@@ -22,6 +23,8 @@ export interface AdmissionContext {
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
   readonly users: (() => Promise<readonly UserRecord[]>) | null;
+  /** Whether the map records the identities of its groups. */
+  readonly keepsIdentities: boolean;
   readonly signal: AbortSignal;
 }
 
@@ -48,14 +51,20 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
   const client = context.connectTo(given);
   try {
     await checkNodes(client, given, context.clock);
-    const report = await controller.admit(given, { ...limits, dryRun: true });
+    await connection.discovery.untilHome();
+    // All further steps must reach the cluster that has passed the checks.
+    const clusterIdentity = await connection.lastingIdentity(STEP_MS);
+    const met = clusterIdentity === undefined ? given : { ...given, clusterIdentity };
+    const report = await controller.admit(met, { ...limits, dryRun: true });
     checkShards(state, given, report);
     const users = await readUsers(context, client, state.store.id);
     if (report.member === null) checkUsers(given, users);
     const group = { ...given, servers: connection.currentServers() };
     if (dryRun) return { group, isComplete: true };
-    await controller.admit(given, limits);
-    return { group, isComplete: !(await copyUsers(client, users, context.clock)) };
+    await controller.admit(met, limits);
+    const isIdentified =
+      !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));
+    return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified };
   } catch (error) {
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
     if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;
@@ -99,14 +108,10 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
 }
 
 /** Refuses new addresses for a name unless they lead to the group that has that name's shards. */
-function checkShards({ placements }: ShardMapState, given: ShardGroup, { member, shards }: GroupReport): void {
-  const missing = placements.find(({ shard, owner, epoch, to }) =>
-    owner?.name === given.name
-      ? !shards.some((each) => each.shard === shard && each.epoch >= epoch)
-      : to?.name === given.name && member === null,
-  );
+function checkShards(state: ShardMapState, given: ShardGroup, report: GroupReport): void {
+  const missing = missingShard(state, given.name, report);
   if (missing === undefined) return;
-  const what = `the name "${given.name}" belongs to the group with shard ${missing.shard}`;
+  const what = `the name "${given.name}" belongs to the group with shard ${missing}`;
   throw new GroupInUseError(`${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name`);
 }
 

@@ -1,4 +1,5 @@
-import { StoppedError } from "../../service/internal.js";
+import { withDeadline } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3, StoppedError } from "../../service/internal.js";
 import type { GroupEnds, ShardGroup } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
 import { Discovery } from "../client/discovery.js";
@@ -6,14 +7,17 @@ import type { LinkOptions } from "../client/link.js";
 import { Router } from "../client/router.js";
 import { addressText } from "../config/address-text.js";
 import { resolveSeeds } from "../config/seeds.js";
-import { DEFAULT_GROUP } from "../config/settings.js";
+import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
 import { refusalOf } from "../peers/local-end.js";
+import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 
 /**
  * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the group may have
  * left, and another cluster may have its addresses now.
  */
 const REFUSAL_GRACE_MS = 1000;
+
+const STRANGER_ADVICE = "check the group's addresses and its data directories, or restore the store from a backup";
 
 interface ConnectionOwner {
   /** Whether calls without a reply should fail instead of being retried. */
@@ -37,13 +41,14 @@ export class GroupConnection {
     this.group = group;
     this.#options = options;
     this.#owner = owner;
-    this.discovery = new Discovery(resolveSeeds(group.servers), { ...options, clusterId });
+    this.discovery = new Discovery(resolveSeeds(group.servers), { ...options, clusterId }, group.clusterIdentity);
     this.discovery.onRestored(() => this.onRestored());
   }
 
   /** Returns the endpoints of the group's servers. Closing them closes this connection. */
   ends(): GroupEnds {
-    const router = new Router(this.discovery, this.#options.runtime.clock);
+    const advice = this.group.clusterIdentity === undefined ? undefined : STRANGER_ADVICE;
+    const router = new Router(this.discovery, this.#options.runtime.clock, advice);
     const servers = router.servers(this.group.group ?? DEFAULT_GROUP, this.#fatalError);
     const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);
     const onDisconnected = (listener: () => void): void => {
@@ -55,6 +60,21 @@ export class GroupConnection {
       });
     };
     return Object.assign(servers, { onRestored, onDisconnected, close: () => this.close() });
+  }
+
+  /** Returns the identity of the cluster that this connection has met, unless a release that shows none could still run it. */
+  async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
+    const reply = await this.call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
+    const { clusterIdentity, clusterVersion = 1 } = reply?.ok ? reply.status : {};
+    return clusterVersion >= CLUSTER_VERSION_3 ? (clusterIdentity ?? undefined) : undefined;
+  }
+
+  /** Calls a service of any connected member. Resolves to null if there is none, or if it does not reply. @throws TimeoutError */
+  async call<R>(method: string, args: unknown, timeoutMs: number): Promise<R | null> {
+    const link = this.discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved);
+    if (link === undefined) return null;
+    const reply = link.end.call<R>(`${NODE_GROUP}/${method}`, args);
+    return withDeadline(this.#options.runtime.clock, method, { timeoutMs }, reply);
   }
 
   /** Tells the users of the endpoints that the group has lost their sessions and leases. */
@@ -91,15 +111,13 @@ export class GroupConnection {
   readonly #fatalError = (): Error | null => {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;
-    const refusal = refusalOf(this.discovery.trustedEnds);
+    // A stranger at the address of a known cluster counts as a dead node: the map may be about to get the new addresses.
+    const found = refusalOf(this.discovery.trustedEnds);
+    const refusal =
+      found !== null && this.group.clusterIdentity !== undefined && found.reason === "cluster" ? null : found;
     const nowMs = this.#options.runtime.clock.now();
     this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
     if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;
-    // The map still names these addresses, so a new cluster may have joined under the old name. It checks each call's store and group.
-    if (refusal.reason === "cluster" && this.discovery.forgetHome()) {
-      this.#refusedSinceMs = nowMs;
-      return null;
-    }
     return refusalBy(this.group, refusal);
   };
 }

@@ -3,6 +3,7 @@ import type { MoveEvent } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
+import { keepsIdentities } from "./identities.js";
 import type { StoreRoutes } from "./store-routes.js";
 import { UserKeeper, type UserKeeperOptions } from "./user-keeper.js";
 
@@ -66,7 +67,12 @@ export class NodeMover {
     const fields = { group: group.name };
     logger.info(fields, "the shard mover has started");
     signal.addEventListener("abort", () => logger.info(fields, "the shard mover has stopped"));
-    const keeper = new AddressKeeper(routes(), clock, logger);
+    const keeper = new AddressKeeper({
+      routes: routes(),
+      keepsIdentities: () => keepsIdentities(group),
+      clock,
+      logger,
+    });
     const onEvent = (event: MoveEvent): void => {
       logger[event.step === "blocked" ? "warn" : "info"]({ ...fields, ...event }, describeStep(event));
       keeper.notice(event.to);

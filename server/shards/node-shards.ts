@@ -6,6 +6,7 @@ import type { LinkOptions } from "../client/link.js";
 import { optionsForGroup } from "../client/options.js";
 import { KvClient } from "../connect.js";
 import type { UserRecord } from "../users/users.js";
+import { keepsIdentities } from "./identities.js";
 import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
@@ -18,13 +19,17 @@ export function linkOptionsOf({ config: { clusterId, secret, tls }, transportOpt
   return { ...transportOptions, clusterId, secret, tls };
 }
 
+function clientOf(parts: LinkParts, group: ShardGroup): KvClient {
+  return new KvClient(optionsForGroup(linkOptionsOf(parts), group), group.clusterIdentity);
+}
+
 /** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
 export function startMovers(
   parts: LinkParts & Pick<NodeParts, "runtime" | "logger" | "shutdown" | "listed" | "clients" | "users">,
   users: () => Promise<readonly UserRecord[]>,
 ): void {
   const { runtime, logger, shutdown: signal } = parts;
-  const connectTo = (group: ShardGroup): KvClient => new KvClient(optionsForGroup(linkOptionsOf(parts), group));
+  const connectTo = (group: ShardGroup): KvClient => clientOf(parts, group);
   const accounts = parts.users === null ? null : { connectTo, users };
   for (const group of parts.listed.values()) {
     if (group.kv === null) continue;
@@ -41,7 +46,8 @@ export function admitOnNode(
   const context = {
     routes: parts.clients.routesOf(parts.group(mapGroup)),
     clock: parts.runtime.clock,
-    connectTo: () => new KvClient(optionsForGroup(linkOptionsOf(parts), group)),
+    connectTo: (other: ShardGroup) => clientOf(parts, other),
+    keepsIdentities: keepsIdentities(parts.group(mapGroup)),
     users: parts.users === null ? null : users,
     signal: parts.shutdown,
   };

@@ -8,7 +8,7 @@
 // no later write can have been applied there.
 
 import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
-import type { LastReply, TimerHandle } from "../../runtime/index.js";
+import type { KvraftError, LastReply, TimerHandle } from "../../runtime/index.js";
 import { ClosedError, endEarly, fail, settle, WAITING_MS } from "../../service/internal.js";
 import type { Call, CallOwner, CallRouter } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
@@ -222,7 +222,9 @@ export class Router implements CallRouter {
   }
 
   #onError(relay: Relay, error: Error): void {
-    this.#leaveTarget(relay);
+    const target = this.#leaveTarget(relay);
+    // The next call connects anew. A map without identities does not show that another cluster has joined under the group's name.
+    if ((error as Partial<KvraftError>).code === "REFUSED" && target.relays.size === 0) this.#closeTarget(target);
     if (error === RECALLED) this.#resend(relay);
     else this.#end(relay, error);
   }

@@ -5,15 +5,15 @@
 // so the groups of either store also refuse the other's placements. The map is written anew, without any old address.
 
 import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
-import { leaveGroups, type ShardConfig, type ShardGroup } from "../config.js";
-import { CONFIG_KEY, CONFIGS, CURRENT_KEY, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
+import { leaveGroups, withoutIdentity, type ShardConfig, type ShardGroup } from "../config.js";
+import { CONFIG_KEY, CONFIGS, CURRENT_KEY, IDENTITIES, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
 import type { ShardMapState, StoreIdentity } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, ShardMemberAt } from "../protocol.js";
 import { groupSnapshot, type SavedSlot } from "./group-snapshot.js";
 import { MAP_LIMITS, type GroupStore } from "./group-store.js";
 import { emptySnapshot, SHARDS_VERSION } from "./transfer.js";
 
-/** The identity of the new store, and the new addresses of every group in the backup. */
+/** The identity of the new store, and the new addresses and the identity of every group in the backup. */
 export interface NewStore extends StoreIdentity {
   readonly groups: ReadonlyMap<string, ShardGroup>;
   /** Returns the keys that a shard's store loses. */
@@ -117,7 +117,7 @@ export class SavedStore {
   }
 
   /** Builds the new map. It has no pause, problems or leftovers, and of the configurations only the current and the newest. */
-  #map({ id, floor, address, groups }: NewStore): KvStore {
+  #map({ id, floor, address, groups: identified }: NewStore): KvStore {
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();
     void map.restore(emptySnapshot(floor));
@@ -126,6 +126,8 @@ export class SavedStore {
     for (const { key, value, lease } of old.entries()) {
       if (!key.startsWith(STATE) && !key.startsWith(CONFIGS) && !lease) map.apply([OpKind.put, key, value], context);
     }
+    for (const [name, { clusterIdentity }] of identified) if (clusterIdentity) put(IDENTITIES + name, clusterIdentity);
+    const groups = new Map(Array.from(identified, ([name, group]) => [name, withoutIdentity(group)]));
     const relocated = (config: ShardConfig): ShardConfig => ({
       number: config.number,
       shards: config.shards.map((name) => (name !== null && groups.has(name) ? name : null)),

@@ -106,7 +106,7 @@ describe("the backup of a sharded store fails, and ends its pause,", () => {
       const again = () => collect(client.backup({ requestTimeoutMs: 1000 }));
       await expect(again()).rejects.toMatchObject(failure("UNAVAILABLE", "group west"));
       await nodes.start([3], { dataDir: "/empty" });
-      await expect(again()).rejects.toMatchObject(failure("UNAVAILABLE", "lacks shards"));
+      await expect(again()).rejects.toMatchObject(failure("UNAVAILABLE", "belongs to cluster"));
     }),
   );
 

@@ -1,0 +1,52 @@
+// Records in the shard map which cluster each group is. From then on movers, keepers and clients connect to that identity alone.
+
+import type { CallOptions } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import type { GroupReport, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import type { Group } from "../group/group.js";
+
+/** Whether the map in this group may record identities. A node of release 0.2.0 would admit a group, and keep its namesake's record. */
+export function keepsIdentities({ service }: Group): boolean {
+  return service.versions.cluster >= CLUSTER_VERSION_3;
+}
+
+/** Returns a shard that the map gives to the group with this name, and that the reporting group lacks. */
+export function missingShard(
+  { placements }: ShardMapState,
+  name: string,
+  { member, shards }: GroupReport,
+): number | undefined {
+  return placements.find(({ shard, owner, epoch, to }) =>
+    owner?.name === name
+      ? !shards.some((each) => each.shard === shard && each.epoch >= epoch)
+      : to?.name === name && member === null,
+  )?.shard;
+}
+
+/**
+ * Records the identity of a group that has passed the admission. Returns false if the map has changed since `state`. If the
+ * configuration has the name at other addresses, the record waits for the admission that follows the new configuration.
+ */
+export async function identifyAdmitted(
+  controller: ShardController,
+  state: ShardMapState,
+  group: ShardGroup,
+  limits: CallOptions,
+): Promise<boolean> {
+  if (state.identities?.get(group.name) === group.clusterIdentity) return true;
+  const known = state.config.groups.find(({ name }) => name === group.name);
+  if (known !== undefined && !known.servers.some((address) => group.servers.includes(address))) return true;
+  return controller.identify(state, group, limits);
+}
+
+/** Records the identity of a group that has joined without one, if the cluster with that identity proves to be the group. */
+export async function identifyJoined(
+  controller: ShardController,
+  state: ShardMapState,
+  group: ShardGroup,
+  limits: CallOptions,
+): Promise<boolean> {
+  const report = await controller.admit(group, { ...limits, dryRun: true });
+  if (report.member === null || missingShard(state, group.name, report) !== undefined) return false;
+  return controller.identify(state, group, limits);
+}

@@ -1,0 +1,111 @@
+import { expect, test } from "vitest";
+
+import type { KvClient } from "../../../server/index.js";
+import { collect } from "../../harness/sim/restores.js";
+import { restoreStory } from "../../harness/sim/sharded-backups.js";
+import { folderAt, SHARDS, type ShardedNodes } from "../../harness/sim/sharded-nodes.js";
+
+async function recorded(client: KvClient): Promise<Record<string, string>> {
+  return Object.fromEntries((await client.shards.controller().state()).identities ?? []);
+}
+
+const identityOf = ({ machines }: ShardedNodes, id: number) => machines.node(id).status().clusterIdentity;
+
+test(
+  "the map records the identity of a joining group outside of the configuration, and replaces that of a namesake",
+  restoreStory(async (nodes) => {
+    const client = await nodes.startStore();
+    const first = identityOf(nodes, 3);
+    expect(await recorded(client)).toEqual({ east: identityOf(nodes, 2), west: first });
+    expect((await client.shards.controller().query()).groups.map(Object.keys)).toEqual([
+      ["name", "servers"],
+      ["name", "servers"],
+    ]);
+    const idle = nodes.connect([1]);
+    const key = await folderAt(client, "west");
+    await idle.clerk.put(key, "kept");
+    await client.shards.leave("west");
+    await nodes.stop(3);
+    await client.shards.join("west", await nodes.start([3], { dataDir: "/second" }));
+    expect(identityOf(nodes, 3)).not.toBe(first);
+    expect((await recorded(client)).west).toBe(identityOf(nodes, 3));
+    expect(await idle.clerk.get(key, { timeoutMs: 3000 })).toBe("kept");
+  }),
+);
+
+test(
+  "a group that has joined below cluster version 3 gets its record once it and the map have that version",
+  restoreStory(async (nodes) => {
+    const [, east] = await Promise.all([1, 2].map((id) => nodes.start([id], { maxClusterVersion: 2 })));
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: SHARDS });
+    await client.shards.join("east", east!);
+    await client.clerk.put("key", "kept");
+    for (const id of [2, 1]) {
+      expect(await recorded(client)).toEqual({});
+      await nodes.stop(id);
+      await nodes.start([id]);
+      await nodes.sleep(8000);
+    }
+    expect(await recorded(client)).toEqual({ east: identityOf(nodes, 2) });
+    expect(await client.clerk.get("key")).toBe("kept");
+  }),
+);
+
+test(
+  "strangers at most addresses of a group get no call, no user and no place in the map",
+  restoreStory(async (nodes) => {
+    await nodes.start([1]);
+    const east = await nodes.start([2]);
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: SHARDS });
+    // The group is also given the addresses of two machines that are off. Another cluster then begins on them.
+    await client.shards.join("east", [...nodes.addresses([3, 4]), ...east]);
+    await client.clerk.put("key", "kept");
+    await nodes.stop(2);
+    await nodes.start([3, 4, 5]);
+    await nodes.machines.leader("kv", [3, 4, 5]);
+    await nodes.sleep(1000);
+    const read = nodes.connect([1]).clerk.get("key");
+    await expect(client.users.set("ada", {}, { timeoutMs: 1000 })).rejects.toThrow(/has not reached group east/);
+    await nodes.sleep(6000);
+    await nodes.start([2]);
+    expect(await read).toBe("kept");
+    expect(await nodes.connect([3]).users.list()).not.toContainEqual(expect.objectContaining({ name: "ada" }));
+    expect((await client.shards.controller().query()).groups[0]!.servers).not.toContain(nodes.addresses([5])[0]);
+  }),
+);
+
+test(
+  "a trial and production believe nothing of each other's groups, and a real restore keeps the identities",
+  restoreStory(async (nodes) => {
+    const client = await nodes.startStore();
+    const key = await folderAt(client, "west");
+    await client.clerk.put(key, "saved");
+    const before = await recorded(client);
+    const backup = Buffer.concat(await collect(client.backup()));
+    await client.clerk.put(key, "later");
+
+    // The trial's group takes the machine of production's, which is down.
+    await nodes.stop(3);
+    const trial = await nodes.restore(backup, { map: [4], east: [5], west: [3] }, { trial: true });
+    await trial.startAll();
+    const tester = nodes.connect([4]);
+    expect(await tester.clerk.get(key)).toBe("saved");
+    expect(await recorded(tester)).toEqual({ east: identityOf(nodes, 5), west: identityOf(nodes, 3) });
+    const expectBlind = async (blind: KvClient): Promise<void> => {
+      await expect(blind.clerk.put(key, "lost", { timeoutMs: 2000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      expect((await blind.shards.status({ sampleMs: 0 })).groups[1]!.error).toMatch(/belongs to cluster/);
+    };
+    await expectBlind(nodes.connect([1]));
+    await nodes.stop(3);
+    await nodes.start([3]);
+    await expectBlind(nodes.connect([4]));
+    expect(await client.clerk.get(key)).toBe("later");
+
+    await nodes.stop(1, 2, 3, 4, 5);
+    await (await nodes.restore(backup, { map: [1], east: [3], west: [2] })).startAll();
+    expect(await client.clerk.get(key, { timeoutMs: 10_000 })).toBe("saved");
+    expect(await recorded(client)).toEqual(before);
+  }),
+);
