@@ -23,6 +23,8 @@ export interface Disk {
   remove(path: string): Promise<void>;
   /** Makes the creation, renaming and removal of files in this directory durable (fsync of the directory). */
   syncDirectory(path: string): Promise<void>;
+  /** Optional. Returns how many more bytes this process can store in the file system of an existing directory. */
+  freeBytes?(directory: string): Promise<number>;
   /**
    * Locks a directory exclusively. The lock is released if the process dies.
    * @throws DirectoryLockedError if a running process holds the lock.

@@ -225,6 +225,12 @@ class NodeDisk implements Disk {
     });
   }
 
+  async freeBytes(directory: string): Promise<number> {
+    const { bavail, blocks, bsize } = await call<fs.StatsFs>((callback) => fs.statfs(directory, callback));
+    // A file system without a fixed size, such as some that use FUSE, reports no blocks at all.
+    return blocks === 0 ? Infinity : bavail * bsize;
+  }
+
   lock(directory: string): Promise<DiskLock> {
     return lockDirectory(directory);
   }

@@ -23,6 +23,7 @@ import { engineOptionsOf } from "../group/config.js";
 import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
+import { measureCapacity } from "../membership/capacity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
 import { Joining } from "../membership/joining.js";
 import type { JoiningCluster } from "../membership/joining-options.js";
@@ -188,6 +189,7 @@ export class Assembly implements NodeParts {
         peers: this.#peers,
         admission,
         cluster: replicated,
+        measure: () => measureCapacity(config, this.runtime, this.#disk, identity.directory),
         clock,
         logger: this.logger,
       });

@@ -39,7 +39,10 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     } catch (error) {
       if (!(error instanceof KvraftError)) throw error;
       const leader = error instanceof NotLeaderError && group !== null ? node.leaderOf(group) : null;
-      return { ok: false, code: error.code, message: error.message, leader };
+      const { code, message } = error;
+      // A client of release 0.2.0 repeats a change of members until its timeout if it does not know the code.
+      if (code === "NODE_TOO_SMALL") return { ok: false, code: "NODE_MISMATCH", exactCode: code, message, leader };
+      return { ok: false, code, message, leader };
     }
   };
   return makeService(NODE_SERVICE, {

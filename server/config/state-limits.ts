@@ -39,6 +39,14 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   return { valueBytes, stateBytes: maxStateBytes ?? Math.floor(left), keys, historyBytes };
 }
 
+/** Returns how much state and history all groups together may have. A `maxStateBytes` beyond the heap counts only up to the heap. */
+export function memoryCapacityOf(config: Config, heap: Heap): { stateBytes: number; historyBytes: number } {
+  const { stateBytes, historyBytes = 0 } = stateLimitsOf(config, heap);
+  const count = Math.max(1, config.groups.length);
+  const held = Math.floor(Math.min(stateBytes, shareOf(config, heap)));
+  return { stateBytes: count * held, historyBytes: count * historyBytes };
+}
+
 export interface LogLimits {
   /** A group takes a snapshot after this many entries, however small they are. */
   readonly maxLogEntries: number;

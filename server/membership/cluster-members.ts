@@ -181,10 +181,10 @@ export class ClusterMembers {
     call.state = `node ${leader} has not answered yet`;
     const reply = await this.#cluster.call(leader, "ChangeMembers", request, REQUEST_TIMEOUT_MS).catch((error) => {
       if (!(error instanceof KvraftError)) throw error;
-      return { ok: false, code: error.code, message: error.message } as const;
+      return { ok: false, code: error.code, exactCode: error.code, message: error.message } as const;
     });
     if (reply.ok) return reply.change as MemberReply;
-    const refusal = REFUSALS.find((code) => code === reply.code);
+    const refusal = REFUSALS.find((code) => code === (reply.exactCode ?? reply.code));
     if (refusal !== undefined) throw new MemberChangeError(refusal, reply.message);
     if (reply.code === "NOT_PERMITTED") throw new NotPermittedError(reply.message);
     call.state = `node ${leader}: ${reply.message}`;

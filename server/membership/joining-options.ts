@@ -7,7 +7,7 @@ import { diskFullGuard } from "../identity/admission.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { Identity } from "../identity/identity.js";
 import type { Peers } from "../peers/peers.js";
-import type { Self } from "../protocol/standing.js";
+import type { Capacity, Self } from "../protocol/standing.js";
 
 /** The replicated state that `Joining` reads and changes. */
 export interface JoiningCluster {
@@ -32,6 +32,7 @@ export interface JoiningOptions {
   readonly peers: Peers;
   readonly admission: AdmissionFilter;
   readonly cluster: JoiningCluster;
+  readonly measure: () => Promise<Capacity>;
   readonly clock: Clock;
   readonly logger: Logger;
 }

@@ -49,7 +49,7 @@ export class Joining {
   constructor(options: JoiningOptions) {
     this.#options = options;
     this.service = makeService(JOINING_SERVICE, {
-      Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
+      Standing: (_args: unknown, caller?: Caller) => this.#answer(Number(caller?.name)),
       Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),
       Seal: (incarnation: unknown) => this.#seal(incarnation),
       Replace: (args: unknown, caller?: Caller) => this.#replace(Number(caller?.name), args),
@@ -219,6 +219,12 @@ export class Joining {
   }
 
   // ---- answering peers ----------------------------------------------------------------------------------------------------
+
+  #answer(caller: number): Standing | Promise<Standing> {
+    const { identity, measure } = this.#options;
+    if (!mayBeAdded(identity.state)) return this.#standing(caller);
+    return measure().then((capacity) => ({ ...this.#standing(caller), capacity }));
+  }
 
   #standing(caller: number): Standing {
     const { identity, config, cluster } = this.#options;

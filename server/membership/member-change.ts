@@ -5,7 +5,9 @@ import { KvraftError } from "../../runtime/index.js";
 import { isIdentityRefusal } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../config/settings.js";
+import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
+import { shortageOf } from "./capacity.js";
 import type { Target } from "./system-state.js";
 
 export const REFUSALS = [
@@ -16,13 +18,14 @@ export const REFUSALS = [
   "NODE_UNREACHABLE",
   "NODE_MISMATCH",
   "NODE_NOT_JOINING",
+  "NODE_TOO_SMALL",
   "SUPERSEDED",
 ] as const;
 
 /**
  * The cluster refused a change of members, and nothing was changed. The code says why: `NO_SUCH_MEMBER`, `MEMBER_EXISTS`,
- * `TOO_MANY_MEMBERS`, `NO_MAJORITY`, `NODE_UNREACHABLE`, `NODE_MISMATCH` or `NODE_NOT_JOINING`. With the code `SUPERSEDED`, the
- * change was accepted, but a later one undid it before it had finished.
+ * `TOO_MANY_MEMBERS`, `NO_MAJORITY`, `NODE_UNREACHABLE`, `NODE_MISMATCH`, `NODE_NOT_JOINING` or `NODE_TOO_SMALL`. With the code
+ * `SUPERSEDED`, the change was accepted, but a later one undid it before it had finished.
  */
 export class MemberChangeError extends KvraftError {
   // eslint-disable-next-line no-useless-constructor -- it narrows the code
@@ -49,6 +52,7 @@ export interface Probe {
   readonly isWaiting: boolean;
   /** The identity of the cluster that the node belongs to, or waits to join. */
   readonly clusterIdentity?: string | null;
+  readonly capacity?: Capacity;
   readonly status: NodeStatus;
 }
 
@@ -58,6 +62,8 @@ export interface Survey {
   /** The members of all groups. They differ from the target during a change. */
   readonly present: readonly Member[];
   readonly own: NodeStatus;
+  /** How much state the leader's own memory is meant to hold. */
+  readonly stateBytes: number;
   /** The environment variables in which a node of this cluster can get its credentials. */
   readonly credentials?: readonly string[];
   /** Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id. */
@@ -153,9 +159,14 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const known = [...survey.target.members, ...survey.present].find((each) => each.id === id && isServer(each, probe));
   const { incarnation } = probe;
   if (known !== undefined) return { ...known, incarnation, address, isVoter };
-  if (probe.isWaiting) return { id, incarnation, address, isVoter, hasJoined: true };
-  const what = `node ${id} at ${address} has data, or was started without --join`;
-  throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+  if (!probe.isWaiting) {
+    const what = `node ${id} at ${address} has data, or was started without --join`;
+    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+  }
+  const { capacity, status } = probe;
+  const shortage = capacity && shortageOf({ capacity, status }, { stateBytes: survey.stateBytes, status: survey.own });
+  if (shortage) throw new MemberChangeError("NODE_TOO_SMALL", `node ${id} at ${address} ${shortage}`);
+  return { id, incarnation, address, isVoter, hasJoined: true };
 }
 
 /** Returns the command that starts an empty node with the settings of this cluster, and says which credentials it needs. */

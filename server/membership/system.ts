@@ -7,6 +7,7 @@ import { CLUSTER_VERSION_3, StoppedError, VersionError, versionTooLow } from "..
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
+import { memoryCapacityOf } from "../config/state-limits.js";
 import type { Group } from "../group/group.js";
 import { MEMBERS_VERSION } from "../identity/identity.js";
 import { nameCluster } from "../identity/naming.js";
@@ -142,6 +143,7 @@ export class System {
         target: before,
         present,
         own: nodeStatus(this.#parts),
+        stateBytes: memoryCapacityOf(config, this.#parts.runtime).stateBytes,
         credentials: [...(config.secret === undefined ? [] : ["KVRAFT_SECRET"]), ...(config.tls ? TLS_VARIABLES : [])],
         probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),
         probeNew: (node) => this.#probeNew(node, before),

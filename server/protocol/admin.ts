@@ -25,7 +25,14 @@ export type AdminReply =
       readonly change?: MemberReply;
       readonly admission?: Admission;
     }
-  | { readonly ok: false; readonly code: string; readonly message: string; readonly leader: number | null };
+  | {
+      readonly ok: false;
+      readonly code: string;
+      /** The error's own code, if `code` is a more general one that older clients know. */
+      readonly exactCode?: string;
+      readonly message: string;
+      readonly leader: number | null;
+    };
 
 /** The reply to the `Meet` RPC, with which a node introduces itself to a peer. */
 export interface MeetReply {

@@ -6,6 +6,13 @@ import type { Member, MemberList } from "../../consensus/index.js";
 /** The service, in the reserved group "node", that only peers may call. Release 0.1.0 does not have it. */
 export const JOINING_SERVICE = "Joining";
 
+/** What a node can hold, in all its groups together. A figure is Infinity if there is no limit, or none is known. */
+export interface Capacity {
+  readonly stateBytes: number;
+  readonly historyBytes: number;
+  readonly freeDiskBytes: number;
+}
+
 export interface Standing {
   /** The incarnation of the node's data directory, or "" if it has none. */
   readonly incarnation: string;
@@ -21,6 +28,8 @@ export interface Standing {
   readonly isAdmitted: boolean;
   /** Whether the node is not admitted, and was started to be added: with `join` or `replaceLostData`. */
   readonly isWaiting: boolean;
+  /** Present while the node `isWaiting`. Release 0.2.0 omits it. */
+  readonly capacity?: Capacity;
   /** Whether the node became a member by being added, and not by bootstrapping. */
   readonly hasJoined: boolean;
   readonly clusterVersion: number;

@@ -170,6 +170,7 @@ export class SimDisk {
       rename: (from, to) => act(() => this.#rename(from, to)),
       remove: (path) => act(() => this.#remove(path)),
       syncDirectory: (path) => this.#syncDirectory(path, boot),
+      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this.#usedBytes())),
       lock: (directory) => act(() => this.#lock(directory, boot)),
     };
   }

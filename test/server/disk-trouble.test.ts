@@ -1,3 +1,5 @@
+import { statfsSync } from "node:fs";
+
 import { expect, test } from "vitest";
 
 import type { Disk } from "../../runtime/index.js";
@@ -25,9 +27,17 @@ function hangingDisk(hang: () => Promise<void> | undefined): Disk {
     };
   };
   return new Proxy(nodeDisk, {
-    get: (inner, method: keyof Disk) => (method === "open" ? open : inner[method].bind(inner)),
+    get: (inner, method: keyof Disk) => (method === "open" ? open : inner[method]?.bind(inner)),
   });
 }
+
+test("the real disk reports its free space", async () => {
+  const dir = scratch();
+  const { blocks, bsize } = statfsSync(dir);
+  const freeBytes = await nodeDisk.freeBytes?.(dir);
+  expect(freeBytes).toBeGreaterThan(1 << 20);
+  expect(freeBytes).toBeLessThanOrEqual(blocks * bsize);
+});
 
 test("closing a node times out with an error if the disk hangs", async () => {
   let hung: Promise<void> | undefined;

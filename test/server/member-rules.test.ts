@@ -20,7 +20,14 @@ function plan(target: Target, request: Partial<MemberRequest>, status = statusOf
   const probe = async ({ id }: { id: number }): Promise<Probe> => {
     return { incarnation: `disk ${id}`, isWaiting: id === 10, status: id === 10 ? status : statusOf() };
   };
-  const survey = { target, present: target.members, own: statusOf({ rules: 2 }), probe, probeNew: probe };
+  const survey = {
+    target,
+    present: target.members,
+    own: statusOf({ rules: 2 }),
+    stateBytes: Infinity,
+    probe,
+    probeNew: probe,
+  };
   const add = { id: 10, host: "host10", port: 1 };
   return planChange({ kind: "add", add, remove: null, dryRun: false, ...request }, survey);
 }

@@ -115,6 +115,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   NODE_UNREACHABLE: Exit.refused,
   NODE_MISMATCH: Exit.refused,
   NODE_NOT_JOINING: Exit.refused,
+  NODE_TOO_SMALL: Exit.refused,
   SUPERSEDED: Exit.refused,
   REMOVED: Exit.removed,
   NOT_A_MEMBER: Exit.node,

@@ -11,7 +11,14 @@ import type { MemberCommands, MembersReport, Program } from "./program.js";
 /** The pause before a call is repeated. */
 const RETRY_MS = 100;
 /** The cluster may accept the same change later. */
-const PASSING = new Set(["NODE_UNREACHABLE", "NO_MAJORITY", "VERSION_TOO_LOW", "UNAVAILABLE", "TIMEOUT"]);
+const PASSING = new Set([
+  "NODE_UNREACHABLE",
+  "NODE_TOO_SMALL",
+  "NO_MAJORITY",
+  "VERSION_TOO_LOW",
+  "UNAVAILABLE",
+  "TIMEOUT",
+]);
 /** The change does not fit the members. */
 const UNFIT = new Set(["NO_SUCH_MEMBER", "MEMBER_EXISTS", "NODE_NOT_JOINING"]);
 /** The operator's machine follows those of all clients. */
