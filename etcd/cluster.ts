@@ -21,6 +21,8 @@ export interface HostMember {
 export interface ClusterHost {
   readonly id: number;
   readonly members: () => Promise<readonly HostMember[]>;
+  /** Whether the node as a whole is ready, as its /readyz says. */
+  readonly isReady?: () => boolean;
 }
 
 /** A health check or a status waits this long for the leader, as etcd's health check does. */
@@ -107,7 +109,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (replica.leader === null || server.versions.cluster < 2) return false;
     const answered = withDeadline(clock, "health", PROBE_DEADLINE, replica.query([QueryKind.readIndex]));
     return answered.then(
-      () => server.isCaughtUp,
+      () => server.isCaughtUp && host.isReady?.() !== false,
       () => false,
     );
   };

@@ -15,7 +15,6 @@ import type { GroupClient } from "./group/client.js";
 import type { Group } from "./group/group.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { MemberRequest } from "./membership/member-change.js";
-import { NodeMetrics } from "./monitoring/metrics.js";
 import type { MemberReply } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shards/node-shards.js";
@@ -86,7 +85,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** Returns the metrics in Prometheus format. Latencies are measured only if `httpPort` or `measure` is set. */
   metrics(): Promise<string> {
-    return (this.#parts.metrics ?? new NodeMetrics(() => this.status())).text();
+    return (this.#parts.metrics ?? this.#parts.makeMetrics()).text();
   }
 
   /**

@@ -37,22 +37,12 @@ tests:
     input_series:
       - series: 'kvraft_voters{job="kvraft",instance="a",group="kv"}'
         values: 3x100
-      - series: 'kvraft_caught_up{job="kvraft",instance="a",group="kv"}'
-        values: 1x100
-      - series: 'kvraft_caught_up{job="kvraft",instance="b",group="kv"}'
-        values: 1x100
-      - series: 'kvraft_caught_up{job="kvraft",instance="c",group="kv"}'
-        values: 1x100
-      - series: 'kvraft_is_voter{job="kvraft",instance="a",group="kv"}'
-        values: 1x100
-      - series: 'kvraft_is_voter{job="kvraft",instance="b",group="kv"}'
-        values: 1x100
-      - series: 'kvraft_is_voter{job="kvraft",instance="c",group="kv"}'
+      - series: 'kvraft_failures_tolerated{job="kvraft",instance="a"}'
         values: 1x9 0x90
-      - series: 'kvraft_caught_up{job="single",instance="d",group="kv"}'
-        values: 1x100
-      - series: 'kvraft_is_voter{job="single",instance="d",group="kv"}'
-        values: 1x100
+      - series: 'kvraft_failures_tolerated{job="kvraft",instance="b"}'
+        values: 0x100
+      - series: 'kvraft_failures_tolerated{job="single",instance="d"}'
+        values: 0x100
       - series: 'kvraft_voters{job="single",instance="d",group="kv"}'
         values: 1x100
     alert_rule_test:
@@ -60,9 +50,9 @@ tests:
       - alertname: KvraftQuorumAtRisk
         eval_time: 15m
         exp_alerts:
-          - exp_labels: { severity: critical, job: kvraft, group: kv }
+          - exp_labels: { severity: critical, job: kvraft }
             exp_annotations:
-              summary: "Group kv cannot lose another voter. See kvraft member list."
+              summary: "Cluster kvraft cannot lose another voter. See kvraft member list."
   - name: KvraftGroupStopped
     interval: 1m
     input_series:

@@ -16,14 +16,11 @@ groups:
           summary: "Group {{ $labels.group }} has no leader and serves nothing. Bring a majority of the voters back."
       - alert: KvraftQuorumAtRisk
         expr: |
-          sum by (job, group) (kvraft_caught_up * kvraft_is_voter)
-            < max by (job, group) (kvraft_voters)
-          and sum by (job, group) (kvraft_caught_up * kvraft_is_voter)
-            <= floor(max by (job, group) (kvraft_voters) / 2) + 1
+          max by (job) (kvraft_failures_tolerated) == 0 and max by (job) (kvraft_voters) > 2
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Group {{ $labels.group }} cannot lose another voter. See kvraft member list."
+          summary: "Cluster {{ $labels.job }} cannot lose another voter. See kvraft member list."
       - alert: KvraftGroupStopped
         expr: kvraft_up == 0
         labels: { severity: critical }

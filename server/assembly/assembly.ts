@@ -123,8 +123,15 @@ export class Assembly implements NodeParts {
       limits: this.#limits,
       peers: () => this.#peers,
     });
-    if (options.measure ?? config.http !== undefined) this.metrics = new NodeMetrics(() => node.status());
+    if (options.measure ?? config.http !== undefined) this.metrics = this.makeMetrics();
     this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
+  }
+
+  makeMetrics(): NodeMetrics {
+    return new NodeMetrics(
+      () => this.#node.status(),
+      () => clusterStatus(this),
+    );
   }
 
   get peers(): Peers {
@@ -203,7 +210,7 @@ export class Assembly implements NodeParts {
       // This port opens after the listener, whose handler for a full memory budget it extends.
       if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (config.http !== undefined) {
-        const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
+        const metrics = this.metrics ?? this.makeMetrics();
         const status = (): NodeStatus => this.#node.status();
         const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
         const samples = (): Promise<Sample[]> => clusterStatus(this);

@@ -7,25 +7,28 @@ import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedNode } from "../config/config.js";
 import { isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
 import { awaitName } from "../peers/await-name.js";
+import { notReady } from "../protocol/status.js";
 import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
+import { nodeStatus, type StatusParts } from "./node-status.js";
 
-type EtcdParts = Pick<
-  NodeParts,
-  | "id"
-  | "config"
-  | "runtime"
-  | "logger"
-  | "identity"
-  | "peers"
-  | "group"
-  | "clients"
-  | "users"
-  | "access"
-  | "transport"
-  | "transportOptions"
->;
+type EtcdParts = StatusParts &
+  Pick<
+    NodeParts,
+    | "id"
+    | "config"
+    | "runtime"
+    | "logger"
+    | "identity"
+    | "peers"
+    | "group"
+    | "clients"
+    | "users"
+    | "access"
+    | "transport"
+    | "transportOptions"
+  >;
 
 /**
  * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once the groups
@@ -72,7 +75,7 @@ export async function loadEtcdPort(
       client: parts.clients.pooledOf(group),
       memory: parts.transportOptions.memory as Memory,
       auth: authHostOf(parts),
-      cluster: { id: parts.id, members },
+      cluster: { id: parts.id, members, isReady: () => notReady(nodeStatus(parts)).length === 0 },
       storeName: `${config.clusterId} ${group.name}`,
       instanceId: () => identity.instanceId ?? "",
     };

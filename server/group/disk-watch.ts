@@ -1,10 +1,7 @@
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { StorageStats } from "../../storage/index.js";
+import { diskPatienceMs } from "../protocol/status.js";
 
-/** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
-const HANG_TIMEOUT_MS = 5000;
-/** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
-const MIN_BYTES_PER_MS = 1000;
 const POLL_INTERVAL_MS = 500;
 
 /**
@@ -26,7 +23,7 @@ export function watchDisk(
     idlePolls = syncs === before && waitingWrites > 0 ? idlePolls + 1 : 0;
     before = syncs;
     timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
-    if (idlePolls * POLL_INTERVAL_MS > HANG_TIMEOUT_MS + busyBytes / MIN_BYTES_PER_MS) onHang();
+    if (idlePolls * POLL_INTERVAL_MS > diskPatienceMs(busyBytes)) onHang();
   };
   timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
   return () => clock.clearTimeout(timer);

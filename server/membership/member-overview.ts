@@ -1,10 +1,13 @@
 // Derives the state of the members, and the progress of a change, from the statuses of the nodes.
 
-import type { DesiredMembers, Member } from "../../consensus/index.js";
+import type { DesiredMembers } from "../../consensus/index.js";
 import { USERS_GROUP } from "../config/settings.js";
-import { failuresTolerated, type Readiness, type Voters } from "../monitoring/health.js";
+import { majorityOf, reaches, type Health } from "../monitoring/health.js";
 import type { Sample } from "../monitoring/rates.js";
-import { allGroups, type GroupStatus } from "../protocol/status.js";
+import { allGroups } from "../protocol/status.js";
+import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
+
+export { changeOf, desiredOf, memberOf };
 
 /** One node of a cluster, as `members.list` reports it. */
 export interface MemberStatus {
@@ -16,6 +19,10 @@ export interface MemberStatus {
   readonly leads: readonly string[];
   /** Why the node takes no part at the moment, or null if it does. */
   readonly problem: string | null;
+  /** Why the node is not ready, as its `/readyz` says, or why it does not answer. A voter counts only if this is empty. */
+  readonly notReady?: readonly string[];
+  /** If the node is a voter: the other voters that answer, but that it has no connection to. */
+  readonly unreached?: readonly number[];
   /** The number of committed log entries that the node lacks, in all groups together, or null if that is unknown. */
   readonly lag: number | null;
   /** The unfinished change that concerns this node, or null. */
@@ -33,7 +40,10 @@ export interface MemberOverview {
   readonly hasMajority: boolean;
   /** Whether every group has a leader. */
   readonly hasLeader?: boolean;
-  /** How many more voters may fail, whichever they are. A voter counts if it has caught up in every group, and can write to its disk. */
+  /**
+   * How many more voters may fail, whichever they are. A voter counts if it has caught up in every group, can write to its disk, and
+   * reaches enough others to elect a leader. It is 0 while a group has no leader.
+   */
   readonly failuresTolerated: number;
 }
 
@@ -45,43 +55,9 @@ export interface MemberProgress {
   readonly message: string;
 }
 
-/** A group, as the node that has committed most of it sees it. */
-export interface GroupView {
-  readonly name: string;
-  readonly status: GroupStatus;
-  readonly generation: number;
-  readonly members: readonly Member[];
-}
+const NOT_REACHED = "it has not been reached yet";
 
-export function groupViews(samples: readonly Sample[]): GroupView[] {
-  const views = new Map<string, GroupView>();
-  // Older releases report no members. All their nodes vote.
-  const listed = new Set([...samples, ...samples.flatMap(({ status }) => status?.peers ?? [])].map(({ id }) => id));
-  const founders = [...listed].map((id) => ({ id, incarnation: "", address: "", isVoter: true }));
-  const rank = ({ commitIndex, isSettled }: GroupStatus): number => commitIndex + (isSettled ? 0.5 : 0);
-  for (const [name, status] of samples.flatMap((sample) => Object.entries(allGroups(sample.status)))) {
-    const best = views.get(name);
-    const { generation = 0, members = founders } = status.members ?? {};
-    // After a restart, a node does not know its commit index yet, but it knows a generation.
-    const lead = best === undefined ? 1 : generation - best.generation || rank(status) - rank(best.status);
-    if (lead > 0 && members.length > 0) views.set(name, { name, status, generation, members });
-  }
-  return [...views.values()];
-}
-
-/** Returns the newest desired members that any node has applied. */
-export function desiredOf(samples: readonly Sample[]): DesiredMembers | null {
-  return samples.flatMap(({ status }) => status?.desired ?? []).sort((a, b) => b.generation - a.generation)[0] ?? null;
-}
-
-export function votersOf({ name, members }: GroupView, { samples, problemsOf }: Readiness): Voters {
-  const ids = members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
-  const isReady = (sample: Sample): boolean => name in allGroups(sample.status) && problemsOf(sample).length === 0;
-  return { ids, ready: samples.filter((sample) => ids.includes(sample.id) && isReady(sample)) };
-}
-
-export function overviewOf(readiness: Readiness): MemberOverview {
-  const { samples } = readiness;
+export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: Health): MemberOverview {
   const views = groupViews(samples);
   const desired = desiredOf(samples);
   const all = [...(desired?.members ?? []), ...views.flatMap(({ members }) => members)];
@@ -89,6 +65,7 @@ export function overviewOf(readiness: Readiness): MemberOverview {
     .sort((a, b) => a - b)
     .map((id): MemberStatus => {
       const sample = samples.find((each) => each.id === id);
+      const health = nodes.find((each) => each.id === id);
       const present = views.map((view) => memberOf(view, id));
       const lags = views.map((view) => lagOf(view, id, sample));
       const led = Object.entries(sample?.status?.groups ?? {}).filter(([, { role }]) => role === "leader");
@@ -98,25 +75,25 @@ export function overviewOf(readiness: Readiness): MemberOverview {
         role: present.some((member) => member?.isVoter) ? "voter" : "learner",
         leads: led.flatMap(([name]) => (name === USERS_GROUP ? [] : name)),
         problem: problemOf(sample),
+        notReady: health?.problems ?? [NOT_REACHED],
+        unreached: health?.unreached ?? [],
         lag: lags.includes(null) ? null : (lags as number[]).reduce((sum, lag) => sum + lag, 0),
         change: present.map((member) => desired && changeOf(member, memberOf(desired, id))).find(Boolean) ?? null,
       };
     });
   const living = samples.filter((sample) => problemOf(sample) === null);
   const hasMajority = (view: GroupView): boolean => {
-    const { ids } = votersOf(view, readiness);
-    return failuresTolerated({ ids, ready: living.filter(({ id }) => ids.includes(id)) }) >= 0;
+    const ids = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+    const voters = living.filter(({ id }) => ids.includes(id));
+    return voters.some((one) => 1 + voters.filter(({ id }) => reaches(one, id)).length >= majorityOf(ids));
   };
-  const hasLeader = ({ name }: GroupView): boolean =>
-    samples.some(({ status }) => allGroups(status)[name]?.role === "leader");
-  const spare = views.length === 0 ? 0 : Math.min(...views.map((view) => failuresTolerated(votersOf(view, readiness))));
   return {
     generation: desired?.generation ?? 0,
     members,
     isChanging: members.some(({ change }) => change !== null),
     hasMajority: views.length > 0 && views.every(hasMajority),
-    hasLeader: views.length > 0 && views.every(hasLeader),
-    failuresTolerated: Math.max(spare, 0),
+    hasLeader: views.length > 0 && leaderless.length === 0,
+    failuresTolerated,
   };
 }
 
@@ -143,23 +120,6 @@ function stepOf(view: GroupView, id: number, target: DesiredMembers, samples: re
   return { fraction: 0.9 - (0.8 * lag) / Math.max(commitIndex, 1), message: `node ${id} ${state}` };
 }
 
-/** Returns the change that turns a group's `member` into `wanted`, or null if none is needed. */
-export function changeOf(
-  member: Member | undefined,
-  wanted: DesiredMembers["members"][number] | undefined,
-): MemberStatus["change"] {
-  if (wanted === undefined) return member === undefined ? null : "removing";
-  if (member === undefined) return "adding";
-  const isUnknown = wanted.incarnation === "" || (member.incarnation === "" && wanted.hasJoined !== true);
-  if (!isUnknown && member.incarnation !== wanted.incarnation) return "replacing";
-  if (member.isVoter !== wanted.isVoter) return wanted.isVoter ? "promoting" : "replacing";
-  return member.address === "" || member.address === wanted.address ? null : "moving";
-}
-
-export function memberOf<M extends Member>({ members }: { members: readonly M[] }, id: number): M | undefined {
-  return members.find((member) => member.id === id);
-}
-
 function lagOf({ name, status }: GroupView, id: number, sample: Sample | undefined): number | null {
   const stored = status.followers.find((follower) => follower.id === id)?.matchIndex;
   const own = allGroups(sample?.status ?? null)[name]?.commitIndex;
@@ -169,7 +129,7 @@ function lagOf({ name, status }: GroupView, id: number, sample: Sample | undefin
 }
 
 function problemOf(sample: Sample | undefined): string | null {
-  if (sample === undefined) return "it has not been reached yet";
+  if (sample === undefined) return NOT_REACHED;
   if (sample.status === null) return sample.error;
   // A node that was added follows its leaders before it is promoted, and counts as admitted only then.
   const isFollowing = Object.values(sample.status.groups).some(({ leader }) => leader !== null);

@@ -1,38 +1,137 @@
-// The one measure of how many voters a cluster can lose. `member list` and `status --can-stop` both come from it, and it counts a
-// node by the same `notReady` that answers /readyz.
+// The one measure of a cluster's health. `healthOf` is a pure function of the nodes' statuses, and `member list`, `status`,
+// `status --can-stop`, the dashboard and the metrics only present its result. It judges each node by `notReady`, which also answers
+// that node's /readyz. It needs only fields that every release reports, because it matters most in the middle of an upgrade.
+//
+// The promise: if n voters may fail, then the cluster goes on serving after any n of them have stopped.
 
+import type { DesiredMembers } from "../../consensus/index.js";
+import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "../membership/group-views.js";
+import { allGroups, notReady, withGroups, type GroupStatus } from "../protocol/status.js";
 import type { Sample } from "./rates.js";
 
-/** The statuses of the nodes, and a verdict on each. */
-export interface Readiness {
+export interface NodeHealth {
+  readonly id: number;
+  /** The reasons why the node does not answer or is not ready. A voter counts only if there is none. */
+  readonly problems: readonly string[];
+  /** If the node is a voter: the other voters that answer, but that it has no connection to. */
+  readonly unreached: readonly number[];
+}
+
+/** Voters of which a group needs a majority: the present ones, or those after a step of an accepted change. */
+interface Electorate {
+  readonly group: string;
+  readonly voters: readonly number[];
+  /** The voters that count, each with those of them that it is connected to in both directions. */
+  readonly links: ReadonlyMap<number, readonly number[]>;
+}
+
+export interface Health {
   readonly samples: readonly Sample[];
-  /** Returns why a node cannot serve all its groups now. Empty if it can. */
-  problemsOf(sample: Sample): string[];
+  readonly nodes: readonly NodeHealth[];
+  readonly electorates: readonly Electorate[];
+  /** The groups that none of the sampled nodes leads. */
+  readonly leaderless: readonly string[];
+  /** How many voters may fail, whichever they are. It is 0 while a group has no leader. */
+  readonly failuresTolerated: number;
 }
 
-/** A group's voters, and the samples of those that are ready: caught up in every listed group, and able to write to their disks. */
-export interface Voters {
-  readonly ids: readonly number[];
-  readonly ready: readonly Sample[];
+/** By group, the log index that a node must have stored and applied to count as caught up. */
+export type Targets = ReadonlyMap<string, number>;
+
+/** Judges a cluster. Without `targets`, each node's own word on whether it has caught up is enough. */
+export function healthOf(samples: readonly Sample[], targets?: Targets): Health {
+  const views = groupViews(samples);
+  const desired = desiredOf(samples);
+  const answering = samples.filter(({ id, status }) => status !== null && views.some((view) => votes(view, id)));
+  const nodes = samples.map((sample): NodeHealth => {
+    const others = answering.includes(sample) ? answering.filter((other) => other !== sample) : [];
+    const unreached = others.flatMap(({ id }) => (reaches(sample, id) ? [] : id));
+    return { id: sample.id, problems: problemsOf(sample, targets), unreached };
+  });
+  const ready = samples.filter((_, i) => nodes[i]?.problems.length === 0);
+  const electorates = views.flatMap((view) => {
+    const running = ready.filter(({ status }) => view.name in allGroups(status));
+    return voterSetsOf(view, desired, running).map((voters) => electorateOf(view.name, voters, running));
+  });
+  const leaderless = views.flatMap(({ name }) => (isLed(name, samples) ? [] : name));
+  const spare = views.length === 0 || leaderless.length > 0 ? 0 : Math.min(...electorates.map(spareVotersOf));
+  return { samples, nodes, electorates, leaderless, failuresTolerated: Math.max(spare, 0) };
 }
 
-export const majorityOf = ({ ids }: Voters): number => (ids.length >> 1) + 1;
-
-/** Returns the most votes that a ready voter could gather over its connections if the nodes `lost` stopped. */
-export function votesWithout({ ready }: Voters, lost: readonly number[]): number {
-  const left = ready.filter(({ id }) => !lost.includes(id));
-  const votesFor = ({ status }: Sample): number => {
-    const reached = status?.peers.filter(({ connection }) => connection === "ready").map(({ id }) => id) ?? [];
-    return 1 + left.filter(({ id }) => reached.includes(id)).length;
+function problemsOf({ status, error }: Sample, targets: Targets | undefined): string[] {
+  if (status === null) return [error];
+  if (targets === undefined) return notReady(status);
+  const judged = (name: string, group: GroupStatus): GroupStatus => {
+    const hasTarget = Math.min(group.appliedIndex, group.durableIndex) >= (targets.get(name) ?? Infinity);
+    return { ...group, isCaughtUp: group.isCaughtUp !== false && hasTarget };
   };
-  return Math.max(0, ...left.map(votesFor));
+  return notReady(withGroups(status, judged));
 }
 
-/** Returns how many voters may fail, whichever they are, or -1 if the group cannot elect a leader even now. */
-export function failuresTolerated(voters: Voters): number {
-  // A group has at most nine voters, so there are at most 512 sets.
+const votes = (view: GroupView, id: number): boolean => memberOf(view, id)?.isVoter === true;
+
+/** Whether a node has a working connection to node `id`. */
+export function reaches({ status }: Sample, id: number): boolean {
+  return status?.peers.some((peer) => peer.id === id && peer.connection === "ready") === true;
+}
+
+/** A deposed leader may not know it yet, so it counts only while no voter has a later term. */
+function isLed(name: string, samples: readonly Sample[]): boolean {
+  const groups = samples.flatMap(({ status }) => allGroups(status)[name] ?? []);
+  const isDeposed = ({ term }: GroupStatus): boolean => groups.some((each) => each.term > term && each.leader !== null);
+  return groups.some((group) => group.role === "leader" && group.failure === null && !isDeposed(group));
+}
+
+/**
+ * Returns the committed voters, and those that the group may have at any moment from now. A change goes on by itself, so a promise
+ * must hold for its next steps too. A step that waits for a learner that is not ready is not among them.
+ */
+function voterSetsOf(view: GroupView, desired: DesiredMembers | null, ready: readonly Sample[]): number[][] {
+  const present = view.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+  // A leader counts a new voter before the promotion is committed.
+  const promoted = view.status.followers.flatMap(({ id, isVoter }) => (isVoter && !votes(view, id) ? id : []));
+  const sets = [present, [...present, ...promoted]];
+  if (desired !== null && desired.generation >= view.generation) {
+    // A voter leaves before its successor with the same id can begin to catch up.
+    sets.push(present.filter((id) => changeOf(memberOf(view, id), memberOf(desired, id)) !== "replacing"));
+    const wanted = desired.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+    if (wanted.every((id) => votes(view, id) || ready.some((sample) => sample.id === id))) sets.push(wanted);
+  }
+  return [...new Map(sets.map((ids) => [String(ids.toSorted((a, b) => a - b)), ids])).values()];
+}
+
+function electorateOf(group: string, voters: readonly number[], ready: readonly Sample[]): Electorate {
+  const counted = ready.filter(({ id }) => voters.includes(id));
+  const linksOf = (one: Sample): number[] =>
+    counted.flatMap((other) => (reaches(one, other.id) && reaches(other, one.id) ? other.id : []));
+  return { group, voters, links: new Map(counted.map((sample) => [sample.id, linksOf(sample)])) };
+}
+
+export const majorityOf = (voters: readonly number[]): number => (voters.length >> 1) + 1;
+
+/**
+ * Whether the voters other than `lost` are sure to elect a leader. One that reaches a majority is not enough, because its neighbours
+ * refuse their votes if their logs are longer. So this looks for a k-core: voters that each reach a majority among themselves. The
+ * one of them with the longest log wins.
+ */
+export function canElect({ voters, links }: Electorate, lost: readonly number[]): boolean {
+  const left = new Set([...links.keys()].filter((id) => !lost.includes(id)));
+  for (let before = Infinity; left.size < before;) {
+    before = left.size;
+    for (const [id, others] of links) {
+      if (1 + others.filter((other) => left.has(other)).length < majorityOf(voters)) left.delete(id);
+    }
+  }
+  return left.size > 0;
+}
+
+/** Returns how many voters may fail, whichever they are, or -1 if the group is not sure to elect a leader even now. */
+function spareVotersOf(electorate: Electorate): number {
+  // A group has about nine voters at most, so there are some hundred sets.
   let sets: number[][] = [[]];
-  for (const { id } of voters.ready) sets = sets.flatMap((set) => [set, [...set, id]]);
-  const fatal = sets.filter((lost) => votesWithout(voters, lost) < majorityOf(voters));
-  return Math.min(...fatal.map(({ length }) => length)) - 1;
+  for (let size = 0; ; size++) {
+    if (!sets.every((lost) => canElect(electorate, lost))) return size - 1;
+    const ids = [...electorate.links.keys()];
+    sets = sets.flatMap((lost) => ids.filter((id) => id > (lost.at(-1) ?? -1)).map((id) => [...lost, id]));
+  }
 }

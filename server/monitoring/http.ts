@@ -3,7 +3,9 @@ import { isIP, type AddressInfo } from "node:net";
 
 import { ListenError, HandshakeLimiter } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
+import { overviewOf } from "../membership/member-overview.js";
 import { notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
+import { healthOf } from "./health.js";
 import { statusPage } from "./page.js";
 import type { Sample } from "./rates.js";
 
@@ -33,6 +35,7 @@ export interface HttpServer {
  *
  *   /          a live page of the whole cluster
  *   /cluster   what the page shows, as JSON: the status of each node
+ *   /members   the members and how many voters may fail, as `kvraft member list --json` prints them
  *   /flags     the flags for the command that the page offers, as JSON; never a secret
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
  *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
@@ -93,6 +96,10 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
       return sendPage(response);
     case "/cluster":
       return send(response, 200, "application/json", `${JSON.stringify(await options.cluster())}\n`);
+    case "/members": {
+      const overview = overviewOf(healthOf(await options.cluster()));
+      return send(response, 200, "application/json", `${JSON.stringify(overview)}\n`);
+    }
     case "/flags":
       return send(response, 200, "application/json", `${JSON.stringify(options.clientFlags(isLocal))}\n`);
     case "/healthz":
@@ -108,7 +115,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
         response,
         404,
         "text/plain",
-        "not found; the paths are /, /cluster, /healthz, /readyz, /status and /metrics\n",
+        "not found; the paths are /, /cluster, /members, /healthz, /readyz, /status and /metrics\n",
       );
   }
 }

@@ -7,7 +7,9 @@ import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
 import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "../vendor/prom-client.js";
+import { healthOf } from "./health.js";
 import type { GroupObserver } from "./observer.js";
+import type { Sample } from "./rates.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
 const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
@@ -135,9 +137,15 @@ export class NodeMetrics {
   readonly #readStatus: () => NodeStatus;
   /** The status that all gauges of the current scrape share. */
   #status: NodeStatus | undefined;
+  readonly #readCluster: (() => Promise<readonly Sample[]>) | undefined;
+  /** The poll of the peers that is in flight. Scrapes need no authentication, so concurrent ones share it. */
+  #polling: Promise<readonly Sample[]> | undefined;
+  #failuresTolerated: number | null = null;
 
-  constructor(readStatus: () => NodeStatus) {
+  /** `readCluster` returns the status of every node. */
+  constructor(readStatus: () => NodeStatus, readCluster?: () => Promise<readonly Sample[]>) {
     this.#readStatus = readStatus;
+    this.#readCluster = readCluster;
     const status = (): NodeStatus => this.#status as NodeStatus;
     for (const [name, [help, read]] of Object.entries(GROUP_GAUGES)) {
       this.#gauge(name, help, ["group"], () =>
@@ -166,6 +174,9 @@ export class NodeMetrics {
         return etcd === undefined ? [] : [[{ group: etcd.group }, read(etcd, status())]];
       });
     }
+    this.#gauge("kvraft_failures_tolerated", "voters that may fail, as far as the node can tell", [], () => [
+      [{}, this.#failuresTolerated],
+    ]);
     this.#gauge("kvraft_build_info", "always 1; the label names the release", ["release"], () => [
       [{ release: RELEASE }, 1],
     ]);
@@ -176,6 +187,8 @@ export class NodeMetrics {
   }
 
   async text(): Promise<string> {
+    this.#polling ??= this.#readCluster?.().finally(() => (this.#polling = undefined));
+    if (this.#polling !== undefined) this.#failuresTolerated = healthOf(await this.#polling).failuresTolerated;
     this.#status = this.#readStatus();
     if (this.#status.etcd !== undefined) this.#copyCalls(this.#status.etcd);
     return this.#registry.metrics();

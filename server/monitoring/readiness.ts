@@ -1,12 +1,11 @@
-// Assesses a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports,
-// because it matters most in the middle of an upgrade.
+// Samples a cluster until its health is known, and says whether a node can be stopped.
 
 import { poll, type Clock } from "../../runtime/index.js";
 import { ConfigError } from "../config/error.js";
-import { groupViews, votersOf } from "../membership/member-overview.js";
-import { notReady, type GroupStatus } from "../protocol/status.js";
-import { majorityOf, votesWithout, type Readiness } from "./health.js";
+import { allGroups } from "../protocol/status.js";
+import { canElect, healthOf, majorityOf, type Health } from "./health.js";
 import type { Sample } from "./rates.js";
+import { problemLines } from "./verdict.js";
 
 /** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
 export const CATCH_UP_TIMEOUT_MS = 1000;
@@ -20,42 +19,40 @@ export interface StopVerdict {
   readonly reasons: readonly string[];
 }
 
-/** Notes each leader's commit index, and polls until all nodes have applied it or the time is up. */
+/**
+ * Notes each leader's commit index, and polls until every node that answers has reached it and has no other problem, or the time is
+ * up. The wait also covers an election or a reconnection that is in progress.
+ */
 export async function checkReadiness(
   sample: () => Promise<readonly Sample[]>,
   clock: Clock,
   timeoutMs = CATCH_UP_TIMEOUT_MS,
-): Promise<Readiness> {
-  let samples = await sample();
-  const targets = commitIndexes(samples);
-  const isBehind = ([name, group]: [string, GroupStatus]): boolean => group.appliedIndex < (targets.get(name) ?? 0);
-  const isCaughtUp = ([name, group]: [string, GroupStatus]): boolean =>
-    group.isCaughtUp !== false && !isBehind([name, group]);
-  const lags = ({ status }: Sample): boolean =>
-    Object.entries(status?.groups ?? {}).some((entry) => targets.has(entry[0]) && !isCaughtUp(entry));
-  if (timeoutMs > 0 && samples.some(lags)) {
+): Promise<Health> {
+  let targets = new Map<string, number>();
+  const look = async (): Promise<Health> => {
+    const samples = await sample();
+    targets = new Map([...commitIndexes(samples), ...targets]);
+    return healthOf(samples, targets);
+  };
+  let health = await look();
+  if (timeoutMs > 0 && mayImprove(health)) {
     await clock.sleep(POLL_INTERVAL_MS);
     await poll(clock, { intervalMs: POLL_INTERVAL_MS, timeoutMs: timeoutMs - POLL_INTERVAL_MS }, async () => {
-      samples = await sample();
-      return !samples.some(lags);
+      health = await look();
+      return !mayImprove(health);
     });
   }
-  const assess = (name: string, group: GroupStatus): GroupStatus => ({
-    ...group,
-    isCaughtUp: targets.has(name) && isCaughtUp([name, group]),
-  });
-  const problemsOf = ({ status, error }: Sample): string[] => {
-    if (status === null) return [error];
-    const groups = Object.entries(status.groups).map(([name, group]) => [name, assess(name, group)] as const);
-    return notReady({ ...status, groups: Object.fromEntries(groups) });
-  };
-  return { samples, problemsOf };
+  return health;
+}
+
+function mayImprove({ nodes, samples }: Health): boolean {
+  return nodes.some(({ problems, unreached }, i) => samples[i]?.status && problems.length + unreached.length > 0);
 }
 
 /** Returns the commit index of each group that has a leader. A new leader counts once it has committed an entry. */
 function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   const indexes = new Map<string, number>();
-  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}))) {
+  for (const [name, group] of samples.flatMap(({ status }) => Object.entries(allGroups(status)))) {
     // If the leader is not among the polled nodes, use the commit index of a follower that reports it has caught up.
     if (!group.isSettled && group.isCaughtUp !== true) continue;
     indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));
@@ -64,30 +61,35 @@ function commitIndexes(samples: readonly Sample[]): Map<string, number> {
 }
 
 /** Says whether every group keeps a caught-up majority without node `id`. @throws ConfigError if there is no such node. */
-export function stopVerdict(readiness: Readiness, id: number): StopVerdict {
-  const { samples } = readiness;
-  const statuses = samples.flatMap(({ status }) => status ?? []);
+export function stopVerdict(health: Health, id: number): StopVerdict {
+  const statuses = health.samples.flatMap(({ status }) => status ?? []);
   // Take the member list from the nodes' statuses too, because the caller may have named only some of the nodes.
-  const members = new Set([...samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
+  const members = new Set([...health.samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
-  const others = samples.filter((sample) => sample.id !== id);
-  const views = groupViews(samples);
-  const lacking = views.flatMap((view) => {
-    const voters = votersOf(view, readiness);
-    const votes = votesWithout(voters, [id]);
-    const reason = `group ${view.name} needs ${majorityOf(voters)} caught-up nodes, and would keep ${votes}`;
-    return votes < majorityOf(voters) ? { isListed: statuses.some(({ groups }) => view.name in groups), reason } : [];
-  });
+  const lacking = [...obstaclesTo(health, id)];
   // An unlisted system group is named only if it is the sole problem.
-  const listed = lacking.filter(({ isListed }) => isListed);
+  const listed = lacking.filter(([name]) => statuses.some(({ groups }) => name in groups));
   const reasons =
-    views.length === 0 ? ["no node answers"] : (listed.length > 0 ? listed : lacking).map(({ reason }) => reason);
+    statuses.length === 0 ? ["no node answers"] : (listed.length > 0 ? listed : lacking).map(([, reason]) => reason);
   if (reasons.length === 0) return { canStop: true, reasons };
-  for (const other of members) {
-    if (other === id) continue;
-    const sample = others.find((each) => each.id === other);
-    const problems = sample === undefined ? ["it is not in the list of nodes given"] : readiness.problemsOf(sample);
-    reasons.push(...problems.map((problem) => `node ${other}: ${problem}`));
+  const others = [...members].flatMap((other) => {
+    const missing = { id: other, problems: ["it is not in the list of nodes given"], unreached: [] };
+    return other === id ? [] : (health.nodes.find((node) => node.id === other) ?? missing);
+  });
+  return { canStop: false, reasons: [...reasons, ...problemLines(others)] };
+}
+
+/** Returns, by group, why it might not serve without node `id`. */
+function obstaclesTo({ electorates, leaderless }: Health, id: number): Map<string, string> {
+  const obstacles = new Map<string, string>();
+  for (const electorate of electorates) {
+    const { group, links, voters } = electorate;
+    if (obstacles.has(group) || canElect(electorate, [id])) continue;
+    const kept = links.size - (links.has(id) ? 1 : 0);
+    const needed = majorityOf(voters);
+    const lack = kept < needed ? `, and would keep ${kept}` : " that all reach each other";
+    obstacles.set(group, `group ${group} needs ${needed} caught-up nodes${lack}`);
   }
-  return { canStop: false, reasons };
+  for (const group of leaderless) if (!obstacles.has(group)) obstacles.set(group, `group ${group} has no leader`);
+  return obstacles;
 }

@@ -173,6 +173,17 @@ export function allGroups(status: NodeStatus | null): Readonly<Record<string, Gr
   return { ...status?.groups, ...(status?.system && { [USERS_GROUP]: status.system }) };
 }
 
+/** Returns a copy of a status in which `change` has replaced each group, including an unlisted system group. */
+export function withGroups(status: NodeStatus, change: (name: string, group: GroupStatus) => GroupStatus): NodeStatus {
+  const groups = Object.fromEntries(Object.entries(status.groups).map(([name, group]) => [name, change(name, group)]));
+  return { ...status, groups, ...(status.system && { system: change(USERS_GROUP, status.system) }) };
+}
+
+/** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
+const HANG_TIMEOUT_MS = 5000;
+/** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
+const MIN_BYTES_PER_MS = 1000;
+
 /** Returns the reasons why a node cannot serve at the moment. The list is empty if it can. */
 export function notReady(status: NodeStatus): string[] {
   const reasons: string[] = [];
@@ -180,17 +191,22 @@ export function notReady(status: NodeStatus): string[] {
   if (status.isClosing) reasons.push("the node is closing");
   if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
   reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
-  // A node serves while an unlisted system group elects or catches up, so only a lasting problem counts, and only as the sole one.
-  const { system } = status;
-  const isBroken = system !== undefined && (system.failure !== null || system.disk?.health === "full");
-  return reasons.length === 0 && isBroken ? [problemOf(USERS_GROUP, system) as string] : reasons;
+  // A program does not know of an unlisted system group, so that group is named only if it is the sole problem.
+  const hidden = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
+  return reasons.length === 0 && hidden !== null ? [hidden] : reasons;
 }
 
 function problemOf(name: string, { failure, leader, disk, isCaughtUp }: GroupStatus): string | null {
   if (failure !== null) return `group ${name} has stopped: ${failure}`;
   if (leader === null) return `group ${name} knows no leader`;
   if (disk?.health === "full") return `group ${name}: the disk is full`;
+  if (disk && disk.oldestWaitMs > diskPatienceMs(disk.busyBytes)) return `group ${name}: the disk hangs`;
   return isCaughtUp === false ? `group ${name} has not caught up with its leader` : null;
+}
+
+/** The time that even a slow disk needs at most for a write of this size. */
+export function diskPatienceMs(bytes = 0): number {
+  return HANG_TIMEOUT_MS + bytes / MIN_BYTES_PER_MS;
 }
 
 /** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */

@@ -74,7 +74,7 @@ test("no secret appears in a log, on a page or in a status", async () => {
   expect(refused).toMatchObject({ code: "REFUSED" });
   seen.push((refused as Error).message);
   const { host, port } = leader.httpAddress!;
-  for (const path of ["", "cluster", "healthz", "readyz", "status", "metrics"]) {
+  for (const path of ["", "cluster", "members", "healthz", "readyz", "status", "metrics"]) {
     seen.push(await (await fetch(`http://${host}:${port}/${path}`)).text());
   }
   const environment = {

@@ -11,7 +11,7 @@ import { TestNodes } from "../harness/process/nodes.js";
 const LOOPBACK = ["127.0.0.1", "::1"].filter((host) =>
   Object.values(networkInterfaces()).some((addresses) => addresses!.some(({ address }) => address === host)),
 );
-const PATHS = ["/", "/cluster", "/healthz", "/readyz", "/status", "/metrics"];
+const PATHS = ["/", "/cluster", "/members", "/healthz", "/readyz", "/status", "/metrics"];
 
 async function start(httpHost: string): Promise<KvNode> {
   const nodes = await TestNodes.prepare(1, { httpHost, httpPort: 0 });

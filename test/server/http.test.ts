@@ -29,7 +29,8 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
     expect(await client.clerk.get("k")).toBe("v");
     leader = await nodes.leader();
   }
-  expect(await get(leader, "/readyz")).toEqual({ status: 200, text: "ok\n" });
+  // The system group of a new cluster elects its leader a moment later.
+  await expect.poll(() => get(leader, "/readyz"), { timeout: 30_000 }).toEqual({ status: 200, text: "ok\n" });
   const status = JSON.parse((await get(leader, "/status")).text) as NodeStatus;
   expect(status).toMatchObject({ id: leader.id, engine, clients: 1, persistent: true });
   expect(status.groups["kv"]).toMatchObject({ role: "leader", store: { keys: 1 }, disk: { health: "ok" } });

@@ -1,4 +1,5 @@
 import type { ClientFlags } from "../../server/config/client-flags.js";
+import type { MemberOverview } from "../../server/membership/member-overview.js";
 import {
   loadBetween,
   transferCommand,
@@ -7,6 +8,7 @@ import {
   type NodeView,
   type Sample,
 } from "../../server/monitoring/rates.js";
+import { memberProblemLines, verdictOf } from "../../server/monitoring/verdict.js";
 import { byId, el, fill } from "../inspector/page/dom.js";
 import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
 import { plot } from "./plot.js";
@@ -26,7 +28,8 @@ interface DataPoint {
   readonly lag: ReadonlyMap<number, number | null>;
 }
 
-let last: { readonly samples: readonly Sample[]; readonly atMs: number } | null = null;
+let last: { readonly samples: readonly Sample[]; readonly overview: MemberOverview; readonly atMs: number } | null =
+  null;
 let clientFlags: ClientFlags = { flags: "", note: "" };
 let history: DataPoint[] = [];
 const chosen = byId("group") as HTMLSelectElement;
@@ -35,7 +38,7 @@ const dark = matchMedia("(prefers-color-scheme: dark)");
 const count = (value: number): string => Math.round(value).toLocaleString("en-US");
 const ms = (value: number): string => `${value < 10 ? value.toFixed(1) : count(value)} ms`;
 
-function show(samples: readonly Sample[], atMs: number): void {
+function show(samples: readonly Sample[], overview: MemberOverview, atMs: number): void {
   showGroups(samples);
   const group = chosen.value;
   const view = viewOf(samples, group);
@@ -43,13 +46,15 @@ function show(samples: readonly Sample[], atMs: number): void {
     last && loadBetween(last.samples, samples, { group, kind, seconds: (atMs - last.atMs) / 1000 });
   const lag = new Map(view.nodes.map((node) => [node.id, node.lag]));
   history = [...history, { reads: load("reads"), writes: load("writes"), lag }].slice(-POINTS);
-  last = { samples, atMs };
+  last = { samples, overview, atMs };
 
   const alive = samples.filter(({ status }) => status !== null).length;
   const nodes = alive === samples.length ? `all ${alive} nodes answer` : `${alive} of ${samples.length} nodes answer`;
   const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
   const change = view.nodes.some((node) => node.group?.isChangingMembers) ? "; the members are changing" : "";
-  showSummary(`${leads}; ${nodes}${change}.`, view.leader === null || alive < samples.length);
+  const problems = memberProblemLines(overview);
+  showSummary(`${leads}; ${nodes}${change}; ${verdictOf(overview)}.`, !overview.hasLeader || problems.length > 0);
+  fill(byId("troubles"), ...problems.map((line) => el("li", {}, line.replace(/^n/, "N"))));
   const status = samples.find((sample) => sample.status !== null)?.status;
   byId("title").textContent = `${status?.clusterId ?? "kvraft"} (${status?.engine ?? "?"})`;
   document.title = `${leads} · kvraft`;
@@ -98,8 +103,6 @@ function showNodes(nodes: readonly NodeView[]): void {
   });
   const head = el("tr", {}, el("th", { scope: "col" }, "Node"), el("th", { scope: "col" }, "Role"), ...heads);
   fill(byId("nodes"), el("thead", {}, head), el("tbody", {}, ...rows));
-  const troubles = nodes.filter(({ trouble }) => trouble !== null);
-  fill(byId("troubles"), ...troubles.map(({ id, trouble }) => el("li", {}, `Node ${id}: ${trouble}`)));
 }
 
 function showPlots(nodes: readonly NodeView[]): void {
@@ -143,9 +146,13 @@ async function get<T>(path: string): Promise<T> {
 async function poll(): Promise<void> {
   try {
     // The flags are fetched each time, because the node may have restarted with other settings.
-    const [samples, flags] = await Promise.all([get<Sample[]>("cluster"), get<ClientFlags>("flags")]);
+    const [samples, overview, flags] = await Promise.all([
+      get<Sample[]>("cluster"),
+      get<MemberOverview>("members"),
+      get<ClientFlags>("flags"),
+    ]);
     clientFlags = flags;
-    show(samples, performance.now());
+    show(samples, overview, performance.now());
   } catch {
     showSummary(`The node at ${location.host} does not answer; trying again.`, true);
   }
@@ -162,7 +169,7 @@ async function copy(): Promise<void> {
 defineColors(document.documentElement);
 chosen.addEventListener("change", () => {
   history = [];
-  if (last !== null) show(last.samples, performance.now());
+  if (last !== null) show(last.samples, last.overview, performance.now());
 });
 byId("copy").addEventListener("click", () => void copy());
 void poll();

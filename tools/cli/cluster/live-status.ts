@@ -1,8 +1,10 @@
 import type { KvClient } from "../../../server/connect.js";
+import { healthOf } from "../../../server/monitoring/health.js";
 import { loadBetween, viewOf, type Load, type Sample } from "../../../server/monitoring/rates.js";
 import type { Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
 import { visible } from "../visible.js";
+import { reportOn } from "./status-report.js";
 
 const REFRESH_MS = 1000;
 /** The characters of a sparkline, in eight heights. */
@@ -55,7 +57,7 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<Sa
         screen.show(() => [
           headOf(samples, group),
           "",
-          tableOf(samples, screen.columns),
+          ...new Set([...tableOf(samples, screen.columns).split("\n"), ...reportOn(healthOf(samples)).lines]),
           "",
           ...plots(points, screen.columns),
         ]);
@@ -79,8 +81,10 @@ const ms = (value: number | null): string => (value === null ? "-" : `${value.to
 
 /** Formats one sample as a line, for output that is not a terminal. */
 function lineOf(samples: readonly Sample[], group: string, { reads, writes, lag }: DataPoint): string {
-  const { leader, term, nodes } = viewOf(samples, group);
-  const away = nodes.filter(({ trouble }) => trouble !== null).map(({ id }) => id);
+  const { leader, term } = viewOf(samples, group);
+  const away = healthOf(samples).nodes.flatMap(({ id, problems, unreached }) =>
+    problems.length + unreached.length > 0 ? id : [],
+  );
   return [
     new Date().toISOString(),
     leader === null ? "no node leads" : `node ${leader} leads term ${term}`,

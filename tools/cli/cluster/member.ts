@@ -3,6 +3,7 @@ import type { Command } from "commander";
 import { boolean, InvalidArgumentError, setting } from "../../../runtime/index.js";
 import { checkNode, type MemberChange, type MemberChangeOptions } from "../../../server/membership/cluster-members.js";
 import type { MemberOverview } from "../../../server/membership/member-overview.js";
+import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
 import { readFlags, type Texts } from "../command.js";
 import { addActions, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
@@ -62,21 +63,20 @@ export function memberCommand(program: Command, outside: Outside): void {
 
 async function list({ client, limits }: ClientContext): Promise<CommandResult> {
   const overview = await client.members.list(limits);
-  return { json: overview, text: describeMembers(overview), isNo: !overview.hasMajority };
+  return {
+    json: overview,
+    text: describeMembers(overview),
+    isNo: !overview.hasMajority || overview.hasLeader === false,
+  };
 }
 
-export function describeMembers({ failuresTolerated: spare, hasMajority, hasLeader, members }: MemberOverview): string {
-  const rows = members.map(({ id, address, role, problem, leads, lag, change }) => {
-    const state = problem === null ? "up" : "down";
+export function describeMembers(overview: MemberOverview): string {
+  const rows = overview.members.map(({ id, address, role, problem, notReady = [], leads, lag, change }) => {
+    const state = problem !== null ? "down" : notReady.length > 0 ? "unready" : "up";
     return [String(id), address, role, state, leads.join(",") || "-", String(lag ?? "-"), change ?? "-"];
   });
-  const problems = members.flatMap(({ id, problem }) => (problem === null ? [] : `node ${id}: ${problem}`));
-  const whileAlive =
-    hasLeader === false ? "there is no leader yet" : `${spare} more ${spare === 1 ? "voter" : "voters"} may fail`;
-  const verdict = hasMajority ? whileAlive : "there is no majority; start more of the voters";
-  return [table([["node", "address", "role", "state", "leads", "lag", "change"], ...rows]), ...problems, verdict].join(
-    "\n",
-  );
+  const headings = ["node", "address", "role", "state", "leads", "lag", "change"];
+  return [table([headings, ...rows]), ...memberProblemLines(overview), verdictOf(overview)].join("\n");
 }
 
 async function makeChange(

@@ -3,14 +3,16 @@ import type { Command } from "commander";
 import { InvalidArgumentError, readText, realRuntime, setting, integer, boolean } from "../../../runtime/index.js";
 import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../../../server/config/release.js";
 import { USERS_GROUP } from "../../../server/config/settings.js";
+import { healthOf } from "../../../server/monitoring/health.js";
 import type { Sample } from "../../../server/monitoring/rates.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
-import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus } from "../../../server/protocol/status.js";
-import { readFlags, type Texts } from "../command.js";
+import { fullness, NEARLY_FULL, type GroupStatus, type NodeStatus } from "../../../server/protocol/status.js";
+import { readFlags, warn, type Texts } from "../command.js";
 import { addActions, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
 import { bytes, table } from "../table.js";
 import { watch } from "./live-status.js";
+import { reportOn, reportOnShardGroups } from "./status-report.js";
 
 /** Parses the optional node id argument. */
 const idOf = (text: string | undefined): number | undefined =>
@@ -29,11 +31,8 @@ const statusFlags = {
 /** Adds the operator commands: status, transfer and snapshot. */
 export function operateCommands(program: Command, outside: Outside): void {
   const add = addActions(program, outside, outside.out);
-  const status = async (
-    { client, group, limits }: ClientContext,
-    _args: unknown,
-    texts: Texts,
-  ): Promise<CommandResult> => {
+  const status = async (context: ClientContext, _args: unknown, texts: Texts): Promise<CommandResult> => {
+    const { client, group, limits } = context;
     const json = texts["json"] !== undefined;
     const { watch: isWatching, canStop: node } = readFlags(statusFlags, texts);
     if (node !== undefined) {
@@ -48,19 +47,16 @@ export function operateCommands(program: Command, outside: Outside): void {
     }
     if (isWatching) {
       const last = await watch({ client, group, ...limits, json, tableOf: describe }, outside);
-      return {
-        json: last,
-        text: describe(last),
-        isNo: !last.every(({ status: each }) => each !== null && notReady(each).length === 0),
-      };
+      return { json: last, text: describe(last), isNo: !reportOn(healthOf(last)).isWell };
     }
-    const readiness = await checkReadiness(() => client.status(limits), (outside.runtime ?? realRuntime()).clock);
-    const { samples } = readiness;
-    const problems = samples.flatMap((sample) =>
-      readiness.problemsOf(sample).map((problem) => `node ${sample.id}: ${problem}`),
-    );
-    const lines = describe(samples).split("\n");
-    return { json: samples, text: [...new Set([...lines, ...problems])].join("\n"), isNo: problems.length > 0 };
+    const { clock } = outside.runtime ?? realRuntime();
+    const health = await checkReadiness(() => client.status(limits), clock);
+    const own = reportOn(health);
+    const others = await reportOnShardGroups(context, health, clock);
+    // The JSON has only this cluster's nodes, so it would not explain the exit code.
+    if (json && !others.isWell) for (const line of others.lines) warn(outside, line);
+    const lines = new Set([...describe(health.samples).split("\n"), ...own.lines, ...others.lines]);
+    return { json: health.samples, text: [...lines].join("\n"), isNo: !own.isWell || !others.isWell };
   };
   add("status", "show the state of each node", status, statusFlags);
   add(

@@ -1,0 +1,63 @@
+// The verdict of `kvraft status`: the lines below its table, and its exit code.
+
+import { KvraftError, type Clock } from "../../../runtime/index.js";
+import type { KvClient } from "../../../server/connect.js";
+import { overviewOf } from "../../../server/membership/member-overview.js";
+import type { Health } from "../../../server/monitoring/health.js";
+import { checkReadiness } from "../../../server/monitoring/readiness.js";
+import { problemLines, verdictOf } from "../../../server/monitoring/verdict.js";
+import { NotShardedError } from "../../../shards/internal.js";
+import type { ClientContext } from "../options.js";
+
+export interface StatusReport {
+  readonly lines: readonly string[];
+  readonly isWell: boolean;
+}
+
+/** Whether all members were asked. A user may name only some, to see just those. */
+function isWhole({ electorates, samples }: Health): boolean {
+  return electorates.every(({ voters }) => voters.every((id) => samples.some((sample) => sample.id === id)));
+}
+
+/** Reports on one cluster. If it is not the one that the user has named, each line begins with its `name`. */
+export function reportOn(health: Health, name?: string): StatusReport {
+  const problems = problemLines(health.nodes).map((line) => (name === undefined ? line : `${name}: ${line}`));
+  if (!isWhole(health)) return { lines: problems, isWell: problems.length === 0 };
+  const isWell = problems.length === 0 && health.leaderless.length === 0;
+  return { lines: [...problems, `${name ?? "health"}: ${verdictOf(overviewOf(health))}`], isWell };
+}
+
+/** If the cluster holds a shard map, reports on the clusters of the store's other groups, because its clients need them too. */
+export async function reportOnShardGroups(
+  { client, group, limits }: ClientContext,
+  health: Health,
+  clock: Clock,
+): Promise<StatusReport> {
+  const parts = health.samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
+  const hasMap = parts.some(([name, { sharding }]) => name === group && sharding?.hasMap);
+  if (!hasMap || !isWhole(health) || health.leaderless.includes(group)) return { lines: [], isWell: true };
+  const own = new Set(parts.map(([, { sharding }]) => sharding?.name));
+  const reportOnOther = async (other: KvClient, name: string): Promise<StatusReport> => {
+    try {
+      return reportOn(await checkReadiness(() => other.statusOfAll(limits.timeoutMs), clock), name);
+    } catch (error) {
+      return failure(error, name);
+    } finally {
+      await other.close();
+    }
+  };
+  try {
+    const others = (await client.shards.groups(limits)).groups.filter(({ name }) => !own.has(name));
+    const reports = await Promise.all(
+      others.map((each) => reportOnOther(client.shards.connectTo(each), `shard group ${each.name}`)),
+    );
+    return { lines: reports.flatMap(({ lines }) => lines), isWell: reports.every(({ isWell }) => isWell) };
+  } catch (error) {
+    return error instanceof NotShardedError ? { lines: [], isWell: true } : failure(error, "the shard map");
+  }
+}
+
+function failure(error: unknown, name: string): StatusReport {
+  if (!(error instanceof KvraftError)) throw error;
+  return { lines: [`${name}: ${error.message}`], isWell: false };
+}
