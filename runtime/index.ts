@@ -60,3 +60,4 @@ export {
   type SettingSource,
   type Resolved,
 } from "./settings.js";
+export { shell, shellWord } from "./shell.js";

@@ -2,13 +2,14 @@
 //
 // A plain cluster keeps its nodes' files in the directory itself. A sharded store has one cluster per group, in g1/, g2/ and so on,
 // and all share the secret. Either way, cluster.json at the top is the clients' configuration. It is written last, so a directory
-// without it gets new configuration files.
+// without it gets new configuration files. Once the members have changed, each cluster also has a roster (roster.ts).
 
 import { once } from "node:events";
-import { existsSync } from "node:fs";
+import { existsSync, renameSync, rmSync } from "node:fs";
 import { createServer, type AddressInfo, type Server } from "node:net";
 import { join } from "node:path";
 
+import { addressText } from "../../../server/config/address-text.js";
 import { resolveCluster, resolveNode } from "../../../server/config/config.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
@@ -17,11 +18,12 @@ import type { EngineName, LogLevel, NodeAddress, NodeConfig } from "../../../ser
 import { readConfigFile } from "../../../server/config/sources.js";
 import { nodeDisk } from "../../../storage/index.js";
 import { holdsOnly, keepSecret, writePrivately } from "../private-files.js";
+import { addressesIn, readRoster, ROSTER_FILE, type Roster } from "./roster.js";
 
 export const HOST = "127.0.0.1";
 /** The file with the cluster's secret, generated at the first start. The configurations of nodes and clients point to it. */
 export const SECRET_FILE = "secret";
-const OWN_FILES = /^(cluster\.json|secret|g\d|node-\d+(\.json|\.log)?)$/;
+const OWN_FILES = /^(cluster\.json|members\.json|secret|g\d|node-\d+(\.json|\.log)?)$/;
 /** A node's HTTP port is its RPC port plus this offset. */
 export const HTTP_OFFSET = 1000;
 export const CLOSE_TIMEOUT_MS = 5000;
@@ -47,8 +49,12 @@ export interface Plan {
   /** The cluster's name as a group of a sharded store, or undefined if it is a plain cluster. */
   readonly group: string | undefined;
   readonly directory: string;
+  /** The nodes that `kvraft cluster` runs. */
   readonly nodes: readonly Planned[];
+  /** All members, or null while they are the nodes with which the cluster began. */
+  readonly roster: Roster | null;
   readonly engine: EngineName;
+  readonly logLevel: LogLevel;
 }
 
 export const nodeFile = (directory: string, id: number): string => join(directory, `node-${id}.json`);
@@ -58,17 +64,15 @@ const groupName = (index: number): string => `g${index + 1}`;
 
 /** Creates or updates the data directory, and returns its clusters. The first one is for clients. @throws ConfigError */
 export async function prepareDirectory(flags: ClusterFlags): Promise<readonly Plan[]> {
-  const { dataDir, etcdPort, logLevel, size } = flags;
+  const { dataDir, etcdPort } = flags;
   const isNew = !existsSync(join(dataDir, CLUSTER_FILE));
   const groups = groupsOf(flags, isNew);
   await makeDirectories(dataDir, groups);
   const wanted = groups.map((group, i) => (isNew ? makePlan(flags, group, i) : readPlan(flags, group)));
   const nodes = await probe(wanted.flatMap((plan) => withEtcdPorts(plan.nodes, etcdPort)));
-  const plans = wanted.map((plan, i) => ({ ...plan, nodes: nodes.slice(i * size, (i + 1) * size) }));
-  for (const plan of plans) writePlan(plan, logLevel);
-  const first = plans[0] as Plan;
-  if (first.group !== undefined)
-    writeJson(join(dataDir, CLUSTER_FILE), { nodes: addressesOf(first), secretFile: SECRET_FILE });
+  const plans = wanted.map((plan) => ({ ...plan, nodes: nodes.splice(0, plan.nodes.length) }));
+  // The first cluster goes last, because it writes the cluster.json at the top.
+  for (const plan of plans.toReversed()) writePlan(plan);
   return plans;
 }
 
@@ -108,15 +112,19 @@ async function makeDirectories(dataDir: string, groups: readonly (string | undef
 }
 
 /** Reads the previous run's ports and engine, so that nodes and clients find each other again. */
-function readPlan({ dataDir, size, engine: wanted }: ClusterFlags, group: string | undefined): Plan {
+function readPlan({ dataDir, size, logLevel, engine: wanted }: ClusterFlags, group: string | undefined): Plan {
   const directory = directoryOf(dataDir, group);
   const file = join(directory, CLUSTER_FILE);
   let nodes: Planned[];
-  let engine: EngineName = DEFAULT_ENGINE;
+  const roster = readRoster(directory);
+  let engine: EngineName = roster?.engine ?? DEFAULT_ENGINE;
   try {
-    nodes = resolveCluster(readConfigFile(file)).nodes.map((node) => {
+    const listed = roster === null ? resolveCluster(readConfigFile(file)).nodes : addressesIn(roster);
+    nodes = listed.flatMap((node) => {
       const name = nodeFile(directory, node.id);
-      const { http, etcd, engine: found } = resolveNode(readConfigFile(name));
+      if (roster !== null && !existsSync(name)) return [];
+      const { address, http, etcd, engine: found } = resolveNode(readConfigFile(name));
+      if (roster !== null && addressText(address) !== addressText(node)) return [];
       engine = found;
       if (http === undefined) throw new ConfigError("httpPort", `${name} has no httpPort`);
       return { ...node, httpPort: http.port, ...(etcd && { etcdPort: etcd.port }) };
@@ -126,7 +134,8 @@ function readPlan({ dataDir, size, engine: wanted }: ClusterFlags, group: string
     const message = `${dataDir} holds an incomplete cluster: ${error.message}; fix that file, or use another --data-dir`;
     throw new ConfigError(error.field, message);
   }
-  if (nodes.length !== size) {
+  // The size is that of the first run, so the same command still works after the members have changed.
+  if (roster === null && nodes.length !== size) {
     const what = group === undefined ? "a cluster" : "groups";
     const message = `${dataDir} holds ${what} of ${nodes.length} nodes, not ${size}; give --size ${nodes.length}`;
     throw new ConfigError("size", `${message}, or another --data-dir`);
@@ -135,19 +144,31 @@ function readPlan({ dataDir, size, engine: wanted }: ClusterFlags, group: string
     const message = `${dataDir} holds a cluster with the engine ${engine}, not ${wanted}; use another --data-dir`;
     throw new ConfigError("engine", message);
   }
-  return { group, directory, nodes, engine };
+  return { group, directory, nodes, roster, engine, logLevel };
 }
 
-const addressesOf = ({ nodes }: Plan): NodeAddress[] => nodes.map(({ id, host, port }) => ({ id, host, port }));
-const writeJson = (file: string, value: object): void => writePrivately(file, `${JSON.stringify(value, null, 2)}\n`);
+/** Returns the addresses of all members. */
+export function addressesOf({ nodes, roster }: Plan): NodeAddress[] {
+  return roster === null ? nodes.map(({ id, host, port }) => ({ id, host, port })) : addressesIn(roster);
+}
 
-function writePlan(plan: Plan, logLevel: LogLevel): void {
-  const { group, directory, engine } = plan;
-  const nodes = addressesOf(plan);
+/** Replaces the file atomically, because a client or a restarting node may read it at any time. */
+function writeJson(file: string, value: object): void {
+  writePrivately(`${file}.new`, `${JSON.stringify(value, null, 2)}\n`);
+  renameSync(`${file}.new`, file);
+}
+
+/** Writes the configuration files of a cluster's nodes and clients. */
+export function writePlan(plan: Plan): void {
+  const { group, directory, roster, engine, logLevel } = plan;
+  const all = addressesOf(plan);
   // Paths in a configuration file are relative to that file.
   const secretFile = group === undefined ? SECRET_FILE : `../${SECRET_FILE}`;
-  for (const { id, httpPort, etcdPort } of plan.nodes) {
+  for (const { id, host, port, httpPort, etcdPort } of plan.nodes) {
+    const nodes = all.map((node) => (node.id === id ? { id, host, port } : node));
     const settings = {
+      // A node that loses its data must wait to be replaced, and not begin a cluster with the present members.
+      ...(roster !== null && nodes.length > 1 && { join: true }),
       engine,
       httpPort,
       ...(etcdPort !== undefined && { etcdPort }),
@@ -157,16 +178,30 @@ function writePlan(plan: Plan, logLevel: LogLevel): void {
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile, ...settings };
     writeJson(nodeFile(directory, id), config);
   }
-  writeJson(join(directory, CLUSTER_FILE), { nodes, secretFile });
+  if (roster === null) rmSync(join(directory, ROSTER_FILE), { force: true });
+  else writeJson(join(directory, ROSTER_FILE), roster);
+  writeJson(join(directory, CLUSTER_FILE), { nodes: all, secretFile });
+  if (group === groupName(0)) writeJson(join(directory, "..", CLUSTER_FILE), { nodes: all, secretFile: SECRET_FILE });
+}
+
+/** Returns the ports for an added node, or null while its own port is in use. */
+export async function claimPorts(node: NodeAddress, { nodes }: Plan): Promise<Planned | null> {
+  const etcd = nodes.some(({ etcdPort }) => etcdPort !== undefined) && { etcdPort: 0 };
+  for (const httpPort of [node.port + HTTP_OFFSET, 0]) {
+    // A port that is in use is the only error of the probe.
+    const [planned] = await probe([{ ...node, httpPort, ...etcd }]).catch(() => []);
+    if (planned !== undefined) return planned;
+  }
+  return null;
 }
 
 function makePlan(flags: ClusterFlags, group: string | undefined, index: number): Plan {
-  const { dataDir, size, port: first, engine = DEFAULT_ENGINE } = flags;
+  const { dataDir, size, port: first, logLevel, engine = DEFAULT_ENGINE } = flags;
   const nodes = Array.from({ length: size }, (_, i) => {
     const port = first === 0 ? 0 : first + index * size + i;
     return { id: i + 1, host: HOST, port, httpPort: first === 0 ? 0 : port + HTTP_OFFSET };
   });
-  return { group, directory: directoryOf(dataDir, group), nodes, engine };
+  return { group, directory: directoryOf(dataDir, group), nodes, roster: null, engine, logLevel };
 }
 
 /** Unlike the other ports, these may change from run to run, because no data refer to them. Port 0 keeps earlier ones. */
@@ -187,15 +222,16 @@ function withEtcdPorts(plan: readonly Planned[], first: number | undefined): rea
  */
 async function probe(plan: readonly Planned[]): Promise<Planned[]> {
   const servers: Server[] = [];
-  const hold = async (wanted: number): Promise<number> => {
+  const hold = async (wanted: number, host = HOST): Promise<number> => {
     const server = createServer();
     servers.push(server);
-    await once(server.listen(wanted, HOST), "listening");
+    await once(server.listen(wanted, host), "listening");
     return (server.address() as AddressInfo).port;
   };
   try {
     const found: Planned[] = [];
-    for (const node of plan) found.push({ ...node, port: await hold(node.port), httpPort: await hold(node.httpPort) });
+    for (const node of plan)
+      found.push({ ...node, port: await hold(node.port, node.host), httpPort: await hold(node.httpPort) });
     for (const [i, { etcdPort }] of plan.entries()) {
       if (etcdPort !== undefined) found[i] = { ...(found[i] as Planned), etcdPort: await hold(etcdPort) };
     }

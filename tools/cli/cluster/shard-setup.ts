@@ -5,7 +5,7 @@ import { addressText } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
 import { connect, type KvClient } from "../../../server/connect.js";
 import { joinGroups } from "../../../shards/internal.js";
-import type { Plan } from "./plan.js";
+import { addressesOf, type Plan } from "./plan.js";
 
 const POLL_MS = 50;
 /** The nodes have just started, and may be replaying long logs on a busy machine. */
@@ -35,7 +35,7 @@ async function setUp(
   if (!(await shards.isSharded(limits))) await shards.init(limits);
   const controller = shards.controller();
   const config = await controller.query(undefined, limits);
-  const groups = plans.map(({ group, nodes }) => ({ name: group as string, servers: nodes.map(addressText) }));
+  const groups = plans.map((plan) => ({ name: plan.group as string, servers: addressesOf(plan).map(addressText) }));
   // All groups join in one configuration, so that each shard is created in its final place.
   if (config.number === 0) await controller.propose(joinGroups(config, groups), limits);
   const reported = new Set<string | null>([null]);

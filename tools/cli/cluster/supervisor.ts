@@ -31,6 +31,7 @@ export class Supervisor {
   #timer: NodeJS.Timeout | undefined;
   #backoffMs = INITIAL_BACKOFF_MS;
   #isStopping = false;
+  #isRetired = false;
   #ended: (() => void) | undefined;
 
   constructor(options: SupervisorOptions) {
@@ -74,6 +75,13 @@ export class Supervisor {
     clearTimeout(timer);
   }
 
+  /** Lets the process run, but never restarts it. Returns whether it is running. */
+  retire(): boolean {
+    this.#isRetired = true;
+    clearTimeout(this.#timer);
+    return this.#child !== undefined;
+  }
+
   /** Kills the process immediately. */
   kill(): void {
     this.#isStopping = true;
@@ -87,7 +95,8 @@ export class Supervisor {
     if (this.#isStopping) return;
     // A process that was killed by a signal has printed no error.
     const output = code === null ? "" : errorOutput(this.#options.logFile, logStart);
-    if (code !== null && this.#options.finalCodes.includes(code)) return this.#options.onExit(how, output, null, code);
+    const isFinal = this.#isRetired || (code !== null && this.#options.finalCodes.includes(code));
+    if (isFinal) return this.#options.onExit(how, output, null, code);
     if (performance.now() - startedAt >= BACKOFF_RESET_MS) this.#backoffMs = INITIAL_BACKOFF_MS;
     const backoffMs = this.#backoffMs;
     this.#backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS);

@@ -1,0 +1,24 @@
+// Builds the command lines that messages suggest. Browsers load this module too, so it must not import Node.js APIs.
+
+const PLATFORM = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
+
+/** Quotes a word if a shell would split or expand it: for sh, bash and zsh, or on Windows for cmd.exe and PowerShell. */
+export function shellWord(word: string, platform = PLATFORM): string {
+  // zsh expands a leading "=", and PowerShell a leading "@".
+  if (/^[\w/.:-][\w/.:=,@+-]*$/.test(word)) return word;
+  return platform === "win32" ? `"${word.replaceAll('"', '""')}"` : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/**
+ * A template tag for a command line. Each value becomes one word, or a part of one, whatever characters it has. An array becomes as
+ * many words as it has elements, which may be none.
+ * @example
+ * shell`kvraft get ${"a key"} ${["--group", "jobs"]}`; // kvraft get 'a key' --group jobs
+ */
+export function shell(texts: TemplateStringsArray, ...values: (string | number | readonly string[])[]): string {
+  return values.reduce<string>((line, value, i) => {
+    const words = typeof value === "object" ? value : [String(value)];
+    const head = words.length === 0 ? line.trimEnd() : line;
+    return `${head}${words.map((word) => shellWord(word)).join(" ")}${texts[i + 1]}`;
+  }, texts[0] as string);
+}

@@ -1,0 +1,66 @@
+// The members of a cluster that `kvraft cluster` runs, once they have changed. It keeps them in members.json, because the next run
+// must know which nodes to start before any node can be asked.
+
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+
+import type { DesiredMember } from "../../../consensus/index.js";
+import { nodeOf } from "../../../server/config/address-text.js";
+import { ConfigError } from "../../../server/config/error.js";
+import type { EngineName, NodeAddress } from "../../../server/config/settings.js";
+import { FILE as IDENTITY_FILE } from "../../../server/identity/identity-file.js";
+import { desiredOf, groupViews } from "../../../server/membership/group-views.js";
+import type { Sample } from "../../../server/monitoring/rates.js";
+
+export const ROSTER_FILE = "members.json";
+
+export interface Roster {
+  readonly engine: EngineName;
+  /** The desired members, followed by those that a group has yet to remove. An id can appear twice while it is replaced. */
+  readonly members: readonly Pick<DesiredMember, "id" | "address" | "incarnation">[];
+}
+
+/** Returns the roster that these statuses show, or null if the members have never changed. */
+export function rosterOf(samples: readonly Sample[], engine: EngineName): Roster | null {
+  const desired = desiredOf(samples);
+  if (desired === null) return null;
+  const all = [desired, ...groupViews(samples)].flatMap(({ members }) => members);
+  // A group that has not begun the first change has no addresses yet.
+  const addressOf = (id: number): string => samples.find((sample) => sample.id === id)?.address ?? "";
+  const members = new Map<string, Roster["members"][number]>();
+  for (const { id, address: logged, incarnation } of all) {
+    const address = logged || addressOf(id);
+    if (address !== "" && !members.has(`${id}=${address}`))
+      members.set(`${id}=${address}`, { id, address, incarnation });
+  }
+  return { engine, members: [...members.values()] };
+}
+
+/** Returns one address for each id, sorted by id. */
+export function addressesIn({ members }: Roster): NodeAddress[] {
+  const firsts = members.filter((member) => members.find(({ id }) => id === member.id) === member);
+  return firsts.map((member) => nodeOf(member)).sort((a, b) => a.id - b.id);
+}
+
+/** Returns the roster of an earlier run, or null if there is none. @throws ConfigError */
+export function readRoster(directory: string): Roster | null {
+  const file = join(directory, ROSTER_FILE);
+  if (!existsSync(file)) return null;
+  try {
+    const roster = JSON.parse(readFileSync(file, "utf8")) as Roster;
+    addressesIn(roster);
+    return roster;
+  } catch (error) {
+    throw new ConfigError("dataDir", `${file} is not a list of members (${(error as Error).message})`);
+  }
+}
+
+/** Whether `directory` holds the very data of this member. Another directory with its id may be that of its predecessor. */
+export function holdsDataOf(directory: string, { id, incarnation }: Roster["members"][number]): boolean {
+  try {
+    const text = readFileSync(join(directory, `node-${id}`, IDENTITY_FILE), "utf8");
+    return (JSON.parse(text) as { incarnation?: string }).incarnation === incarnation;
+  } catch {
+    return false;
+  }
+}
