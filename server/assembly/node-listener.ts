@@ -1,6 +1,7 @@
 import { Server } from "../../labrpc/internal.js";
 import { listen, type TransportServer } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
+import type { Announcements } from "../membership/announcements.js";
 import type { Joining } from "../membership/joining.js";
 import { makePeerService } from "../protocol/admin.js";
 import { groupServices } from "../protocol/group-routes.js";
@@ -21,7 +22,7 @@ type ListenerParts = Pick<
   | "backups"
   | "metrics"
   | "transportOptions"
->;
+> & { readonly system: { readonly announcements: Announcements } };
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
@@ -31,7 +32,11 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
   node.peer.addService(joining.service);
   node.peer.addService(makePeerService((...who) => joining.meet(...who)));
-  node.client.addService(makeMembersService(parts.peers, { clock: parts.runtime.clock, signal: parts.shutdown }));
+  const { service: announcements, followers: observer } = parts.system.announcements;
+  for (const server of [node.peer, node.client]) server.addService(announcements);
+  node.client.addService(
+    makeMembersService(parts.peers, { clock: parts.runtime.clock, signal: parts.shutdown, observer }),
+  );
   const groups = {
     get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
     keys: () => [NODE_GROUP, ...parts.listed.keys()],

@@ -37,7 +37,11 @@ export interface NodeParts {
   readonly groups: ReadonlyMap<string, Group>;
   /** The groups that programs see. They include the system group only if the cluster has users. */
   readonly listed: ReadonlyMap<string, Group>;
-  readonly system: { desired(): DesiredMembers | null; isChanging(group: Group): boolean };
+  readonly system: {
+    desired(): DesiredMembers | null;
+    isChanging(group: Group): boolean;
+    obstacle(): string | undefined;
+  };
   readonly backups: NodeBackups;
   readonly metrics: NodeMetrics | undefined;
   /** Aborted when the node begins to close. */

@@ -55,6 +55,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
   const isUsed = unlisted !== undefined && (clusterVersion >= MEMBERS_VERSION || unlisted.failure !== null);
   const state = currentState(parts);
+  const changeWaitsFor = parts.system.obstacle();
   return {
     id: parts.id,
     clusterId,
@@ -77,6 +78,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
     ...(isUsed && { system: statusOf(unlisted) }),
     desired: parts.system.desired(),
+    ...(changeWaitsFor !== undefined && { changeWaitsFor }),
     isRemoved: state.name === "removed",
     peers,
     clients: connections.filter(({ role }) => role === "client").length,

@@ -2,7 +2,7 @@
 //
 // An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local cluster with
 // the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
-// node has reported for that member. From then on it is trusted like a seed.
+// node has reported for that member, or the identity and the instance of the client's cluster. From then on it is trusted like a seed.
 //
 // The client follows the members with a long poll, and asks again whenever it loses a connection. A trusted address can come
 // to lead to another cluster, so home.ts decides which nodes the client believes.
@@ -261,7 +261,8 @@ export class Discovery {
     }
     for (const { id, host, port, bootId } of listed) {
       const link = this.#learned.get(id);
-      if (link !== undefined) link.isTrusted ||= bootId !== "" && link.end.bootId === bootId;
+      if (link !== undefined)
+        link.isTrusted ||= (bootId !== "" && link.end.bootId === bootId) || this.home.includes(link);
       else if (port !== 0 && !this.#hasSeedFor({ id, host, port })) {
         this.#learned.set(id, new Link({ id, host, port }, false, this.#options, this.#onLinkChange));
       }

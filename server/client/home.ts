@@ -61,6 +61,17 @@ export class Home {
     return hasMoved;
   }
 
+  /** Whether a link's handshake proves that it leads to the home. */
+  includes({ isReady, identity, instanceId }: Link): boolean {
+    return (
+      isReady &&
+      identity !== null &&
+      identity === this.identity &&
+      instanceId !== undefined &&
+      instanceId === this.#instance
+    );
+  }
+
   /** The error for a client that cannot choose its home. */
   refusal(): RefusedError | null {
     return this.conflict === null ? null : new RefusedError("cluster", this.conflict);

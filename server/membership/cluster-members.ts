@@ -203,7 +203,9 @@ export class ClusterMembers {
       }
       const samples = await statuses(STATUS_TIMEOUT_MS);
       if (call.isOver) return true;
-      const progress = progressOf(samples, target, ids);
+      const { fraction, message } = progressOf(samples, target, ids);
+      const [obstacle = message] = fraction === 1 ? [] : samples.flatMap(({ status }) => status?.changeWaitsFor ?? []);
+      const progress = { fraction, message: obstacle };
       call.state = `the change was accepted and goes on; ${progress.message}`;
       onProgress?.(progress);
       if (progress.fraction === 1) return true;

@@ -2,6 +2,7 @@
 
 import type { DesiredMembers, MemberList } from "../../consensus/index.js";
 import { decode, encode } from "../../runtime/index.js";
+import type { MapReceipt } from "../protocol/members.js";
 import { UserStore, type UserCommand } from "../users/users.js";
 
 /** The desired members, as the system group stores them. */
@@ -35,6 +36,14 @@ const IdentityCommandAt = { clusterIdentity: 1 } as const;
 
 export const setIdentity = (clusterIdentity: string): IdentityCommand => [SET_IDENTITY, clusterIdentity];
 
+const SET_RECEIPT = 6;
+
+/** Records which members a shard map has, unless a later receipt is there. It needs cluster version 3. */
+export type ReceiptCommand = readonly [kind: typeof SET_RECEIPT, receipt: MapReceipt];
+const ReceiptCommandAt = { receipt: 1 } as const;
+
+export const setReceipt = (receipt: MapReceipt): ReceiptCommand => [SET_RECEIPT, receipt];
+
 /** The members with which a group begins. */
 type FirstMembers = MemberList | "founders";
 
@@ -44,6 +53,12 @@ export class SystemState extends UserStore {
   #target: Target | null = null;
   #clusterIdentity: string | null = null;
   #firstMembers = new Map<string, FirstMembers>();
+  #receipts = new Map<string, MapReceipt>();
+
+  /** The latest receipt of a shard map for each key/value group. */
+  get receipts(): ReadonlyMap<string, MapReceipt> {
+    return this.#receipts;
+  }
 
   /** The desired members, or null if the members have never been changed. */
   get target(): Target | null {
@@ -64,10 +79,12 @@ export class SystemState extends UserStore {
     this.#clusterIdentity = null;
     this.#target = null;
     this.#firstMembers.clear();
+    this.#receipts.clear();
   }
 
   /** A target is set by compare-and-swap, so that concurrent commands cannot undo each other. Returns false if it was not set. */
-  override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand): boolean {
+  override apply(command: UserCommand | TargetCommand | BeginCommand | IdentityCommand | ReceiptCommand): boolean {
+    if (command[0] === SET_RECEIPT) return this.#receive(command[ReceiptCommandAt.receipt]);
     if (command[0] === SET_IDENTITY) {
       this.#clusterIdentity ??= command[IdentityCommandAt.clusterIdentity];
       return true;
@@ -78,6 +95,13 @@ export class SystemState extends UserStore {
     this.#target = command[TargetCommandAt.target];
     this.onTarget();
     return true;
+  }
+
+  #receive(receipt: MapReceipt): boolean {
+    const { revision = 0, generation = 0 } = this.#receipts.get(receipt.group) ?? {};
+    const isOutdated = (receipt.revision - revision || receipt.generation - generation) < 0;
+    if (!isOutdated) this.#receipts.set(receipt.group, receipt);
+    return !isOutdated;
   }
 
   #begin(groups: readonly string[]): boolean {
@@ -91,16 +115,18 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 the identity. */
+  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up to two more. */
   override snapshot(): Uint8Array[] {
-    const identity = this.#clusterIdentity === null ? [] : [encode(this.#clusterIdentity)];
+    const receipts = this.#receipts.size === 0 ? [] : [encode([...this.#receipts])];
+    const identity = this.#clusterIdentity === null && receipts.length === 0 ? [] : [encode(this.#clusterIdentity)];
     if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
-    return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers]), ...identity];
+    return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers]), ...identity, ...receipts];
   }
 
   override restore(chunks: Iterable<Uint8Array>): void {
-    const [users, target, firstMembers, identity] = [...chunks];
-    this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string);
+    const [users, target, firstMembers, identity, receipts] = [...chunks];
+    this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string | null);
+    this.#receipts = new Map(receipts && (decode(receipts) as [string, MapReceipt][]));
     super.restore(users === undefined ? [] : [users]);
     this.#target = target === undefined ? null : (decode(target) as Target | null);
     this.#firstMembers = new Map(firstMembers && (decode(firstMembers) as [string, FirstMembers][]));

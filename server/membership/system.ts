@@ -15,6 +15,7 @@ import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/adm
 import { newClusterIdentity } from "../protocol/instance.js";
 import { JOINING_SERVICE } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
+import { Announcements, type AnnouncementParts } from "./announcements.js";
 import type { MemberAccess } from "./cluster-members.js";
 import { GroupStarts, type StartParts } from "./group-starts.js";
 import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
@@ -29,15 +30,17 @@ const TLS_VARIABLES = ["KVRAFT_TLS_CA_FILE", "KVRAFT_TLS_CERT_FILE", "KVRAFT_TLS
 
 export class System {
   readonly starts: GroupStarts;
+  readonly announcements: Announcements;
   readonly #parts: StartParts;
   readonly #state: SystemState;
   #reconcilers: readonly Reconciler[] = [];
   #heard: DesiredMembers | null = null;
 
-  constructor(parts: StartParts, state: SystemState) {
+  constructor(parts: StartParts & AnnouncementParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
     this.starts = new GroupStarts(parts, state);
+    this.announcements = new Announcements(parts, state);
   }
 
   /** Returns the desired members as far as this node has applied them, or null if they have never been changed. */
@@ -66,6 +69,11 @@ export class System {
     );
   }
 
+  /** Says what a change of members waits for outside of this cluster, if anything. */
+  obstacle(): string | undefined {
+    return this.announcements.obstacle();
+  }
+
   /** Starts a reconciler for each group. */
   start(): void {
     const { config, groups, logger, peers, runtime } = this.#parts;
@@ -79,7 +87,11 @@ export class System {
       groups: () => [...groups.values()].flatMap((group) => (this.starts.isWaiting(group) ? [] : group.name)),
       clock,
     });
-    const mayPromote = (id: number): boolean => promotions.allows(id);
+    const mayPromote = (id: number): boolean => {
+      const address = this.#newest()?.members.find((member) => member.id === id)?.address ?? "";
+      // Both are asked each time, so that their inquiries overlap.
+      return [promotions.allows(id), this.announcements.allows(id, address)].every(Boolean);
+    };
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
       // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
       const desired = (): DesiredMembers | null => this.#newest();

@@ -160,6 +160,8 @@ export interface NodeStatus {
   readonly system?: GroupStatus;
   /** The members that the cluster should have, or null if they have never been changed. */
   readonly desired?: DesiredMembers | null;
+  /** Present while a change of members waits for a shard map. It says which node waits, and what to do. */
+  readonly changeWaitsFor?: string;
   /** Whether the node has learned that it is no longer a member. */
   readonly isRemoved?: boolean;
   readonly peers: readonly PeerStatus[];

@@ -1,6 +1,7 @@
 import { KvraftError, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
 import { groupsOf, ignoreExpected, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
+import { addressText } from "../config/address-text.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { GroupConnection } from "./group-connection.js";
 import { identifyJoined } from "./identities.js";
@@ -9,6 +10,8 @@ import type { StoreRoutes } from "./store-routes.js";
 /** The map is read at this interval, and whenever the members of a group change. */
 const POLL_MS = 5000;
 const CALL_TIMEOUT_MS = 3000;
+/** The pause after a receipt that a group could not log. */
+const RETRY_MS = 1000;
 
 export interface AddressKeeperOptions {
   readonly routes: StoreRoutes;
@@ -27,6 +30,8 @@ export class AddressKeeper {
   readonly #options: AddressKeeperOptions;
   readonly #connections = new Map<string, GroupConnection>();
   readonly #busy = new Set<GroupConnection>();
+  /** The summary of each group at its last receipt. */
+  readonly #confirmed = new WeakMap<GroupConnection, string>();
   #isStale = false;
   #wake: (() => void) | undefined;
 
@@ -45,7 +50,11 @@ export class AddressKeeper {
     try {
       while (!signal.aborted) {
         this.#isStale = false;
-        await this.#update(signal).catch(ignoreExpected);
+        await this.#update(signal).catch((error: unknown) => {
+          ignoreExpected(error);
+          // A group may be waiting for this update. A timeout has paused the keeper for long enough.
+          this.#isStale ||= (error as KvraftError).code === "TIMEOUT";
+        });
         if (!this.#isStale) await this.#pause();
       }
     } finally {
@@ -60,7 +69,10 @@ export class AddressKeeper {
     this.#follow([...groupsOf(state).values()]);
     const connections = [...this.#connections.values()];
     for (const connection of connections) {
-      this.#inBackground(connection, () => this.#identify(connection, state, limits));
+      const isIdentified = connection.group.clusterIdentity !== undefined;
+      this.#inBackground(connection, () =>
+        isIdentified ? this.#confirm(connection, state) : this.#identify(connection, state, limits),
+      );
     }
     const moved = await Promise.all(connections.map((connection) => this.#moved(connection, limits)));
     await this.#store(state, moved.flat(), limits);
@@ -80,12 +92,25 @@ export class AddressKeeper {
   async #identify(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {
     const { keepsIdentities, logger, routes } = this.#options;
     const { group, discovery } = connection;
-    if (group.clusterIdentity !== undefined || discovery.home.identity === null || !keepsIdentities()) return;
+    if (discovery.home.identity === null || !keepsIdentities()) return;
     const clusterIdentity = await connection.lastingIdentity(CALL_TIMEOUT_MS);
     if (clusterIdentity === undefined) return;
     if (!(await identifyJoined(routes.controller(), state, { ...group, clusterIdentity }, limits))) return;
     logger.info({ shardGroup: group.name, clusterIdentity }, `the shard map has the identity of group ${group.name}`);
     this.#onChange();
+  }
+
+  /** Sends a group the receipt for which its promotions wait, once for each list of addresses and each generation of members. */
+  async #confirm(connection: GroupConnection, state: ShardMapState): Promise<void> {
+    const summary = summaryOf(connection);
+    if (connection.discovery.listed === null || this.#confirmed.get(connection) === summary) return;
+    const isLogged = await connection
+      .sendReceipt(state, connection.group.servers, CALL_TIMEOUT_MS)
+      .catch(ignoreExpected);
+    if (isLogged) this.#confirmed.set(connection, summary);
+    else if (isReachable(connection)) await connection.discovery.until(() => false, RETRY_MS);
+    // The members may have changed during the call. The return of a group that is down wakes the keeper by itself.
+    if (isReachable(connection)) this.#onChange();
   }
 
   /** Returns the group with its new addresses, or nothing if the map has them. */
@@ -129,7 +154,7 @@ export class AddressKeeper {
       if (this.#connections.has(group.name)) continue;
       const connection = this.#options.routes.open(group);
       this.#connections.set(group.name, connection);
-      const summary = (): string => `${connection.discovery.home.identity} ${connection.currentServers().join()}`;
+      const summary = (): string => `${isReachable(connection)} ${summaryOf(connection)}`;
       let known = summary();
       connection.discovery.onChange(() => {
         if (known !== (known = summary())) this.#onChange();
@@ -148,6 +173,15 @@ export class AddressKeeper {
     await woken;
     this.#options.clock.clearTimeout(timer);
   }
+}
+
+const isReachable = ({ discovery }: GroupConnection): boolean => discovery.links.some(({ isUsable }) => isUsable);
+
+/** Returns a text that changes whenever the map or the group may have to be told something. */
+function summaryOf(connection: GroupConnection): string {
+  const { home, listed } = connection.discovery;
+  const members = listed?.members.map(addressText);
+  return JSON.stringify([home.identity, listed?.generation, members, connection.currentServers()]);
 }
 
 /**

@@ -4,7 +4,13 @@
 
 import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { VersionError } from "../../service/internal.js";
-import { GroupInUseError, type GroupReport, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
+import {
+  GroupInUseError,
+  groupsOf,
+  type GroupReport,
+  type ShardGroup,
+  type ShardMapState,
+} from "../../shards/internal.js";
 import { DEFAULT_USER, RefusedError } from "../../transport/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";
@@ -64,7 +70,13 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     await controller.admit(met, limits);
     const isIdentified =
       !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));
-    return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified };
+    // The map's leader sends all further receipts. This one is there before the group has a shard.
+    const isFollowed =
+      !context.keepsIdentities ||
+      clusterIdentity === undefined ||
+      groupsOf(state).has(given.name) ||
+      (await connection.sendReceipt(state, group.servers, STEP_MS));
+    return { group, isComplete: !(await copyUsers(client, users, context.clock)) && isIdentified && isFollowed };
   } catch (error) {
     if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
     if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;

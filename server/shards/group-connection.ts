@@ -1,6 +1,6 @@
 import { withDeadline } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, StoppedError } from "../../service/internal.js";
-import type { GroupEnds, ShardGroup } from "../../shards/internal.js";
+import type { GroupEnds, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
 import { Discovery } from "../client/discovery.js";
 import type { LinkOptions } from "../client/link.js";
@@ -10,6 +10,7 @@ import { resolveSeeds } from "../config/seeds.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
 import { refusalOf } from "../peers/local-end.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
+import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
 
 /**
  * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the group may have
@@ -32,6 +33,7 @@ export class GroupConnection {
   readonly #options: LinkOptions;
   readonly #owner: ConnectionOwner;
   readonly #restoreListeners: (() => void)[] = [];
+  #calls = 0;
   #refusedSinceMs: number | undefined;
   #closing: Promise<void> | undefined;
 
@@ -64,14 +66,39 @@ export class GroupConnection {
 
   /** Returns the identity of the cluster that this connection has met, unless a release that shows none could still run it. */
   async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
-    const reply = await this.call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
+    const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
     const { clusterIdentity, clusterVersion = 1 } = reply?.ok ? reply.status : {};
     return clusterVersion >= CLUSTER_VERSION_3 ? (clusterIdentity ?? undefined) : undefined;
   }
 
+  /**
+   * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Returns whether the
+   * cluster has logged that. @throws TimeoutError
+   */
+  async sendReceipt(
+    { store, revision }: ShardMapState,
+    stored: readonly string[],
+    timeoutMs: number,
+  ): Promise<boolean> {
+    const { listed } = this.discovery;
+    if (listed === null) return false;
+    const members = listed.members.map(addressText);
+    const receipt: MapReceipt = {
+      store: store.id,
+      group: this.group.group ?? DEFAULT_GROUP,
+      revision,
+      generation: listed.generation,
+      servers: this.usesAdvertised ? stored.filter((address) => members.includes(address)) : null,
+    };
+    const reply = await this.#call<{ isLogged: boolean }>(`${ANNOUNCEMENTS_SERVICE}.Receipt`, receipt, timeoutMs);
+    return reply?.isLogged === true;
+  }
+
   /** Calls a service of any connected member. Resolves to null if there is none, or if it does not reply. @throws TimeoutError */
-  async call<R>(method: string, args: unknown, timeoutMs: number): Promise<R | null> {
-    const link = this.discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved);
+  async #call<R>(method: string, args: unknown, timeoutMs: number): Promise<R | null> {
+    // The members take turns, because one may be cut off from the others.
+    const usable = this.discovery.links.filter(({ isUsable, isRemoved }) => isUsable && !isRemoved);
+    const link = usable[this.#calls++ % usable.length];
     if (link === undefined) return null;
     const reply = link.end.call<R>(`${NODE_GROUP}/${method}`, args);
     return withDeadline(this.#options.runtime.clock, method, { timeoutMs }, reply);

@@ -1,0 +1,162 @@
+// A learner gets its vote only once the shard map and the connected clients know its address. Voters are removed only after their
+// successors vote, so every machine that a change has dropped may be switched off at once, however many changes follow each other.
+//
+// - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A client that
+//   hangs must not block the cluster, so the wait for clients is limited.
+// - The map's leader stores a group's new addresses, and then has the system group log a receipt. The wait for that has no limit,
+//   because a group whose addresses the map has missed cannot be found again.
+
+import { makeService, type Service } from "../../labrpc/internal.js";
+import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
+import type { NodeParts } from "../assembly/node-parts.js";
+import { addressText } from "../config/address-text.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { Group } from "../group/group.js";
+import { Followers } from "../protocol/followers.js";
+import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
+import { setReceipt, type SystemState } from "./system-state.js";
+
+/** The longest time that a promotion waits for connected clients. */
+const CLIENTS_MS = 10_000;
+/** The answers of the nodes count for this long, which covers several polls of a reconciler. */
+const VALID_MS = 1000;
+const LOG_DEADLINE = { timeoutMs: 2000 };
+
+export type AnnouncementParts = Pick<
+  NodeParts,
+  "id" | "access" | "clients" | "groups" | "peers" | "runtime" | "transport"
+>;
+
+/** One node's answer to the question of who has yet to learn of a member. */
+interface Unaware {
+  readonly map: boolean;
+  readonly clients: boolean;
+}
+
+/** The state of the question for one learner. */
+interface Inquiry {
+  readonly beganAtMs: number;
+  askedAtMs: number;
+  allowedAtMs: number;
+  isAsking: boolean;
+}
+
+export class Announcements {
+  readonly followers: Followers;
+  readonly service: Service;
+  readonly #parts: AnnouncementParts;
+  readonly #state: SystemState;
+  /** The inquiries by the learner's id and address. */
+  readonly #inquiries = new Map<string, Inquiry>();
+
+  constructor(parts: AnnouncementParts, state: SystemState) {
+    this.#parts = parts;
+    this.#state = state;
+    const connected = (): string[] => parts.transport.connections().map(({ remoteAddress }) => remoteAddress);
+    this.followers = new Followers(parts.runtime.clock, connected);
+    this.service = makeService(ANNOUNCEMENTS_SERVICE, {
+      Unaware: (address: unknown): Unaware => this.#unaware(String(address)),
+      Receipt: async (receipt: unknown, caller): Promise<{ isLogged: boolean }> => {
+        if (!isReceipt(receipt)) throw new InvalidArgumentError("malformed request: expected a shard map's receipt");
+        try {
+          await parts.access.checkOperator(caller, "confirm the addresses in a shard map");
+          return { isLogged: await this.#log(receipt) };
+        } catch (error) {
+          if (!(error instanceof KvraftError)) throw error;
+          return { isLogged: false };
+        }
+      },
+    });
+  }
+
+  /** Whether a learner may be promoted. It answers from the last inquiry, and begins another if that does not allow it. */
+  allows(id: number, address: string): boolean {
+    const nowMs = this.#parts.runtime.clock.now();
+    for (const [key, { askedAtMs }] of this.#inquiries) if (nowMs - askedAtMs > CLIENTS_MS) this.#inquiries.delete(key);
+    const key = `${id}=${address}`;
+    const inquiry = this.#inquiries.get(key) ?? {
+      beganAtMs: nowMs,
+      askedAtMs: 0,
+      allowedAtMs: -Infinity,
+      isAsking: false,
+    };
+    this.#inquiries.set(key, inquiry);
+    inquiry.askedAtMs = nowMs;
+    if (nowMs - inquiry.allowedAtMs < VALID_MS) return true;
+    if (!inquiry.isAsking) void this.#ask(address, inquiry);
+    return false;
+  }
+
+  /** Says which promotion waits for a shard map, or returns undefined if none does. */
+  obstacle(): string | undefined {
+    const present = this.#system?.raft.members().latest.members ?? [];
+    const isWanted = (id: number): boolean =>
+      this.#state.target?.members.some((m) => m.id === id && m.isVoter) === true;
+    const learner = present.find(({ id, address, isVoter }) => !isVoter && isWanted(id) && this.#mapLacks(address));
+    if (learner === undefined) return undefined;
+    return `node ${learner.id} waits until the shard map has its address; the cluster with the map needs a leader`;
+  }
+
+  get #system(): Group | undefined {
+    return this.#parts.groups.get(USERS_GROUP);
+  }
+
+  get #isVersion3(): boolean {
+    return (this.#system?.service.versions.cluster ?? 0) >= CLUSTER_VERSION_3;
+  }
+
+  async #ask(address: string, inquiry: Inquiry): Promise<void> {
+    const { peers, runtime } = this.#parts;
+    inquiry.isAsking = true;
+    const asked = peers.ids.filter((id) => peers.isConnected(id));
+    const replies = await Promise.all(
+      asked.map((id) => peers.call<Unaware>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, address)),
+    );
+    inquiry.isAsking = false;
+    // A node of release 0.2.0 never answers. Any other may have clients.
+    const silent: Unaware = { map: false, clients: this.#isVersion3 };
+    const answers = [this.#unaware(address), ...replies.map((reply) => reply ?? silent)];
+    const nowMs = runtime.clock.now();
+    const mayWait = nowMs - inquiry.beganAtMs < CLIENTS_MS;
+    if (!answers.some(({ map, clients }) => map || (clients && mayWait))) inquiry.allowedAtMs = nowMs;
+  }
+
+  #unaware(address: string): Unaware {
+    const member = this.#parts.peers.membership().members.find((each) => addressText(each) === address);
+    return { map: this.#mapLacks(address), clients: this.followers.someLack(member) };
+  }
+
+  #mapLacks(address: string): boolean {
+    const { groups, peers } = this.#parts;
+    return [...this.#state.receipts.values()].some(({ group, generation, servers }) => {
+      // The map stops following a group that has left.
+      if (servers === null || !hasShards(groups.get(group))) return false;
+      // The map may have dropped an address since an older receipt.
+      return !servers.includes(address) || generation < peers.membership().generation;
+    });
+  }
+
+  /** Returns false if the receipt is another store's, such as that of the store from before a restore. */
+  async #log(receipt: MapReceipt): Promise<boolean> {
+    const { clients, groups } = this.#parts;
+    const system = this.#system;
+    const store = groups.get(receipt.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
+    if (system === undefined || !this.#isVersion3 || store !== receipt.store) return false;
+    await clients.clientOf(system).submit(setReceipt(receipt), LOG_DEADLINE);
+    return true;
+  }
+}
+
+function hasShards(group: Group | undefined): boolean {
+  return [...(group?.kv?.group.slots ?? [])].some(([shard, { state }]) => shard !== MAP_SHARD && state !== "gone");
+}
+
+function isReceipt(value: unknown): value is MapReceipt {
+  const { store, group, revision, generation, servers } = (value ?? {}) as Partial<MapReceipt>;
+  const hasServers = servers === null || (Array.isArray(servers) && servers.every((each) => typeof each === "string"));
+  return (
+    typeof store === "string" && typeof group === "string" && isCount(revision) && isCount(generation) && hasServers
+  );
+}

@@ -1,0 +1,60 @@
+import type { Clock } from "../../runtime/index.js";
+import { addressText } from "../config/address-text.js";
+import type { Member, PollObserver } from "./members.js";
+
+/** A client polls the nodes in turn. One that has not polled this node for this long follows the members elsewhere, or not at all. */
+const IDLE_MS = 15_000;
+
+interface Follower {
+  readonly polledAtMs: number;
+  /** The members that the client is known to have received. */
+  readonly known: readonly Member[];
+  /** The members in the last reply. */
+  sent: readonly Member[] | undefined;
+}
+
+/** The clients that follow the members through one node, by the remote address of their connection, and what each of them knows. */
+export class Followers implements PollObserver {
+  readonly #clock: Clock;
+  readonly #connected: () => readonly string[];
+  /** The follower that has been idle for longest comes first. */
+  readonly #followers = new Map<string, Follower>();
+
+  /** `connected` returns the remote addresses of the node's open connections. */
+  constructor(clock: Clock, connected: () => readonly string[]) {
+    this.#clock = clock;
+    this.#connected = connected;
+  }
+
+  /**
+   * Notes a poll. `proven` has the members if the poll shows that the client has the current list. Otherwise the poll acknowledges
+   * the last reply, because a client has one poll in flight at a node. Returns what the client is known to have.
+   */
+  onPoll(address: string, proven: readonly Member[] | undefined): readonly Member[] | undefined {
+    const polledAtMs = this.#clock.now();
+    const known = proven ?? this.#followers.get(address)?.sent;
+    this.#followers.delete(address);
+    this.#followers.set(address, { polledAtMs, known: known ?? [], sent: undefined });
+    for (const [each, follower] of this.#followers) {
+      if (polledAtMs - follower.polledAtMs < IDLE_MS) break;
+      this.#followers.delete(each);
+    }
+    return known;
+  }
+
+  onReply(address: string, members: readonly Member[]): void {
+    const follower = this.#followers.get(address);
+    if (follower !== undefined) follower.sent = members;
+  }
+
+  /** Whether a connected client has yet to learn of a member. `member` is undefined if this node has not learned of it either. */
+  someLack(member: Member | undefined): boolean {
+    const nowMs = this.#clock.now();
+    const isMember = (each: Member): boolean =>
+      member !== undefined && addressText(each) === addressText(member) && each.bootId === member.bootId;
+    return this.#connected().some((address) => {
+      const follower = this.#followers.get(address);
+      return follower !== undefined && nowMs - follower.polledAtMs < IDLE_MS && !follower.known.some(isMember);
+    });
+  }
+}
