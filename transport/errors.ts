@@ -25,10 +25,13 @@ export type RefusalReason = "version" | "cluster" | "role" | "node" | "engine" |
  */
 export class RefusedError extends KvraftError {
   readonly reason: RefusalReason;
+  /** It is `OTHER_IDENTITY` if the reason is "cluster" because the random identities of the two clusters differ. */
+  declare readonly detail?: "OTHER_IDENTITY";
 
-  constructor(reason: RefusalReason, message: string) {
+  constructor(reason: RefusalReason, message: string, detail?: "OTHER_IDENTITY") {
     super("REFUSED", message);
     this.reason = reason;
+    if (detail !== undefined) this.detail = detail;
   }
 }
 

@@ -244,14 +244,16 @@ const REASONS: readonly string[] = [
 ] satisfies RefusalReason[];
 const MAX_REFUSAL_LENGTH = 1000;
 
-export function encodeRefusal(error: RefusedError): Uint8Array {
-  return encode([error.reason, clip(error.message, MAX_REFUSAL_LENGTH)]);
+/** Earlier releases ignore the third field. */
+export function encodeRefusal({ reason, message, detail }: RefusedError): Uint8Array {
+  return encode([reason, clip(message, MAX_REFUSAL_LENGTH), ...(detail === undefined ? [] : [detail])]);
 }
 
 export function decodeRefusal(body: Uint8Array, who: string): RefusedError {
-  const [reason, message] = tuple("refused", body);
+  const [reason, message, detail] = tuple("refused", body);
   const known = typeof reason === "string" && REASONS.includes(reason) ? (reason as RefusalReason) : "version";
-  return new RefusedError(known, `${who} refuses: ${describeValue(message, MAX_REFUSAL_LENGTH)}`);
+  const text = `${who} refuses: ${describeValue(message, MAX_REFUSAL_LENGTH)}`;
+  return new RefusedError(known, text, detail === "OTHER_IDENTITY" ? detail : undefined);
 }
 
 /** Decodes a handshake message into its fields, which are untrusted and still need validation. */

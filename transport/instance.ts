@@ -27,10 +27,10 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
   return id?.endsWith(NAMED_RESTORE) === true;
 }
 
-const IDENTITY_ADVICE = "remove that address from the caller's nodes";
-
-/** Whether this is the message of an `identityRefusal`, of either side. */
-export const isIdentityRefusal = (message: string): boolean => message.endsWith(IDENTITY_ADVICE);
+/** Whether this is an `identityRefusal`, of either side. */
+export function isIdentityRefusal(error: unknown): boolean {
+  return error instanceof RefusedError && error.detail === "OTHER_IDENTITY";
+}
 
 /**
  * Returns the error with which two sides refuse each other, or null if they may talk. A side has no identity if it runs an older
@@ -38,8 +38,6 @@ export const isIdentityRefusal = (message: string): boolean => message.endsWith(
  */
 export function identityRefusal(called: string | null, caller: string | null, address: string): RefusedError | null {
   if (called === null || caller === null || called === caller) return null;
-  return new RefusedError(
-    "cluster",
-    `the node at ${address} belongs to cluster ${called}, the caller to cluster ${caller}; ${IDENTITY_ADVICE}`,
-  );
+  const what = `the node at ${address} belongs to cluster ${called}, the caller to cluster ${caller}`;
+  return new RefusedError("cluster", `${what}; remove that address from the caller's nodes`, "OTHER_IDENTITY");
 }

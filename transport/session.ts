@@ -155,8 +155,8 @@ export class Session implements ChannelOwner {
       this.#onProof(this.hello, body);
     } else if (kind === FrameKind.refused) {
       // The caller has refused this node and sent its reason, so that both sides can log it.
-      const { reason, message } = decodeRefusal(body, "the caller");
-      this.#channel.destroy(new RefusedError(reason, clip(message, MAX_QUOTED_LENGTH)));
+      const { reason, message, detail } = decodeRefusal(body, "the caller");
+      this.#channel.destroy(new RefusedError(reason, clip(message, MAX_QUOTED_LENGTH), detail));
     } else {
       throw new FrameError(`unexpected frame of kind ${kind}`);
     }

@@ -250,7 +250,7 @@ export class Assembly implements NodeParts {
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
       desired: () => this.system.desired(),
       hear: (desired) => this.system.hear(desired),
-      probe: (node) => this.system.call(node),
+      probe: (node) => this.system.relay(node),
       replace: async (node) => {
         await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });
       },

@@ -123,10 +123,15 @@ export class Home {
     this.#instance = leader.instanceId;
   }
 
+  /** Returns the refusal for a link whose node has shown another identity than the client's, or null. */
+  refusalOf({ identity, instanceId = this.#instance, address }: Link): RefusedError | null {
+    return isNamedRestore(instanceId) ? null : identityRefusal(identity, this.identity, addressText(address));
+  }
+
   #objectionTo(link: Link, listed: Membership | null): string | null {
     const { identity, instanceId = this.#instance } = link;
-    const foreign = identityRefusal(identity, this.identity, addressText(link.address));
-    if (foreign !== null && !isNamedRestore(instanceId)) return foreign.message;
+    const foreign = this.refusalOf(link);
+    if (foreign !== null) return foreign.message;
     if (this.#instance !== undefined && instanceId !== this.#instance) {
       return floorOf(instanceId) < floorOf(this.#instance) && floorOf(instanceId) >= 0 ? OUTDATED : NOT_FOLLOWED;
     }

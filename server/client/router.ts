@@ -60,15 +60,13 @@ export class Router {
     const member = members.find((each) => each.id === id);
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    const own = this.#advised(link?.end.about().trouble ?? link?.objection ?? null);
+    const own = link === undefined ? null : this.#advised(link, link.end.about().trouble ?? link.objection);
     // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
     const down = this.#discovery.seeds.filter(
       (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
     );
     if (link?.isUsable === true || this.gateways.length > 0 || down.length === 0) return { name, trouble: own };
-    const reasons = down
-      .map(({ end }) => end.about())
-      .map((seed) => `${seed.name}: ${this.#advised(seed.trouble) ?? "no answer"}`);
+    const reasons = down.map((seed) => `${seed.end.about().name}: ${this.#advised(seed) ?? "no answer"}`);
     return { name, trouble: `${own ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
   }
 
@@ -132,12 +130,13 @@ export class Router {
 
   #aboutSeeds(): { readonly name: string; readonly trouble: string | null } {
     const seeds = this.#discovery.seeds.map(({ end }) => end.about());
-    const troubles = seeds.flatMap(({ trouble }) => this.#advised(trouble) ?? []);
+    const troubles = this.#discovery.seeds.flatMap((seed) => this.#advised(seed) ?? []);
     return { name: seeds.map(({ name }) => name).join(", "), trouble: troubles.join("; ") || null };
   }
 
-  #advised(trouble: string | null): string | null {
-    if (trouble === null || this.#strangerAdvice === undefined || !isIdentityRefusal(trouble)) return trouble;
+  #advised(link: Link, trouble = link.end.about().trouble): string | null {
+    const error = link.end.state().error ?? this.#discovery.home.refusalOf(link);
+    if (trouble === null || this.#strangerAdvice === undefined || !isIdentityRefusal(error)) return trouble;
     return `${trouble.slice(0, trouble.lastIndexOf("; "))}; ${this.#strangerAdvice}`;
   }
 

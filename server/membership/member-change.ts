@@ -2,7 +2,6 @@
 
 import type { DesiredMember, Member } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
-import { isIdentityRefusal } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../config/settings.js";
 import type { Capacity } from "../protocol/standing.js";
@@ -56,6 +55,13 @@ export interface Probe {
   readonly status: NodeStatus;
 }
 
+/** Why a node gave no description. */
+export interface NoProbe {
+  readonly trouble: string;
+  /** Whether the node belongs to a cluster with another identity. */
+  readonly isStranger?: boolean;
+}
+
 /** The system group's leader's view of the cluster, and its calls to other nodes. */
 export interface Survey {
   readonly target: Target;
@@ -67,9 +73,9 @@ export interface Survey {
   /** The environment variables in which a node of this cluster can get its credentials. */
   readonly credentials?: readonly string[];
   /** Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id. */
-  readonly probe: (node: NodeAddress) => Promise<Probe | string>;
+  readonly probe: (node: NodeAddress) => Promise<Probe | NoProbe>;
   /** Like `probe`, but retries for a few seconds, because the node may have been started just now. */
-  readonly probeNew: (node: NodeAddress) => Promise<Probe | string>;
+  readonly probeNew: (node: NodeAddress) => Promise<Probe | NoProbe>;
 }
 
 /** The limit on voters, and also on learners. */
@@ -120,7 +126,7 @@ async function withAdded(node: NodeAddress, isVoter: boolean, survey: Survey): P
   }
   if (known === undefined) return [...members, await admit(node, isVoter, survey)];
   const probe = await survey.probe(node);
-  if (typeof probe !== "string" && !isServer(known, probe)) {
+  if ("status" in probe && !isServer(known, probe)) {
     const what = `node ${node.id} is a member already, with other data than it has now`;
     throw new MemberChangeError("MEMBER_EXISTS", `${what}; run "kvraft member replace ${node.id}"`);
   }
@@ -140,12 +146,12 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const address = addressText(node);
   const start = startCommandOf(node, survey);
   const probe = await survey.probeNew(node);
-  if (typeof probe === "string" && isIdentityRefusal(probe)) {
+  if ("trouble" in probe && probe.isStranger) {
     const what = `node ${id} at ${address} has the data of another cluster`;
     throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
   }
-  if (typeof probe === "string") {
-    const what = `the leader cannot use ${address} as node ${id}: ${probe}`;
+  if ("trouble" in probe) {
+    const what = `the leader cannot use ${address} as node ${id}: ${probe.trouble}`;
     throw new MemberChangeError("NODE_UNREACHABLE", `${what}. Check the address, and start the node first: ${start}`);
   }
   const { clusterIdentity: ours } = survey.own;
@@ -224,8 +230,8 @@ async function checkMajority(members: readonly DesiredMember[], survey: Survey):
 }
 
 async function problemOf(member: DesiredMember, survey: Survey): Promise<string | null> {
-  const probe = member.address === "" ? "its address is unknown" : await survey.probe(nodeOf(member));
-  if (typeof probe === "string") return `node ${member.id} (${probe})`;
+  const probe = member.address === "" ? { trouble: "its address is unknown" } : await survey.probe(nodeOf(member));
+  if ("trouble" in probe) return `node ${member.id} (${probe.trouble})`;
   if (!isServer(member, probe)) return `node ${member.id} (it has lost its data)`;
   const isWell = Object.values(allGroups(probe.status)).every(({ failure }) => failure === null);
   return isWell && !probe.status.isClosing ? null : `node ${member.id} (it has stopped)`;

@@ -18,7 +18,14 @@ import { UnavailableError } from "../protocol/unavailable.js";
 import { Announcements, type AnnouncementParts } from "./announcements.js";
 import type { MemberAccess } from "./cluster-members.js";
 import { GroupStarts, type StartParts } from "./group-starts.js";
-import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
+import {
+  describeRequest,
+  MemberChangeError,
+  planChange,
+  type MemberRequest,
+  type NoProbe,
+  type Probe,
+} from "./member-change.js";
 import { Promotions } from "./promotions.js";
 import { setIdentity, setTarget, type SystemState, type Target } from "./system-state.js";
 
@@ -26,6 +33,7 @@ const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How long a new node may take to answer. It covers the backoff of a connection that has failed before. */
 const STARTUP_MS = 2500;
 const RETRY_MS = 100;
+const SILENT: NoProbe = { trouble: "it does not answer" };
 const TLS_VARIABLES = ["KVRAFT_TLS_CA_FILE", "KVRAFT_TLS_CERT_FILE", "KVRAFT_TLS_KEY_FILE"];
 
 export class System {
@@ -187,35 +195,42 @@ export class System {
     throw new UnavailableError("it has transferred leadership, because it is the node to be replaced");
   }
 
-  async #probeNew(node: NodeAddress, target: Target): Promise<Probe | string> {
+  async #probeNew(node: NodeAddress, target: Target): Promise<Probe | NoProbe> {
     const { clock } = this.#parts.runtime;
-    let probe: Probe | string = "it does not answer";
+    let probe: Probe | NoProbe = SILENT;
     await poll(clock, { intervalMs: RETRY_MS, timeoutMs: STARTUP_MS }, async () => {
       probe = await this.#probe(node, target);
-      return typeof probe !== "string" || this.#parts.isClosing;
+      return "status" in probe || this.#parts.isClosing;
     });
     return probe;
   }
 
-  async #probe(node: NodeAddress, target: Target): Promise<Probe | string> {
+  async #probe(node: NodeAddress, target: Target): Promise<Probe | NoProbe> {
     const { groups, id, identity, peers } = this.#parts;
     if (this.#isThisNode(node, target)) {
       return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
     }
-    if (node.id !== id) return this.call(node);
+    if (node.id !== id) return this.#call(node);
     const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
     const relay = followers.find(({ active, isVoter }) => active && isVoter);
-    const probe = relay && (await peers.call<Probe | string>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node)));
-    return probe ?? "it does not answer";
+    const method = `${JOINING_SERVICE}.Probe`;
+    const probe = relay && (await peers.call<Probe | NoProbe | string>(relay.id, method, addressText(node)));
+    return typeof probe === "string" ? { trouble: probe } : (probe ?? SILENT);
+  }
+
+  /** Answers a leader's `Probe`. Release 0.2.0 expects a failure as text, and never leads a cluster that has an identity. */
+  async relay(node: NodeAddress): Promise<Probe | NoProbe | string> {
+    const probe = await this.#call(node);
+    return "trouble" in probe && !probe.isStranger ? probe.trouble : probe;
   }
 
   /** Asks another node what it is. A leader has a follower do so for a node that has the leader's id. */
-  async call(node: NodeAddress): Promise<Probe | string> {
+  async #call(node: NodeAddress): Promise<Probe | NoProbe> {
     const { peers } = this.#parts;
     const standing = await peers.standingOf(node);
-    if (typeof standing === "string") return standing;
+    if (typeof standing === "string") return { trouble: standing, isStranger: peers.isStranger(node) };
     const reply = await peers.callAt<AdminReply>(node, `${NODE_SERVICE}.Status`, []);
-    return reply?.ok ? { ...standing, status: reply.status } : "it does not answer";
+    return reply?.ok ? { ...standing, status: reply.status } : SILENT;
   }
 
   /** Returns the means with which the node's own `members` reaches the cluster. */

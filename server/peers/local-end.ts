@@ -27,7 +27,7 @@ export function refusalOf(nodes: Iterable<TcpEnd>): RefusedError | null {
   const refusals = errors.filter((error) => error instanceof RefusedError && error.reason !== "busy");
   const [first] = refusals as RefusedError[];
   if (first === undefined || errors.includes(null) || 2 * refusals.length <= errors.length) return null;
-  return new RefusedError(first.reason, first.message);
+  return new RefusedError(first.reason, first.message, first.detail);
 }
 
 /** Wraps an end so that a call without a reply throws the error from `fatalError`, if there is one, instead of being retried. */

@@ -2,6 +2,7 @@ import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { withDeadline, type Clock } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
+import { isIdentityRefusal } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -289,6 +290,11 @@ export class Peers {
       error instanceof RemoteError && error.code === "UNKNOWN_SERVICE" ? "it runs an older release" : null,
     );
     return reply ?? this.#connections.to(node)?.end.about().trouble ?? "it does not answer";
+  }
+
+  /** Whether the last attempt to connect to `node` has failed because it belongs to a cluster with another identity. */
+  isStranger(node: NodeAddress): boolean {
+    return isIdentityRefusal(this.#connections.to(node)?.end.state().error);
   }
 
   /** Asks a node of another cluster for its standing. Resolves to null if it does not answer. */

@@ -41,6 +41,27 @@ test("an empty node talks to any instance, until it has joined another", async (
   expect(await echoes()).toEqual([null, null]);
 });
 
+test.each(["a secret", "TLS"])("with %s, a node and a client of another identity are refused by name", async (kind) => {
+  await using world = new World();
+  const authority = kind === "TLS" ? new Authority("ca") : null;
+  const credentials = (name: string) => (authority ? { tls: authority.issue(name) } : { secret: "s".repeat(32) });
+  const strangers: string[] = [];
+  const own = { nodeId: "1", anyNodeId: true, clusterIdentity: () => "ours", ...credentials("1") };
+  const { port } = (await world.listen({ ...own, onStranger: (id) => void strangers.push(id) })).address;
+  const caller = { ...credentials("2"), advertised: "127.0.0.1:2" };
+  for (const role of [as, "client"] as const) {
+    await expect(
+      world.connect(port, { ...caller, as: role, clusterIdentity: () => "theirs" }).ready(),
+    ).rejects.toMatchObject({
+      ...REFUSED,
+      detail: "OTHER_IDENTITY",
+      message: expect.stringContaining(`127.0.0.1:${port} belongs to cluster ours, the caller to cluster theirs`),
+    });
+    await world.connect(port, { ...caller, as: role, clusterIdentity: () => "ours" }).ready();
+  }
+  expect(new Set(strangers)).toEqual(new Set(["2"]));
+});
+
 test("the certificate of any node id is a node's, and that of a user is not", async () => {
   await using world = new World();
   const authority = new Authority("ca");
