@@ -72,6 +72,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     persistent: enableDataPersistence,
     engine: parts.config.engine,
     memberState: state.name,
+    foundsAlone: parts.config.nodes.length === 1,
     // An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion.
     isAdmitted: takesPart(state) && state.name !== "catching-up",
     isClosing: parts.isClosing,

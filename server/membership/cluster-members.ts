@@ -17,6 +17,7 @@ import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js"
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
 import { allGroups } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
+import { loneFounderWarnings } from "./lone-founders.js";
 import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
 import { changeOf, desiredOf, memberOf, overviewOf, progressOf } from "./member-overview.js";
 import type { MemberOverview, MemberProgress } from "./member-overview.js";
@@ -39,6 +40,8 @@ export interface MemberChange {
   readonly members: readonly { readonly id: number; readonly address: string; readonly role: "voter" | "learner" }[];
   /** False if the cluster had accepted the same change before. */
   readonly isNew: boolean;
+  /** The settings of these members that put the cluster at risk, each with its cure. */
+  readonly warnings?: readonly string[];
 }
 
 /** How `ClusterMembers` reaches the nodes, from a client or from a node. */
@@ -132,11 +135,11 @@ export class ClusterMembers {
     const call = { isOver: signal?.aborted === true, maybeApplied: false, state: "no node has answered yet" };
     const run = async (): Promise<MemberChange> => {
       const giveUpAt = timeoutMs === undefined ? clock.now() + ACCEPT_TIMEOUT_MS : Infinity;
-      const { target, isNew } = await this.#submit({ ...change, dryRun }, call, giveUpAt);
+      const { target, isNew, warnings } = await this.#submit({ ...change, dryRun }, call, giveUpAt);
       const members = target.members.map(({ id, address, isVoter }) => {
         return { id, address, role: isVoter ? "voter" : "learner" } as const;
       });
-      const result = { generation: target.generation, members, isNew };
+      const result = { generation: target.generation, members, isNew, warnings };
       const ids = [...new Set([change.add?.id, change.remove].flatMap((id) => id ?? []))];
       this.#accepted.set(result, { target, ids });
       if (wait && !dryRun) await this.#follow(result, call, onProgress);
@@ -151,7 +154,7 @@ export class ClusterMembers {
   }
 
   /** Sends a request to the leader of the system group, until one accepts or refuses it. */
-  async #submit(request: MemberRequest, call: Call, giveUpAt: number): Promise<MemberReply> {
+  async #submit(request: MemberRequest, call: Call, giveUpAt: number): Promise<MemberReply & { warnings: string[] }> {
     const { clock, statuses } = this.#cluster;
     let isTooOld = false;
     const giveUp = (): never => {
@@ -168,7 +171,7 @@ export class ClusterMembers {
       call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
       if (leader !== undefined && !isTooOld && !call.isOver) {
         const accepted = await this.#ask(leader.id, request, call);
-        if (accepted !== null) return accepted;
+        if (accepted !== null) return { ...accepted, warnings: loneFounderWarnings(samples, accepted.target.members) };
       }
       return call.isOver ? giveUp() : undefined;
     });

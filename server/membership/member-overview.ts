@@ -6,6 +6,7 @@ import { majorityOf, reaches, type Health } from "../monitoring/health.js";
 import type { Sample } from "../monitoring/rates.js";
 import { allGroups } from "../protocol/status.js";
 import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
+import { loneFounderWarnings } from "./lone-founders.js";
 
 export { changeOf, desiredOf, memberOf };
 
@@ -45,6 +46,8 @@ export interface MemberOverview {
    * reaches enough others to elect a leader. It is 0 while a group has no leader.
    */
   readonly failuresTolerated: number;
+  /** The settings of members that put the cluster at risk, each with its cure. */
+  readonly warnings?: readonly string[];
 }
 
 /** How far a change of members has come. */
@@ -94,6 +97,7 @@ export function overviewOf({ samples, nodes, leaderless, failuresTolerated }: He
     hasMajority: views.length > 0 && views.every(hasMajority),
     hasLeader: views.length > 0 && leaderless.length === 0,
     failuresTolerated,
+    warnings: loneFounderWarnings(samples),
   };
 }
 

@@ -3,6 +3,7 @@ import { getHeapStatistics } from "node:v8";
 import type { Services } from "../../labrpc/internal.js";
 import type { ShardState } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
+import { isLoneFounder } from "../membership/lone-founders.js";
 import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
 import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
@@ -93,6 +94,10 @@ const PEER_GAUGES: Gauges<PeerStatus> = {
 const NODE_GAUGES: Gauges<NodeStatus> = {
   kvraft_cluster_version: ["active cluster version on the node", (node) => node.clusterVersion ?? null],
   kvraft_ready: ["1 while /readyz answers 200", (node) => (notReady(node).length === 0 ? 1 : 0)],
+  kvraft_lone_founder: [
+    "1 if the node has peers, but would begin a new cluster on an empty disk",
+    (node) => (isLoneFounder(node) ? 1 : 0),
+  ],
   kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],
   kvraft_memory_resident_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
   kvraft_memory_heap_bytes: ["used JavaScript heap of the process", () => getHeapStatistics().used_heap_size],

@@ -152,6 +152,8 @@ export interface NodeStatus {
   readonly engine: string;
   /** How far the node is on its way into or out of the cluster. Release 0.2.0 omits it. */
   readonly memberState?: MemberStateName;
+  /** Whether the node's `nodes` lists only itself, so that it begins a new cluster on an empty disk. Release 0.2.0 omits it. */
+  readonly foundsAlone?: boolean;
   /** Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than wiped. */
   readonly isAdmitted: boolean;
   readonly isClosing: boolean;

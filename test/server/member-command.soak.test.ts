@@ -24,6 +24,10 @@ test("kvraft member changes a cluster without a secret, whose programs see no sy
   expect((await member("list")).out).toMatch(
     /^node +address +role +state +leads +lag +change\n1 .* voter .*\n2 .* voter /,
   );
+  const cure = `restart it with --join --nodes ${one},${two}`;
+  const status = await kvraft(["status", "--timeout", "1m"], { KVRAFT_NODES: one });
+  for (const { out } of [repeated, await member("list"), status]) expect(out).toContain(cure);
+  expect(status.code, status.out).toBe(0);
   expect(await member("remove 7")).toMatchObject({ code: 4, err: expect.stringContaining("[NO_SUCH_MEMBER]") });
   expect(await member("remove 1", two)).toMatchObject({
     code: 0,

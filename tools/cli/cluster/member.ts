@@ -76,7 +76,12 @@ export function describeMembers(overview: MemberOverview): string {
     return [String(id), address, role, state, leads.join(",") || "-", String(lag ?? "-"), change ?? "-"];
   });
   const headings = ["node", "address", "role", "state", "leads", "lag", "change"];
-  return [table([headings, ...rows]), ...memberProblemLines(overview), verdictOf(overview)].join("\n");
+  return [
+    table([headings, ...rows]),
+    ...memberProblemLines(overview),
+    ...(overview.warnings ?? []),
+    verdictOf(overview),
+  ].join("\n");
 }
 
 async function makeChange(
@@ -111,7 +116,10 @@ async function makeChange(
   const headline = result.isNew
     ? `node ${id} ${tense} ${done}${note}`
     : `nothing to change: the members are as requested`;
-  return { json: { ...result, dryRun, isDone }, text: [headline, ...describeResult(result)].join("\n") };
+  return {
+    json: { ...result, dryRun, isDone },
+    text: [headline, ...describeResult(result), ...(result.warnings ?? [])].join("\n"),
+  };
 }
 
 function describeResult({ members }: MemberChange): string[] {

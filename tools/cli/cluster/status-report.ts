@@ -2,6 +2,7 @@
 
 import { KvraftError, type Clock } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/connect.js";
+import { loneFounderWarnings } from "../../../server/membership/lone-founders.js";
 import { overviewOf } from "../../../server/membership/member-overview.js";
 import type { Health } from "../../../server/monitoring/health.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
@@ -21,10 +22,13 @@ function isWhole({ electorates, samples }: Health): boolean {
 
 /** Reports on one cluster. If it is not the one that the user has named, each line begins with its `name`. */
 export function reportOn(health: Health, name?: string): StatusReport {
-  const problems = problemLines(health.nodes).map((line) => (name === undefined ? line : `${name}: ${line}`));
-  if (!isWhole(health)) return { lines: problems, isWell: problems.length === 0 };
+  const problems = problemLines(health.nodes);
+  const lines = [...problems, ...loneFounderWarnings(health.samples)].map((line) =>
+    name === undefined ? line : `${name}: ${line}`,
+  );
+  if (!isWhole(health)) return { lines, isWell: problems.length === 0 };
   const isWell = problems.length === 0 && health.leaderless.length === 0;
-  return { lines: [...problems, `${name ?? "health"}: ${verdictOf(overviewOf(health))}`], isWell };
+  return { lines: [...lines, `${name ?? "health"}: ${verdictOf(overviewOf(health))}`], isWell };
 }
 
 /** If the cluster holds a shard map, reports on the clusters of the store's other groups, because its clients need them too. */

@@ -1,0 +1,26 @@
+// A node whose `nodes` lists only itself begins a cluster whenever its disk is empty, because it has no peer to ask. Once its
+// cluster has grown, a lost disk would thus give new clients a second, empty cluster. The node cannot detect that in time, so the
+// operator is warned beforehand. The dashboard shares this module, so it must not use Node.js APIs.
+
+import type { Member } from "../../consensus/index.js";
+import type { Sample } from "../monitoring/rates.js";
+import type { NodeStatus } from "../protocol/status.js";
+
+type Addressed = Pick<Member, "id" | "address">;
+
+/** Whether the node would begin a new cluster on an empty disk, although its cluster has other members. */
+export function isLoneFounder({ foundsAlone = false, peers }: NodeStatus): boolean {
+  return foundsAlone && peers.length > 0;
+}
+
+/** Returns a warning with the cure for each lone founder. `members` are those of a planned change; by default each node's own. */
+export function loneFounderWarnings(samples: readonly Sample[], members?: readonly Addressed[]): string[] {
+  return samples.flatMap(({ id, status }) => {
+    if (status?.foundsAlone !== true) return [];
+    const all = members ?? [{ id, address: status.advertised }, ...status.peers];
+    if (all.length < 2 || !all.some((member) => member.id === id)) return [];
+    const nodes = all.map((member) => `${member.id}=${member.address}`).join(",");
+    const what = `node ${id} would begin a new cluster if it lost its disk, because its nodes setting lists no other node`;
+    return `${what}; restart it with --join --nodes ${nodes}`;
+  });
+}
