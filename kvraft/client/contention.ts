@@ -6,7 +6,7 @@
 // retries.
 
 import { KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
-import { LOCKS, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
+import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
@@ -165,7 +165,7 @@ export class Contender {
   mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
-    if (conditions.some(([key]) => this.#order.claim.followsWrite(key))) return false;
+    if (conditions.some(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE))) return false;
     if (this.#conditions.length > 0) {
       const before = new Map(this.#conditions.map(([key, , , operand]) => [key, operand]));
       for (const [key, , , operand] of conditions) {

@@ -46,8 +46,10 @@ export class TransactionOrder {
     this.#isInBody = false;
   }
 
-  read<T>(key: string, result: Promise<T>): Promise<T> {
-    this.claim.add(key, false);
+  /** Notes a read of a key, or with `isPrefix` of the keys that begin with it. */
+  read<T>(key: string, isPrefix: boolean, result: Promise<T>): Promise<T> {
+    if (isPrefix) this.claim.addPrefix(key);
+    else this.claim.add(key, false);
     this.#readsInFlight++;
     result.then(this.#onRead, this.#onRead);
     return result;

@@ -152,7 +152,7 @@ class Attempt implements Transaction {
     checkOnlyKey("tx.entry", key, surplus);
     this.#check(key);
     const written = this.#writes.get(key);
-    const found = await this.#read(key, (at) => this.#host.read(key, at));
+    const found = await this.#read(key, false, (at) => this.#host.read(key, at));
     const [, row] = found;
     this.#readSet.set(key, unchanged(key, row));
     if (written === undefined) return entryWithLease(found);
@@ -195,7 +195,9 @@ class Attempt implements Transaction {
     let isByteOrder = true;
     while (more && rows.length < (limit || Infinity)) {
       const span: Span = [prefix, next, to];
-      const page = await this.#read(prefix, (at) => this.#host.list(span, limit && limit - rows.length, keysOnly, at));
+      const page = await this.#read(prefix, true, (at) =>
+        this.#host.list(span, limit && limit - rows.length, keysOnly, at),
+      );
       if (hasOrderChanged(previous, page, next, to)) throw this.#conflict("the order of keys has changed");
       previous = page;
       for (const row of page[ListResultAt.rows]) rows.push(row);
@@ -214,9 +216,10 @@ class Attempt implements Transaction {
   /** Runs a query at this attempt's revision. */
   async #read<T extends EntryResult | ListResult>(
     key: string,
+    isPrefix: boolean,
     query: (at: number) => Promise<T | Compacted>,
   ): Promise<T> {
-    const send = (): Promise<T | Compacted> => this.#host.order.read(key, query(this.#revision ?? 0));
+    const send = (): Promise<T | Compacted> => this.#host.order.read(key, isPrefix, query(this.#revision ?? 0));
     let found = this.#unlessCompacted<T>(await send());
     // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
     if (found[0] !== (this.#revision ??= found[0])) found = this.#unlessCompacted<T>(await send());

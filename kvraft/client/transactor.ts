@@ -56,7 +56,8 @@ export function runTransaction<T>(
       },
       list: (span, limit, keysOnly, at) => {
         route ??= span[0];
-        const page = client.query([QueryKind.list, ...span, limit, keysOnly, at], trackedCall());
+        const call = trackedCall(undefined, { keys: [], prefixes: [span[0]] });
+        const page = client.query([QueryKind.list, ...span, limit, keysOnly, at], call);
         return page as ReturnType<TransactionHost["list"]>;
       },
       newLease,

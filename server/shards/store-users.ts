@@ -63,12 +63,18 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
       const known = users.find((user) => user.name === name);
       return record === null ? known !== undefined : !isSameUser(record, known);
     };
-    const needs = await Promise.all(clusters.map((cluster) => needsChange(cluster).catch(note(cluster.place))));
-    const stale = needsAll && missed.length > 0 ? [] : clusters.filter((_, i) => needs[i]);
     const command = record === null ? removeUser(name) : setUser(record);
-    await Promise.all(stale.map(({ place, client }) => client.users.apply(command, timeoutMs).catch(note(place))));
+    const checks = clusters.map((cluster) => needsChange(cluster).catch(note(cluster.place)));
+    // Otherwise each cluster is changed as soon as it replies, so that one that is down delays no other.
+    const isCancelled = needsAll && (await Promise.all(checks).then(() => missed.length > 0));
+    const changes = clusters.map(async ({ place, client }, i) => {
+      if (isCancelled || (await checks[i]) !== true) return false;
+      await client.users.apply(command, timeoutMs).catch(note(place));
+      return true;
+    });
+    const isChanged = (await Promise.all(changes)).includes(true);
     const [first] = missed;
-    if (first === undefined) return stale.length > 0;
+    if (first === undefined) return isChanged;
     const places = missed.map(({ place, error }) => `${place} (${error.message})`).join(", ");
     const what = `the change of user "${name}" has not reached ${places}`;
     throw new KvraftError(first.error.code, `${what}; repeat it once all clusters of the store reply`);

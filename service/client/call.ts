@@ -47,10 +47,10 @@ export interface CallOwner {
   moveTo(carrier: CallQueue, count: number): boolean;
 }
 
-/** The keys of a command that touches more than one key. */
+/** The keys of a call that touches more than one key. */
 export interface Span {
   readonly keys: readonly string[];
-  /** The command also touches every key that begins with one of these prefixes. */
+  /** The call also touches every key that begins with one of these prefixes. */
   readonly prefixes?: readonly string[];
 }
 
@@ -66,10 +66,12 @@ export interface Claim {
    * the queries of later multi-call operations wait too.
    */
   add(key: string, isWrite: boolean): void;
+  /** @internal Makes the client's later commands on the keys with this prefix wait, as `add` does for a key that is read. */
+  addPrefix(prefix: string): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
   isFirst(key: string): boolean;
-  /** Returns whether an earlier operation of the client is about to write this key. */
-  followsWrite(key: string): boolean;
+  /** Returns whether an earlier operation of the client is about to write this key, or with `isPrefix` one under it. */
+  followsWrite(key: string, isPrefix?: boolean): boolean;
   release(): void;
 }
 

@@ -3,111 +3,22 @@
 // Commands that are sent keep their order, but queries are sent separately. So a query waits until earlier commands have ended, and a
 // command until earlier queries have ended and earlier commands were sent. Each key has one barrier for commands and one for queries:
 // a call holds the barriers that later calls must wait at. Every wait is for a lower sequence number, so there is no deadlock.
+// A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never waits for another group.
 
 import { Queue } from "../../runtime/index.js";
+import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
 import type { Call, Claim, Span } from "./call.js";
-import { SequenceQueue } from "./sequence-queue.js";
 
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
 
-/** An entry in the queue of an ordering barrier: either an operation that blocks later calls on a key, or a blocked call. */
-class Link {
-  previous: this | undefined;
-  next: this | undefined;
-  heapIndex = -1;
-  readonly sequence: number;
-  readonly ticket: Ticket;
-  readonly barrier: Barrier;
-  /** The next entry in the linked list of all ordering barriers that one operation holds. */
-  readonly sibling: Link | undefined;
-
-  constructor(ticket: Ticket, barrier: Barrier, sibling?: Link) {
-    this.sequence = ticket.sequence;
-    this.ticket = ticket;
-    this.barrier = barrier;
-    this.sibling = sibling;
-  }
-}
-
-/**
- * An ordering barrier: a queue of the operations that block later calls on a key. A call passes once none of them is earlier than
- * it, by sequence number.
- */
-class Barrier extends SequenceQueue<Link> {
-  waiters: SequenceQueue<Link> | undefined;
-  readonly table: Table | undefined;
-  readonly name: string;
-
-  constructor(table?: Table, name = "") {
-    super();
-    this.table = table;
-    this.name = name;
-  }
-
-  stops(sequence: number): boolean {
-    return (this.first?.sequence ?? Infinity) < sequence;
-  }
-}
-
-/** The ordering barriers that pending operations hold, by key. */
-class Table {
-  protected readonly barriers = new Map<string, Barrier>();
-
-  open(name: string): Barrier {
-    let barrier = this.barriers.get(name);
-    if (barrier === undefined) this.barriers.set(name, (barrier = new Barrier(this, name)));
-    return barrier;
-  }
-
-  drop(name: string): void {
-    this.barriers.delete(name);
-  }
-
-  /** Returns the barrier at which an earlier operation blocks a call with this key and sequence number, if any. */
-  find(key: string, sequence: number): Barrier | undefined {
-    const barrier = this.barriers.size === 0 ? undefined : this.barriers.get(key);
-    return barrier?.stops(sequence) === true ? barrier : undefined;
-  }
-}
-
-/** The ordering barriers on key prefixes. A search costs one lookup per distinct prefix length, not one per prefix. */
-class PrefixTable extends Table {
-  readonly #countByLength = new Map<number, number>();
-
-  override open(prefix: string): Barrier {
-    if (!this.barriers.has(prefix)) this.#count(prefix.length, 1);
-    return super.open(prefix);
-  }
-
-  override drop(prefix: string): void {
-    this.#count(prefix.length, -1);
-    super.drop(prefix);
-  }
-
-  override find(key: string, sequence: number): Barrier | undefined {
-    if (this.barriers.size === 0) return undefined;
-    for (const length of this.#countByLength.keys()) {
-      const barrier = length > key.length ? undefined : super.find(key.slice(0, length), sequence);
-      if (barrier !== undefined) return barrier;
-    }
-    return undefined;
-  }
-
-  #count(length: number, change: number): void {
-    const count = (this.#countByLength.get(length) ?? 0) + change;
-    if (count === 0) this.#countByLength.delete(length);
-    else this.#countByLength.set(length, count);
-  }
-}
-
 /** The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits. */
-class Ticket {
+class Ticket implements Holder {
   /** The ordering barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
   untilSent: Link | undefined;
   untilOver: Link | undefined;
   waiting: Link | undefined;
-  /** How many keys of a multi-key call are known not to be blocked by earlier calls. */
+  /** How many keys and prefixes of a multi-key call are known not to be blocked by earlier calls. */
   passed = 0;
   readonly sequence: number;
   readonly call: Call | undefined;
@@ -127,22 +38,16 @@ const MAX_DEFERRED = 8192;
 
 /** Keeps the order of a client's calls that touch the same key. Calls that name no key or prefix never wait. */
 export class KeyOrder {
-  readonly #commands = new Table();
-  readonly #queries = new Table();
-  readonly #commandsByPrefix = new PrefixTable();
-  readonly #queriesByPrefix = new PrefixTable();
+  /** The barriers at which commands wait, and those at which queries wait. */
+  readonly #commands = new Barriers();
+  readonly #queries = new Barriers();
   /**
    * The keys that multi-call operations, such as transactions, are going to write. Only the queries of later multi-call operations
    * wait for these keys, because their results would otherwise be stale.
    */
-  readonly #claimedWrites = new Table();
+  readonly #claimedWrites = new Barriers();
   /** The sequence numbers of the multi-call operations (claims) in progress. */
   readonly #claims = new Set<number>();
-  /**
-   * The barrier at which a command on a key prefix waits for all earlier queries, multi-call operations and unsent commands,
-   * whatever their keys. Finding only those under the prefix would take a sorted index, which every other call would pay for.
-   */
-  readonly #ranges = new Barrier();
   /** The number of calls and multi-call operations whose per-key order is being tracked. */
   #tickets = 0;
   /**
@@ -162,10 +67,7 @@ export class KeyOrder {
     const ticket = this.#issue(call);
     if (!this.#park(ticket, call)) return true;
     call.isHeld = true;
-    if (call.isCommand) {
-      ticket.untilSent = holdAll(ticket, call, this.#commands, this.#commandsByPrefix);
-      ticket.untilSent = hold(ticket, this.#ranges, ticket.untilSent);
-    }
+    if (call.isCommand) ticket.untilSent = holdAll(ticket, call, this.#commands);
     return false;
   }
 
@@ -186,21 +88,26 @@ export class KeyOrder {
     this.#tickets++;
     this.#claims.add(sequence);
     const ticket = new Ticket(sequence, undefined, onBlocking);
-    ticket.untilOver = hold(ticket, this.#ranges, undefined);
     /** For each claimed key, whether it is claimed for writing. */
     const keys = new Map<string, boolean>();
+    let prefixes: Set<string> | undefined;
     const claim = {
       sequence: sequence as number | undefined,
       add: (key: string, isWrite: boolean): void => {
         const wasWrite = keys.get(key);
         if (claim.sequence === undefined || wasWrite === true || wasWrite === isWrite) return;
         keys.set(key, isWrite);
-        if (wasWrite === undefined) ticket.untilOver = hold(ticket, this.#commands.open(key), ticket.untilOver);
-        if (isWrite) ticket.untilOver = hold(ticket, this.#claimedWrites.open(key), ticket.untilOver);
+        if (wasWrite === undefined) ticket.untilOver = this.#commands.hold(ticket, key, false, ticket.untilOver);
+        if (isWrite) ticket.untilOver = this.#claimedWrites.hold(ticket, key, false, ticket.untilOver);
       },
-      isFirst: (key: string): boolean => this.#commands.find(key, claim.sequence ?? Infinity) === undefined,
-      followsWrite: (key: string): boolean =>
-        (this.#queries.find(key, claim.sequence ?? 0) ?? this.#claimedWriteAt(key, sequence)) !== undefined,
+      addPrefix: (prefix: string): void => {
+        if (claim.sequence === undefined || prefixes?.has(prefix) === true) return;
+        (prefixes ??= new Set()).add(prefix);
+        ticket.untilOver = this.#commands.hold(ticket, prefix, true, ticket.untilOver);
+      },
+      isFirst: (key: string): boolean => this.#commands.find(key, false, claim.sequence ?? Infinity) === undefined,
+      followsWrite: (key: string, isPrefix = false): boolean =>
+        claim.sequence !== undefined && this.#writeAt(key, isPrefix, sequence) !== undefined,
       release: (): void => {
         if (claim.sequence === undefined) return;
         claim.sequence = undefined;
@@ -231,38 +138,34 @@ export class KeyOrder {
   #issue(call: Call): Ticket {
     const ticket = (call.ticket = new Ticket(call.sequence, call));
     this.#tickets++;
-    ticket.untilOver = call.isCommand
-      ? holdAll(ticket, call, this.#queries, this.#queriesByPrefix)
-      : hold(ticket, this.#ranges, holdAll(ticket, call, this.#commands, this.#commandsByPrefix));
+    ticket.untilOver = holdAll(ticket, call, call.isCommand ? this.#queries : this.#commands);
     return ticket;
   }
 
   /** Makes a call wait behind an earlier operation of the client that conflicts with it. Returns false if there is none. */
   #park(ticket: Ticket, call: Call): boolean {
     const barrier =
-      call.span === undefined ? this.#barrierAt(call.key as string, call) : this.#barrierIn(call.span, ticket);
+      call.span === undefined ? this.#barrierAt(call.key as string, false, call) : this.#barrierIn(call.span, ticket);
     if (barrier === undefined) return false;
-    (barrier.waiters ??= new SequenceQueue()).add((ticket.waiting = new Link(ticket, barrier)));
-    barrier.first?.ticket.onBlocking?.();
+    waitAt(barrier, ticket);
     return true;
   }
 
-  #barrierAt(key: string, { isCommand, sequence }: Call): Barrier | undefined {
-    return isCommand
-      ? (this.#commands.find(key, sequence) ?? this.#commandsByPrefix.find(key, sequence))
-      : (this.#queries.find(key, sequence) ??
-          this.#queriesByPrefix.find(key, sequence) ??
-          this.#claimedWriteAt(key, sequence));
+  #barrierAt(name: string, isPrefix: boolean, { isCommand, sequence }: Call): Barrier | undefined {
+    return isCommand ? this.#commands.find(name, isPrefix, sequence) : this.#writeAt(name, isPrefix, sequence);
   }
 
-  #claimedWriteAt(key: string, sequence: number): Barrier | undefined {
-    return this.#claims.has(sequence) ? this.#claimedWrites.find(key, sequence) : undefined;
+  #writeAt(name: string, isPrefix: boolean, sequence: number): Barrier | undefined {
+    return (
+      this.#queries.find(name, isPrefix, sequence) ??
+      (this.#claims.has(sequence) ? this.#claimedWrites.find(name, isPrefix, sequence) : undefined)
+    );
   }
 
   #barrierIn({ keys, prefixes = NO_KEYS }: Span, ticket: Ticket): Barrier | undefined {
-    if (prefixes.length > 0 && this.#ranges.stops(ticket.sequence)) return this.#ranges;
-    for (; ticket.passed < keys.length; ticket.passed++) {
-      const barrier = this.#barrierAt(keys[ticket.passed] as string, ticket.call as Call);
+    for (; ticket.passed < keys.length + prefixes.length; ticket.passed++) {
+      const name = (keys[ticket.passed] ?? prefixes[ticket.passed - keys.length]) as string;
+      const barrier = this.#barrierAt(name, ticket.passed >= keys.length, ticket.call as Call);
       if (barrier !== undefined) return barrier;
     }
     return undefined;
@@ -271,7 +174,7 @@ export class KeyOrder {
   #end(ticket: Ticket): readonly Call[] {
     this.#tickets--;
     ticket.waiting?.barrier.waiters?.remove(ticket.waiting);
-    const woken = unhold(ticket.untilOver, unhold(ticket.untilSent, undefined));
+    const woken = unhold(ticket.untilOver, unhold<Ticket>(ticket.untilSent, undefined));
     if (woken === undefined) return NONE;
     const released: Call[] = [];
     // `woken` grows during this loop: each command that is released may unblock the next one on its key.
@@ -287,36 +190,12 @@ export class KeyOrder {
   }
 }
 
-function hold(ticket: Ticket, barrier: Barrier, others: Link | undefined): Link {
-  const link = new Link(ticket, barrier, others);
-  barrier.add(link);
-  return link;
-}
-
-function holdAll(ticket: Ticket, { key, span }: Call, byKey: Table, byPrefix: Table): Link | undefined {
-  if (span === undefined) return hold(ticket, byKey.open(key as string), undefined);
+function holdAll(ticket: Ticket, { key, span }: Call, barriers: Barriers): Link | undefined {
+  if (span === undefined) return barriers.hold(ticket, key as string, false, undefined);
   let links: Link | undefined;
-  for (const each of span.keys) links = hold(ticket, byKey.open(each), links);
-  for (const prefix of span.prefixes ?? NO_KEYS) links = hold(ticket, byPrefix.open(prefix), links);
+  for (const each of span.keys) links = barriers.hold(ticket, each, false, links);
+  for (const prefix of span.prefixes ?? NO_KEYS) links = barriers.hold(ticket, prefix, true, links);
   return links;
-}
-
-/** Releases a list of ordering barriers. Appends the calls that they no longer block to `woken`, and returns it. */
-function unhold(links: Link | undefined, woken: Ticket[] | undefined): Ticket[] | undefined {
-  for (let link = links; link !== undefined; link = link.sibling) {
-    const { barrier } = link;
-    const { waiters } = barrier;
-    barrier.remove(link);
-    for (let next = waiters?.first; next !== undefined && !barrier.stops(next.sequence); next = waiters?.first) {
-      waiters?.remove(next);
-      next.ticket.waiting = undefined;
-      (woken ??= []).push(next.ticket);
-    }
-    const holder = barrier.first;
-    if (holder === undefined) barrier.table?.drop(barrier.name);
-    else if (waiters?.first !== undefined) holder.ticket.onBlocking?.();
-  }
-  return woken;
 }
 
 /**
@@ -334,7 +213,7 @@ export class OrderBarrier {
   /** Returns whether a call may be sent now. If it must wait for an earlier query, a later call of `open` returns it. */
   enter(call: Call): boolean {
     // A query without a key needs no ordering, and a lease keep-alive must never wait.
-    if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined)) return true;
+    if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined || call.span !== undefined)) return true;
     call.isHeld = true;
     this.#calls.push(call);
     return false;

@@ -23,6 +23,12 @@ export class SequenceQueue<T extends Sequenced> {
     return top !== undefined && (head === undefined || top.sequence < head.sequence) ? top : head;
   }
 
+  /** Yields the elements in any order. */
+  *[Symbol.iterator](): Generator<T> {
+    for (let element = this.#head; element !== undefined; element = element.next) yield element;
+    yield* this.#heap ?? [];
+  }
+
   add(element: T): void {
     const tail = this.#tail;
     if (tail !== undefined && element.sequence < tail.sequence) {

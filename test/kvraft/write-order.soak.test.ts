@@ -75,6 +75,11 @@ describe("KeyOrder", () => {
     ["puts", 100_000, () => ({ key: "k" })],
     ["puts and gets", 20_000, (i: number) => ({ key: "k", isCommand: i % 2 === 1 })],
     ["puts and ranges", 20_000, (i: number) => (i % 2 ? { key: "k" } : { span: { keys: [], prefixes: ["k"] } })],
+    [
+      "ranges over the keys of many reads",
+      100_000,
+      (i: number) => (i % 2 ? { span: { keys: [], prefixes: ["k"] } } : { key: `k${i}`, isCommand: false }),
+    ],
   ])("takes a fixed number of steps for each of many queued %s", (_, count, shapeOf) => {
     expect(stepsPerCall(count, shapeOf)).toBeLessThan(1.1 * stepsPerCall(100, shapeOf));
   });

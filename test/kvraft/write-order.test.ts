@@ -100,3 +100,21 @@ describe("KeyOrder", () => {
     }
   });
 });
+
+test(
+  "tx.list sees its clerk's earlier writes and transactions under the prefix, and none of the later ones",
+  story(async ({ clerk: make }) => {
+    const clerk = make();
+    // The read holds the first write back, so that a list that did not wait would overtake it.
+    const earlier = [clerk.get("a/1"), clerk.put("a/1", "1"), clerk.transaction((tx) => tx.put("a/2", "2"))];
+    let attempts = 0;
+    const listed = clerk.transaction(async (tx) => {
+      attempts++;
+      const keys = (await tx.list("a/")).entries.map(({ key }) => key);
+      await tx.get("b");
+      tx.put("seen", keys.join());
+    });
+    await Promise.all([...earlier, listed, clerk.put("a/3", "3"), clerk.deleteRange("a/1"), clerk.deleteRange("a")]);
+    expect([await clerk.get("seen"), attempts]).toEqual(["a/1,a/2", 1]);
+  }),
+);
