@@ -132,7 +132,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     },
     alarm: async ({ action, alarm }) => {
       if (action === AlarmAction.activate) {
-        const why = "an alarm cannot be activated; NOSPACE is on while the store is full, as kvraft status shows";
+        const why = "an alarm cannot be activated; NOSPACE is on while the store is full, as `kvraft status` shows";
         throw new EtcdError(Status.unimplemented, `kvraft: ${why}`);
       }
       if (action !== AlarmAction.get && action !== AlarmAction.deactivate) {

@@ -140,3 +140,6 @@ export function realRuntime(seed?: number): Runtime {
 export function formatTimeOfDay(timeMs: number): string {
   return new Date(timeMs).toJSON();
 }
+
+/** The operating system, as Node.js names it. A browser counts as Linux. */
+export const PLATFORM: string = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";

@@ -1,9 +1,9 @@
 // Builds the command lines that messages suggest. Browsers load this module too, so it must not import Node.js APIs.
 
-const PLATFORM = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
+import { PLATFORM } from "./real.js";
 
 /** Quotes a word if a shell would split or expand it: for sh, bash and zsh, or on Windows for cmd.exe and PowerShell. */
-export function shellWord(word: string, platform = PLATFORM): string {
+export function shellWord(word: string, platform: string = PLATFORM): string {
   // zsh expands a leading "=", and PowerShell a leading "@".
   if (/^[\w/.:-][\w/.:=,@+-]*$/.test(word)) return word;
   return platform === "win32" ? `"${word.replaceAll('"', '""')}"` : `'${word.replaceAll("'", "'\\''")}'`;

@@ -2,11 +2,11 @@ import { KvraftError } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
-/** Returns an error's advice on how to restore a node that lost data. `remains` is a directory to remove first, if any. */
+/** Returns an error's advice on how to restore a node that lost data. `remains` is a directory to move aside first, if any. */
 function repair(remains: string | null): string {
-  const remove = remains === null ? "" : `remove ${remains} and `;
+  const move = remains === null ? "" : `move ${remains} aside and `;
   return (
-    `To bring it back, while all other nodes are running, ${remove}start this node once with --replace-lost-data: it ` +
+    `To bring it back, while all other nodes are running, ${move}start this node once with --replace-lost-data: it ` +
     `gets a copy of everything. Or restore ${remains === null ? "what is missing" : "that directory"} from a copy that was ` +
     `made while the node was stopped, if it has not run since`
   );

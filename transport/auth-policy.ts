@@ -85,7 +85,10 @@ export function authMethodsFor(
         { credential: credentialForUser(secret, user.verifier, hello.nodesKey), caller: { role: user.role, name } },
       ];
     }
-    throw new RefusedError("auth", `there is no user "${name}" with a secret; an operator can add it: kvraft user add`);
+    throw new RefusedError(
+      "auth",
+      `there is no user "${name}" with a secret; an operator can add it: kvraft user add NAME --read PREFIXES --write PREFIXES`,
+    );
   }
   if (secret === undefined) {
     const isOwner =

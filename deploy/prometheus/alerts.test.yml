@@ -16,7 +16,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kvraft, instance: a }
             exp_annotations:
-              summary: "a does not answer. Restart it, or run kvraft member replace."
+              summary: "a does not answer. Restart it, or run kvraft member replace ID ID=HOST:PORT."
   - name: KvraftNoLeader
     interval: 1m
     input_series:

@@ -7,7 +7,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer. Restart it, or run kvraft member replace."
+          summary: "{{ $labels.instance }} does not answer. Restart it, or run kvraft member replace ID ID=HOST:PORT."
       - alert: KvraftNoLeader
         expr: max by (job, group) (kvraft_has_leader) == 0
         for: 1m

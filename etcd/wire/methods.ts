@@ -67,17 +67,23 @@ for (const name of Object.keys(ROWS) as MethodName[]) {
 
 /** The alternatives to the other methods. The first pattern that matches the gRPC or JSON path applies. */
 const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
-  [/member\/?add$/i, "use `kvraft member add`"],
-  [/member\/?remove$/i, "use `kvraft member remove`"],
-  [/member\/?update$/i, "use `kvraft member replace`"],
-  [/member\/?promote$/i, "use `kvraft member add` without --learner"],
-  [/snapshot$/i, "use `kvraft backup`"],
-  [/hash(kv)?$/i, "use `kvraft status` to compare the nodes, or `kvraft inspect` to check a data directory"],
+  [/member\/?add$/i, "use `kvraft member add ID=HOST:PORT`"],
+  [/member\/?remove$/i, "use `kvraft member remove ID`"],
+  [/member\/?update$/i, "use `kvraft member replace ID ID=HOST:PORT`"],
+  [/member\/?promote$/i, "use `kvraft member add ID=HOST:PORT` without --learner"],
+  [/snapshot$/i, "use `kvraft backup FILE`"],
+  [/hash(kv)?$/i, "use `kvraft status` to compare the nodes, or `kvraft inspect DIR` to check a data directory"],
   [/downgrade$/i, "`kvraft status` shows the versions of the nodes and of the cluster"],
-  [/auth\/(auth)?(enable|disable|status)$/i, "authentication is on if the cluster has a secret; see `kvraft user add`"],
+  [
+    /auth\/(auth)?(enable|disable|status)$/i,
+    "authentication is on if the cluster has a secret; see `kvraft user add --help`",
+  ],
   [/auth\/(user|role)\/?(get|list)$/i, "use `kvraft user list`"],
-  [/auth\/user\/?delete$/i, "use `kvraft user remove`"],
-  [/auth\/(user|role)/i, "use `kvraft user add`, which sets a user's secret, role and prefixes"],
+  [/auth\/user\/?delete$/i, "use `kvraft user remove NAME`"],
+  [
+    /auth\/(user|role)/i,
+    "use `kvraft user add NAME --read PREFIXES --write PREFIXES`, which sets a user's secret, role and prefixes",
+  ],
 ];
 
 /** Returns the error for a method that is not in `METHODS`. */

@@ -190,12 +190,14 @@ export class Assembly implements NodeParts {
       const replicated = this.#joiningCluster();
       this.system.starts.update();
       this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
+      const clientFlags = clientFlagsOf(this.options);
       const joining = new Joining({
         identity,
         config,
         peers: this.#peers,
         admission,
         cluster: replicated,
+        clientFlags: clientFlags(true),
         measure: () => measureCapacity(config, this.runtime, this.#disk, identity.directory),
         clock,
         logger: this.logger,
@@ -214,7 +216,6 @@ export class Assembly implements NodeParts {
         const status = (): NodeStatus => this.#node.status();
         const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
         const samples = (): Promise<Sample[]> => clusterStatus(this);
-        const clientFlags = clientFlagsOf(this.options);
         const http = { ...config.http, names: hosts, status, cluster: samples, clientFlags, metrics };
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }

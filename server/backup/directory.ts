@@ -190,7 +190,7 @@ async function nodeDirectory(dir: string): Promise<string> {
       `${dir} has no ${NODE_FILE}; name the directory of a stopped node, such as data/node-1`,
     );
   }
-  const advice = "name the one with the newest entries, which `kvraft inspect` shows";
+  const advice = "name the one with the newest entries, which `kvraft inspect DIR` shows";
   throw new ConfigError("dir", `${dir} holds several nodes (${nodes.join(", ")}); ${advice}`);
 }
 

@@ -134,7 +134,7 @@ class Download {
     const home = this.#route;
     const { shards } = home;
     if (shards === undefined) {
-      const advice = "use `kvraft backup`, or backup() of a client from connect()";
+      const advice = "use `kvraft backup FILE`, or backup() of a client from connect()";
       throw new BackupError(
         "BACKUP_UNSUPPORTED",
         `this store is sharded, and a node backs up only its own cluster; ${advice}`,
@@ -248,7 +248,7 @@ class Download {
       }
       if (old !== null && !hasNew && ++oldRounds === OLD_ROUNDS) throw unsupported(old);
     }
-    const advice = "check `kvraft status`; if the majority is lost for good, use `kvraft backup --from-dir`";
+    const advice = "check `kvraft status`; if the majority is lost for good, use `kvraft backup FILE --from-dir DIR`";
     throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeoutMs} ms; ${advice}`);
   }
 
@@ -318,6 +318,6 @@ function unlessOnlyShards(plan: Plan): Plan {
 }
 
 function unsupported(id: number): BackupError {
-  const advice = "upgrade it, or stop one node and use `kvraft backup --from-dir`";
+  const advice = "upgrade it, or stop one node and use `kvraft backup FILE --from-dir DIR`";
   return new BackupError("BACKUP_UNSUPPORTED", `node ${id} runs a release without online backup; ${advice}`);
 }

@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 
-import { resolveSettings } from "../../runtime/index.js";
+import { resolveSettings, shellWord } from "../../runtime/index.js";
 import { clusterSettings, type ClusterConfig } from "./settings.js";
 
 /** The settings that a `kvraft` command needs, besides the addresses, to be accepted by a node. */
@@ -9,6 +9,8 @@ export interface ClientFlags {
   readonly flags: string;
   /** An instruction for the user, or an empty string. */
   readonly note: string;
+  /** The environment variables that the user must set, for the credentials that are in no file of theirs. */
+  readonly variables?: readonly string[];
 }
 
 /**
@@ -21,7 +23,8 @@ export function clientFlagsOf(
 ): (isLocal: boolean) => ClientFlags {
   const given = { clusterId: config.clusterId, secretFile: config.secretFile, tls: config.tls };
   const { clusterId, secretFile, tls } = resolveSettings(clusterSettings, given);
-  const named = clusterId === clusterSettings.clusterId.defaultValue ? [] : [`--cluster-id ${clusterId}`];
+  const named =
+    clusterId === clusterSettings.clusterId.defaultValue ? [] : [`--cluster-id ${shellWord(clusterId, platform)}`];
   const files = new Map<string, string | undefined>();
   if (config.secret !== undefined || secretFile !== undefined) files.set("--secret-file", secretFile);
   if (tls !== undefined)
@@ -30,14 +33,14 @@ export function clientFlagsOf(
     const flags = [...named];
     const missing: string[] = [];
     for (const [flag, path] of files) {
-      if (isLocal && path !== undefined) flags.push(`${flag} ${quoted(resolve(path), platform)}`);
+      if (isLocal && path !== undefined) flags.push(`${flag} ${shellWord(resolve(path), platform)}`);
       else missing.push(flag === "--secret-file" ? "KVRAFT_SECRET" : variableOf(flag));
     }
     const notes = [
       ...(flags.length > named.length ? ["Run it on this node's machine, as a user who may read these files."] : []),
       ...(missing.length > 0 ? [`First set ${missing.join(", ")} in the environment.`] : []),
     ];
-    return { flags: flags.join(" "), note: notes.join(" ") };
+    return { flags: flags.join(" "), note: notes.join(" "), ...(missing.length > 0 && { variables: missing }) };
   };
   // Both are computed now, because relative paths change their meaning if the program changes its directory.
   const local = describe(true);
@@ -46,8 +49,3 @@ export function clientFlagsOf(
 }
 
 const variableOf = (flag: string): string => `KVRAFT_${flag.slice(2).replaceAll("-", "_").toUpperCase()}`;
-
-function quoted(path: string, platform: string): string {
-  if (/^[\w/.:-]+$/.test(path)) return path;
-  return platform === "win32" ? `"${path}"` : `'${path.replaceAll("'", "'\\''")}'`;
-}

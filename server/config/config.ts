@@ -84,7 +84,7 @@ export function resolveNode(values: object): ResolvedNode {
       );
     }
     if (config.replaceLostData && cluster.nodes.length === 1) {
-      const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and start empty`;
+      const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or name a member of its cluster in nodes, or move it aside and start empty`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
     }
     const bind = { host: address.host, port: address.port, ...config.bind };

@@ -7,7 +7,7 @@
 
 import { Members, type Member } from "../../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, shell, type Clock } from "../../runtime/index.js";
 import { DiskFullError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
@@ -22,14 +22,17 @@ import type { Identity } from "./identity.js";
  * lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
  */
 export class DataLostError extends KvraftError {
-  /** `hasServed` means that the node was allowed to vote with this directory. The error then says to remove it first. */
-  constructor(directory: string, witness: number, hasServed = false) {
-    const remove = hasServed ? `keep a copy of ${directory}, remove ${directory} and ` : "";
+  /**
+   * `hasServed` means that the node was allowed to vote with this directory. The error then says to move it aside first, and never to
+   * delete it, because the witness may be the one that is wrong. `flags` are further flags that the next start needs.
+   */
+  constructor(directory: string, witness: number, hasServed = false, flags: readonly string[] = []) {
+    const move = hasServed ? `move ${directory} aside and ` : "";
     super(
       "DATA_LOST",
       `node ${witness} knows this node with different data than ${directory} holds: the data were lost or replaced, ` +
         `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ` +
-        `${remove}start this node once with --replace-lost-data: it gets a copy of everything`,
+        `${move}start this node once with ${shell`--replace-lost-data ${flags}`}: it gets a copy of everything`,
     );
   }
 }
@@ -39,19 +42,20 @@ export class NotAMemberError extends KvraftError {
   constructor(node: NodeAddress, witness: number) {
     super(
       "NOT_A_MEMBER",
-      `node ${witness} belongs to a cluster that has no node ${node.id}; start this node with --join, and then run: ` +
-        `kvraft member add ${node.id}=${addressText(node)}`,
+      `node ${witness} belongs to a cluster that has no node ${node.id} at ${addressText(node)}; start this node with --join, ` +
+        `and then run the command that it logs`,
     );
   }
 }
 
 /** The node was removed from its cluster, or replaced by one with the same id. Code `REMOVED`. */
 export class RemovedError extends KvraftError {
-  constructor(directory: string, id: number, witness: number) {
+  /** `flags` are further flags that the next start needs. */
+  constructor(directory: string, id: number, witness: number, flags: readonly string[] = []) {
     super(
       "REMOVED",
       `node ${id} was removed from the cluster, as node ${witness} reports; to add it again, remove ${directory} and ` +
-        `start it with --join`,
+        `start it with ${shell`--join ${flags}`}`,
     );
   }
 }
@@ -301,9 +305,9 @@ async function record(identity: Identity, id: number, { incarnation, isJoining }
 }
 
 /** Notes that peer `by` knows another incarnation of a node that has served. Returns the error with which that node stops. */
-export function displace(identity: Identity, by: number): DataLostError {
+export function displace(identity: Identity, by: number, flags: readonly string[] = []): DataLostError {
   identity.observe({ type: "contradicted", by });
-  return new DataLostError(identity.directory, by, true);
+  return new DataLostError(identity.directory, by, true, flags);
 }
 
 /**

@@ -61,7 +61,7 @@ export async function write(directory: string, content: Content, disk: Disk): Pr
 
 export function repair(directory: string): string {
   return (
-    `restore that file from a copy. Or remove ${directory} and start this node once ` +
+    `restore that file from a copy. Or move ${directory} aside and start this node once ` +
     `with --replace-lost-data: it gets a copy of everything`
   );
 }

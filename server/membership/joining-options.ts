@@ -1,6 +1,7 @@
 import type { MemberList, ReplicatedLog } from "../../consensus/index.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
+import type { ClientFlags } from "../config/client-flags.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { NodeAddress } from "../config/settings.js";
 import { diskFullGuard } from "../identity/admission.js";
@@ -33,6 +34,8 @@ export interface JoiningOptions {
   readonly admission: AdmissionFilter;
   readonly cluster: JoiningCluster;
   readonly measure: () => Promise<Capacity>;
+  /** What a command on this machine needs to be accepted by the cluster. */
+  readonly clientFlags?: ClientFlags;
   readonly clock: Clock;
   readonly logger: Logger;
 }

@@ -4,7 +4,7 @@
 
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, shell } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import { DataLostError, diskFullGuard, introduce, LACKS_MAJORITY, NotAMemberError } from "../identity/admission.js";
@@ -100,7 +100,8 @@ export class Joining {
     const { identity, config, logger } = this.#options;
     const ids = config.nodes.map(({ id }) => id);
     if (newestOf(this.#lists).generation > 0 || String(ids) === String(identity.founders)) return;
-    const what = "nodes differs from the members that this node knows, and does not change them; use kvraft member";
+    const what =
+      'nodes differs from the members that this node knows, and does not change them; see "kvraft member --help"';
     logger.warn({ nodes: ids, members: identity.founders }, what);
   }
 
@@ -190,9 +191,11 @@ export class Joining {
   #logCommand({ listed, source }: View): void {
     const { myid, address } = this.#options.config;
     const node = `${myid}=${addressText(address)}`;
-    const command = listed === undefined ? `add ${node}` : `replace ${myid} ${node}`;
-    const at = addressText(source.node);
-    this.#logOnce("info", `this node waits to be added; run: kvraft member ${command} --nodes ${at}`, command);
+    const change = listed === undefined ? ["add", node] : ["replace", String(myid), node];
+    const { flags = "", variables = [] } = this.#options.clientFlags ?? {};
+    const command = `${shell`kvraft member ${change} --nodes ${addressText(source.node)}`} ${flags}`.trim();
+    const setup = variables.length === 0 ? "" : `with ${variables.join(", ")} set, `;
+    this.#logOnce("info", `this node waits to be added; ${setup}run: ${command}`, String(change));
   }
 
   async #requestReplacement({ reports, newest, silent }: View): Promise<void> {

@@ -3,6 +3,7 @@
 // operator is warned beforehand. The dashboard shares this module, so it must not use Node.js APIs.
 
 import type { Member } from "../../consensus/index.js";
+import { shell } from "../../runtime/index.js";
 import type { Sample } from "../monitoring/rates.js";
 import type { NodeStatus } from "../protocol/status.js";
 
@@ -21,6 +22,6 @@ export function loneFounderWarnings(samples: readonly Sample[], members?: readon
     if (all.length < 2 || !all.some((member) => member.id === id)) return [];
     const nodes = all.map((member) => `${member.id}=${member.address}`).join(",");
     const what = `node ${id} would begin a new cluster if it lost its disk, because its nodes setting lists no other node`;
-    return `${what}; restart it with --join --nodes ${nodes}`;
+    return `${what}; restart it with ${shell`--join --nodes ${nodes}`}`;
   });
 }

@@ -3,10 +3,11 @@
 import type { DesiredMember, Member } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
-import { DEFAULT_GROUP, nodeSettings, type NodeAddress } from "../config/settings.js";
+import { nodeSettings, type NodeAddress } from "../config/settings.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 import { shortageOf } from "./capacity.js";
+import { startCommandOf } from "./start-command.js";
 import type { Target } from "./system-state.js";
 
 export const REFUSALS = [
@@ -145,10 +146,11 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const { id } = node;
   const address = addressText(node);
   const start = startCommandOf(node, survey);
+  const anew = `stop it, and start it on an empty data directory: ${startCommandOf(node, survey, true)}`;
   const probe = await survey.probeNew(node);
   if ("trouble" in probe && probe.isStranger) {
     const what = `node ${id} at ${address} has the data of another cluster`;
-    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${anew}`);
   }
   if ("trouble" in probe) {
     const what = `the leader cannot use ${address} as node ${id}: ${probe.trouble}`;
@@ -167,23 +169,12 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   if (known !== undefined) return { ...known, incarnation, address, isVoter };
   if (!probe.isWaiting) {
     const what = `node ${id} at ${address} has data, or was started without --join`;
-    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; start it on an empty data directory: ${start}`);
+    throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${anew}`);
   }
   const { capacity, status } = probe;
   const shortage = capacity && shortageOf({ capacity, status }, { stateBytes: survey.stateBytes, status: survey.own });
   if (shortage) throw new MemberChangeError("NODE_TOO_SMALL", `node ${id} at ${address} ${shortage}`);
   return { id, incarnation, address, isVoter, hasJoined: true };
-}
-
-/** Returns the command that starts an empty node with the settings of this cluster, and says which credentials it needs. */
-function startCommandOf(node: NodeAddress, { own, credentials = [] }: Survey): string {
-  const groups = Object.entries(own.groups).flatMap(([name, { kind }]) => (kind === "kv" ? name : []));
-  const flags = [`--myid ${node.id}`, `--nodes ${node.id}=${addressText(node)},${own.id}=${own.advertised}`];
-  if (own.clusterId !== nodeSettings.clusterId.defaultValue) flags.push(`--cluster-id ${own.clusterId}`);
-  if (own.engine !== nodeSettings.engine.defaultValue) flags.push(`--engine ${own.engine}`);
-  if (String(groups) !== DEFAULT_GROUP) flags.push(`--groups ${groups.join(",")}`);
-  const environment = credentials.length === 0 ? "" : `with ${credentials.join(", ")} set for this cluster, run `;
-  return `${environment}kvraft serve --join ${flags.join(" ")}`;
 }
 
 /** Returns how a node differs from the cluster, and what to do, or null if it fits. */

@@ -111,9 +111,16 @@ export class Staying {
     const { identity } = this.#options;
     const self = this.#self;
     if (!provesRemoval(report, self, addedAt(identity.state) ?? 0, newestOf(this.#lists).generation)) return;
-    if (this.#hasSuccessorHere(report)) throw displace(identity, report.node.id);
+    if (this.#hasSuccessorHere(report)) throw displace(identity, report.node.id, this.#flagsToReach(report));
     identity.observe({ type: "dropped" });
-    throw new RemovedError(identity.directory, self.id, report.node.id);
+    throw new RemovedError(identity.directory, self.id, report.node.id, this.#flagsToReach(report));
+  }
+
+  /** An empty node knows only its `nodes`. Returns the flag that leads it to the reporter, unless they do already. */
+  #flagsToReach({ node }: Report): string[] {
+    const { nodes, address } = this.#options.config;
+    const textOf = (each: Report["node"]): string => `${each.id}=${addressText(each)}`;
+    return nodes.map(textOf).includes(textOf(node)) ? [] : ["--nodes", [address, node].map(textOf).join(",")];
   }
 
   #hasSuccessorHere({ lists }: Standing): boolean {
@@ -141,7 +148,7 @@ export class Staying {
         ? report.callsAt === addressText(config.address) &&
           (isAlone ? report.isLeading === true : this.#isFellowFounder(report))
         : !this.#knows(report) && provesRemoval(report, this.#self, 0, 0) && this.#hasSuccessorHere(report);
-    if (isCalledAsMember) throw displace(identity, report.node.id);
+    if (isCalledAsMember) throw displace(identity, report.node.id, this.#flagsToReach(report));
   }
 
   /**

@@ -1,3 +1,4 @@
+import { shell } from "../../runtime/index.js";
 import type { GroupStatus, NodeStatus } from "../protocol/status.js";
 
 // Computes throughput and latency from two samples of the nodes' statuses. The dashboard shares this module with `kvraft status
@@ -90,5 +91,5 @@ function quantile(counts: readonly number[], fraction: number): number | null {
 /** Returns a command line that transfers leadership of a group. It lists the nodes, so it works from any folder. */
 export function transferCommand(samples: readonly Sample[], group: string): string {
   const nodes = samples.map(({ id, address }) => `${id}=${address}`).join(",");
-  return `npx kvraft transfer${group === "kv" ? "" : ` --group ${group}`} --nodes ${nodes}`;
+  return shell`npx kvraft transfer ${group === "kv" ? [] : ["--group", group]} --nodes ${nodes}`;
 }

@@ -132,7 +132,7 @@ export class Access {
       if (key === undefined) continue;
       const shown = JSON.stringify(key.slice(0, 100));
       this.logDenial(caller, `${right} ${shown}`);
-      return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add`;
+      return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
     }
     return null;
   }

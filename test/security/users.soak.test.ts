@@ -32,7 +32,11 @@ describe("a user reads and writes only the keys it was given", () => {
       { status: "fulfilled" },
       {
         status: "rejected",
-        reason: { ...DENIED, message: 'user "web" may not write "shared"; an operator can allow it: kvraft user add' },
+        reason: {
+          ...DENIED,
+          message:
+            'user "web" may not write "shared"; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES',
+        },
       },
       { status: "rejected", reason: DENIED },
       { status: "fulfilled" },

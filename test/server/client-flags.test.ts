@@ -40,7 +40,7 @@ test("the status page's command is accepted by a node with a name, a secret and 
 
 test("the page asks for the credentials that it cannot name", () => {
   expect(clientFlagsOf({})(true)).toEqual({ flags: "", note: "" });
-  const asked = { flags: "", note: "First set KVRAFT_SECRET in the environment." };
+  const asked = { flags: "", note: "First set KVRAFT_SECRET in the environment.", variables: ["KVRAFT_SECRET"] };
   expect(clientFlagsOf({ secret: SECRET })(true)).toEqual(asked);
   expect(clientFlagsOf({ secretFile: "secret" })(false)).toEqual(asked);
   expect(clientFlagsOf({ tls: { ca: "a", cert: "b", key: "c" } })(true).note).toContain("KVRAFT_TLS_KEY_FILE");

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from "node:path";
 
 import type { Command } from "commander";
 
-import { InvalidArgumentError, setting, integer, boolean, type Resolved } from "../../runtime/index.js";
+import { InvalidArgumentError, setting, integer, boolean, type Resolved, shell } from "../../runtime/index.js";
 import { compileProgram, CompileError } from "../labs/student/compile.js";
 import { TestProcess } from "../labs/student/process.js";
 import { createProject } from "../labs/student/project.js";
@@ -155,7 +155,7 @@ function verdictLine(passed: number, { part, tests }: Chosen, file: string): str
   if (count < SUITES[part].tests.length) return count === 1 ? "passed" : `all ${count} tests passed`;
   // A project that an earlier release has created lacks the skeletons of some parts.
   const next = file === "" ? partsAfter(part).filter((each) => existsSync((NEEDS[each] as Needs).file)) : [];
-  const again = `npx kvraft lab ${part}${file && ` ${file}`} --seeds 20`;
+  const again = shell`npx kvraft lab ${part} ${file ? [file] : []} --seeds 20`;
   return [
     `${part} is done: all ${count} tests passed.`,
     `Rarer bugs need more seeds:      ${again}`,

@@ -1,12 +1,21 @@
 import type { Command } from "commander";
 
 import { CrossFolderError, type Waiting } from "../../kvraft/internal.js";
-import { nonEmpty, setting, integer, TimeoutError, type Check, type Settings } from "../../runtime/index.js";
+import {
+  KvraftError,
+  nonEmpty,
+  setting,
+  integer,
+  TimeoutError,
+  type Check,
+  type Settings,
+} from "../../runtime/index.js";
 import { CLUSTER_FILE, findCluster } from "../../server/config/find-cluster.js";
 import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/config/settings.js";
 import { connect, type KvClient } from "../../server/connect.js";
 import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
+import { flagsGiven, withFlags } from "./suggestions.js";
 import { visible } from "./visible.js";
 
 export { CLUSTER_FILE };
@@ -39,6 +48,12 @@ export const clientFlags = {
   nodes: setting(nonEmpty, undefined, "<list>", "one address or several: host:port,host:port"),
 };
 
+/** Completes the commands that a message suggests with the flags in `texts` that lead to the cluster. */
+export function forThisCluster(message: string, texts: Texts): string {
+  const { timeout: _, ...connection } = clientFlags;
+  return withFlags(message, flagsGiven(connection, texts));
+}
+
 /** What a command gets once it is connected: the client, the group and the timeout for its calls. */
 export interface ClientContext {
   readonly client: KvClient;
@@ -58,13 +73,19 @@ export async function withClient(
   const cluster = findCluster({ environment, flags: texts, warn: (message) => warn({ err }, message) });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
-    if (!hasWarned) err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(reason)}\n`);
+    if (!hasWarned)
+      err(
+        `kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(forThisCluster(reason, texts))}\n`,
+      );
     hasWarned = true;
   };
   const client = connect({ ...cluster, group, onWaiting, ...(runtime && { runtime }) });
   try {
     await client.ready({ timeoutMs });
     return await use({ client, group, limits: { timeoutMs } });
+  } catch (error) {
+    if (error instanceof KvraftError) error.message = forThisCluster(error.message, texts);
+    throw error;
   } finally {
     await client[Symbol.asyncDispose]();
   }

@@ -54,7 +54,10 @@ function show(samples: readonly Sample[], overview: MemberOverview, atMs: number
   const change = view.nodes.some((node) => node.group?.isChangingMembers) ? "; the members are changing" : "";
   const problems = memberProblemLines(overview);
   showSummary(`${leads}; ${nodes}${change}; ${verdictOf(overview)}.`, !overview.hasLeader || problems.length > 0);
-  fill(byId("troubles"), ...problems.map((line) => el("li", {}, line.replace(/^n/, "N"))));
+  fill(
+    byId("troubles"),
+    ...[...problems, ...(overview.warnings ?? [])].map((line) => el("li", {}, line.replace(/^n/, "N"))),
+  );
   const status = samples.find((sample) => sample.status !== null)?.status;
   byId("title").textContent = `${status?.clusterId ?? "kvraft"} (${status?.engine ?? "?"})`;
   document.title = `${leads} · kvraft`;

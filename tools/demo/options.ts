@@ -69,7 +69,7 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
     )
     .option("--fast", "run at full speed and print events as lines")
     .option("--keys <list>", "replay key presses from a run's summary, e.g. c12.34,h14.00", parseKeys, [])
-    .option("--history <file>", "write the operation history, for `npx kvraft check`", parsePath)
+    .option("--history <file>", "write the operation history, for `npx kvraft check FILE`", parsePath)
     .option("--inspect <file>", "write the run as an HTML page with every message, log and store", parsePath)
     .allowExcessArguments(false)
     .exitOverride()

@@ -1,3 +1,4 @@
+import { shellWord } from "../../runtime/index.js";
 import { recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
 import { generateShow, PASSING_FAULTS, runPlan } from "../sweep/index.js";
@@ -50,7 +51,7 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
   }
   if (historyFile !== undefined) {
     outside.writeFile(historyFile, toJsonLines(history));
-    display.print(["", `check it again: npx kvraft check ${historyFile}`]);
+    display.print(["", `check it again: npx kvraft check ${shellWord(historyFile)}`]);
   }
   display.print(["", ...NEXT]);
   return summary.exitCode;

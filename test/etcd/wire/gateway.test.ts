@@ -80,6 +80,6 @@ test.each([
   ["Auth/UserDelete", "auth/user/delete", "user remove"],
 ])("%s names the command that replaces it", (grpc, json, command) => {
   for (const path of [`/etcdserverpb.${grpc}`, `/v3/${json}`]) {
-    expect(unimplemented(path).message).toContain(`\`kvraft ${command}\``);
+    expect(unimplemented(path).message).toMatch(new RegExp(`\`kvraft ${command}[ \`]`));
   }
 });

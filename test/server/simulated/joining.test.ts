@@ -73,7 +73,9 @@ test(
       await cluster.join(2, { logger });
       await cluster.until(() => lines.some((line) => line.includes("waits to be added")));
       const [one, two] = [1, 2].map((id) => `${cluster.addressOf(id).host}:7000`);
-      expect(lines).toContain(`this node waits to be added; run: kvraft member add 2=${two} --nodes ${one}`);
+      expect(lines).toContain(
+        `this node waits to be added; with KVRAFT_SECRET set, run: kvraft member add 2=${two} --nodes ${one}`,
+      );
       await members.add(cluster.addressOf(2));
       await cluster.node(1).transferLeadership("kv", 2);
       expect(await own.get("k")).toBe("a");

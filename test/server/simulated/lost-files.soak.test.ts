@@ -56,7 +56,7 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
         for (const id of [1, 2]) cluster.crash(id);
         const file = lose(cluster, 2);
         await cluster.start(3);
-        const remove = isAll ? "" : `remove ${directoryOf(2)} and `;
+        const remove = isAll ? "" : `move ${directoryOf(2)} aside and `;
         const refused = await cluster.start(2).catch((error: Error) => error);
         expect(refused).toMatchObject({ code: "DATA_LOST", file });
         expect((refused as Error).message).toContain(`${file} is missing.`);

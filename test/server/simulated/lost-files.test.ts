@@ -22,7 +22,7 @@ test("with two diverged histories, each refused node can adopt the other history
     for (const { error } of cluster.failures) expect(error).toMatchObject({ code: "DATA_LOST" });
     const { id, error } = cluster.failures[0]!;
     const directory = `/data/node-${id}`;
-    expect(error.message).toContain(`remove ${directory} and start this node once with --replace-lost-data`);
+    expect(error.message).toContain(`move ${directory} aside and start this node once with --replace-lost-data`);
     // The operator chooses the new history.
     for (const each of cluster.ids) cluster.crash(each);
     await Promise.all([1, 2].map((each) => cluster.start(each)));
@@ -53,7 +53,7 @@ describe("the identity of a node", () => {
       expect(refused).toMatchObject({ code: "WRONG_DIRECTORY" });
       expect(refused.message).toContain(`/data/node-2/node.json`);
       expect(refused.message).toContain(what);
-      expect(refused.message).toContain("remove /data/node-2 and start this node once with --replace-lost-data");
+      expect(refused.message).toContain("move /data/node-2 aside and start this node once with --replace-lost-data");
       await clerk.put("k", "w");
       cluster.machine(2).disk.lose("/data/node-2");
       await cluster.start(2, { replaceLostData: true });
@@ -78,7 +78,7 @@ test("the removal of a damaged log is detected, also with an old node.json that 
     disk.flipBit(`${directoryOf(2)}/wal-0000000000000001.log`, 60, 0);
     const damaged = (await cluster.start(2).catch((error: Error) => error)) as Error;
     expect(damaged).toMatchObject({ code: "CORRUPT_LOG" });
-    expect(damaged.message).toContain(`remove ${directoryOf(2)} and start this node once with --replace-lost-data`);
+    expect(damaged.message).toContain(`move ${directoryOf(2)} aside and start this node once with --replace-lost-data`);
     disk.lose(directoryOf(2));
     await expect(cluster.start(2)).rejects.toMatchObject({ code: "DATA_LOST" });
     await cluster.start(2, { replaceLostData: true });

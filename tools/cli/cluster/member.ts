@@ -5,7 +5,7 @@ import { checkNode, type MemberChange, type MemberChangeOptions } from "../../..
 import type { MemberOverview } from "../../../server/membership/member-overview.js";
 import { memberProblemLines, verdictOf } from "../../../server/monitoring/verdict.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, type ClientContext, type CommandResult } from "../options.js";
+import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { table } from "../table.js";
@@ -112,7 +112,10 @@ async function makeChange(
     action as "add"
   ];
   const tense = dryRun ? "would be" : noWait ? "is being" : "is";
-  const note = isDone || dryRun ? "" : '; "kvraft member list" shows the progress';
+  // The nodes that the user has named may be about to leave.
+  const nodes = texts["nodes"] && result.members.map(({ address }) => address).join(",");
+  const hint = forThisCluster('"kvraft member list" shows the progress', { ...texts, ...(nodes && { nodes }) });
+  const note = isDone || dryRun ? "" : `; ${hint}`;
   const headline = result.isNew
     ? `node ${id} ${tense} ${done}${note}`
     : `nothing to change: the members are as requested`;

@@ -8,7 +8,7 @@ import type { Sample } from "../../../server/monitoring/rates.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { fullness, NEARLY_FULL, type GroupStatus, type NodeStatus } from "../../../server/protocol/status.js";
 import { readFlags, warn, type Texts } from "../command.js";
-import { addActions, type CommandResult, type ClientContext } from "../options.js";
+import { addActions, forThisCluster, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
 import { bytes, table } from "../table.js";
 import { watch } from "./live-status.js";
@@ -56,7 +56,8 @@ export function operateCommands(program: Command, outside: Outside): void {
     // The JSON has only this cluster's nodes, so it would not explain the exit code.
     if (json && !others.isWell) for (const line of others.lines) warn(outside, line);
     const lines = new Set([...describe(health.samples).split("\n"), ...own.lines, ...others.lines]);
-    return { json: health.samples, text: [...lines].join("\n"), isNo: !own.isWell || !others.isWell };
+    const text = forThisCluster([...lines].join("\n"), texts);
+    return { json: health.samples, text, isNo: !own.isWell || !others.isWell };
   };
   add("status", "show the state of each node", status, statusFlags);
   add(

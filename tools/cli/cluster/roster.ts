@@ -4,7 +4,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
-import type { DesiredMember } from "../../../consensus/index.js";
 import { nodeOf } from "../../../server/config/address-text.js";
 import { ConfigError } from "../../../server/config/error.js";
 import type { EngineName, NodeAddress } from "../../../server/config/settings.js";
@@ -17,7 +16,7 @@ export const ROSTER_FILE = "members.json";
 export interface Roster {
   readonly engine: EngineName;
   /** The desired members, followed by those that a group has yet to remove. An id can appear twice while it is replaced. */
-  readonly members: readonly Pick<DesiredMember, "id" | "address" | "incarnation">[];
+  readonly members: readonly { readonly id: number; readonly address: string; readonly incarnation: string }[];
 }
 
 /** Returns the roster that these statuses show, or null if the members have never changed. */

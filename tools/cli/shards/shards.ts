@@ -11,7 +11,7 @@ import {
 } from "../../../runtime/index.js";
 import { DEFAULT_SHARDS, MAX_SHARDS } from "../../../shards/internal.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, type ClientContext, type CommandResult } from "../options.js";
+import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments } from "../value.js";
 import { changeFlags, joinFlags, makeChange } from "./change.js";
@@ -46,7 +46,7 @@ const ACTIONS: Readonly<Record<string, Action>> = {
     operands: [],
     flags: ["all"],
     run: (context, _, texts, { isTerminal }) =>
-      showStatus(context, readFlags(ownFlags, texts).all, isTerminal ? process.stdout.columns || 80 : Infinity),
+      showStatus(context, readFlags(ownFlags, texts).all, isTerminal ? process.stdout.columns || 80 : Infinity, texts),
   },
   init: { operands: [], flags: ["count"], run: init },
   join: { operands: ["NAME", "HOST:PORT,..."], flags: [...CHANGE_FLAGS, ...Object.keys(joinFlags)], run: makeChange },
@@ -110,7 +110,7 @@ const joinAddresses = (words: readonly string[]): string => words.map((word) => 
 async function init({ client, limits }: ClientContext, _: readonly string[], texts: Texts): Promise<CommandResult> {
   const { count } = readFlags(ownFlags, texts);
   await client.shards.init({ ...limits, count });
-  const next = "it takes keys once a group has joined: kvraft shards join NAME HOST:PORT,...";
+  const next = forThisCluster('it takes keys once a group has joined: "kvraft shards join NAME HOST:PORT,..."', texts);
   return {
     json: { count },
     text: `the store has ${counted(count, "shard")}, and this cluster holds their map\n${next}`,

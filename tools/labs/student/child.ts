@@ -1,6 +1,7 @@
 import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 
+import { shellWord } from "../../../runtime/index.js";
 import { writeInspector } from "../../inspector/index.js";
 import type { RunRecord } from "../../../sim/internal.js";
 import type { Lab } from "../lab.js";
@@ -126,7 +127,7 @@ async function runSeeds(
 /** The first failure is explained in full; the others often have the same reason. */
 function tellFailure(test: LabTest, seed: number, error: unknown, job: Job, isBrief: boolean): void {
   const text = messageOf(error);
-  const replay = `npx kvraft lab "${test.title}"${job.file && ` ${job.file}`} --seed ${seed}`;
+  const replay = `npx kvraft lab "${test.title}"${job.file && ` ${shellWord(job.file)}`} --seed ${seed}`;
   print([`  ... FAILED: ${text}`]);
   if (isBrief) {
     print([`  Explain it: ${replay}`]);

@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import { InvalidArgumentError } from "../../../runtime/index.js";
+import { InvalidArgumentError, shellWord } from "../../../runtime/index.js";
 import { packPackage } from "./tarball.js";
 
 interface Manifest {
@@ -80,7 +80,7 @@ export function createProject(folder: string | undefined): string {
   writeFileSync(join(target, "tsconfig.json"), `${JSON.stringify(TSCONFIG, null, 2)}\n`);
   writeFileSync(join(target, ".npmrc"), NPMRC);
   writeFileSync(join(target, ".gitignore"), "node_modules/\nkvraft-lab/\n");
-  return `Created ${folder}. Next:\n\n  cd ${folder}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; README.md says how.`;
+  return `Created ${folder}. Next:\n\n  cd ${shellWord(folder)}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; README.md says how.`;
 }
 
 /** The folder of this package: above `tools/labs/`, or above `dist/`. */

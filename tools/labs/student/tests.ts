@@ -28,7 +28,7 @@ export function chooseTests(what: string): Chosen {
   }
   const parts = OWN_SUITES.map(({ part }) => part).join(", ");
   throw new InvalidArgumentError(
-    `there is no part and no test "${what}"; the parts are ${parts}, and kvraft lab lists the tests`,
+    `there is no part and no test "${what}"; the parts are ${parts}, and "kvraft lab" lists the tests`,
   );
 }
 

@@ -1,0 +1,39 @@
+import { shell } from "../../runtime/index.js";
+import { addressText } from "../config/address-text.js";
+import { LOOPBACK } from "../config/config.js";
+import { DEFAULT_DATA_DIR, DEFAULT_GROUP, nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
+import type { NodeStatus } from "../protocol/status.js";
+
+interface Cluster {
+  /** The status of the leader. */
+  readonly own: NodeStatus;
+  /** The environment variables in which a node of this cluster can get its credentials. */
+  readonly credentials?: readonly string[];
+}
+
+/**
+ * Says how to start an empty node with the settings of a cluster, and which credentials it needs. If the machine `hasData`, the
+ * command names a new data directory, so that nothing has to be deleted.
+ */
+export function startCommandOf(node: NodeAddress, { own, credentials = [] }: Cluster, hasData = false): string {
+  // The successor of the leader has the leader's id, so it needs another member to ask.
+  const contacts = [{ id: own.id, address: own.advertised }, ...own.peers.filter(({ error }) => error === null)];
+  const contact = contacts.find(({ id }) => id !== node.id) ?? { id: node.id + 1, address: own.advertised };
+  const nodes = `${node.id}=${addressText(node)},${contact.id}=${contact.address}`;
+  const listed = Object.entries(own.groups).filter(([name]) => name !== USERS_GROUP);
+  if (listed.some(([, { kind }]) => kind === "custom")) {
+    const options = `join: true, myid: ${node.id} and nodes: "${nodes}"`;
+    return `run your program, which has the cluster's state machines, with ${options}`;
+  }
+  const groups = listed.map(([name]) => name).join(",");
+  const directory = `${DEFAULT_DATA_DIR}-${own.clusterIdentity ?? "new"}-${own.desired?.generation ?? 0}`;
+  const flags = [
+    ...(own.clusterId === nodeSettings.clusterId.defaultValue ? [] : ["--cluster-id", own.clusterId]),
+    ...(own.engine === nodeSettings.engine.defaultValue ? [] : ["--engine", own.engine]),
+    ...(groups === DEFAULT_GROUP ? [] : ["--groups", groups]),
+    ...(credentials.length > 0 || LOOPBACK.test(node.host) ? [] : ["--allow-unauthenticated"]),
+    ...(hasData ? ["--data-dir", directory] : []),
+  ];
+  const environment = credentials.length === 0 ? "" : `with ${credentials.join(", ")} set for this cluster, run `;
+  return environment + shell`kvraft serve --join --myid ${node.id} --nodes ${nodes} ${flags}`;
+}

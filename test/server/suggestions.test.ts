@@ -1,0 +1,59 @@
+import { execFileSync } from "node:child_process";
+
+import { expect, test } from "vitest";
+
+import { shell, shellWord } from "../../runtime/index.js";
+import type { NodeStatus } from "../../server/index.js";
+import { startCommandOf } from "../../server/membership/start-command.js";
+import { forThisCluster } from "../../tools/cli/options.js";
+import { needs } from "../harness/platform.js";
+
+test("a shell reads each value back as one word", () => {
+  needs("shell");
+  const words = ["a b", "it's", '"', "$HOME", "`x`", "1=[::1]:7001", "~", "*", "", "a\\b", "é;#!"];
+  const output = execFileSync("sh", ["-c", shell`printf '%s\\n' ${words} ${[]}`], { encoding: "utf8" });
+  expect(output).toBe(`${words.join("\n")}\n`);
+});
+
+test("Windows gets double quotes", () => {
+  expect(["C:\\my data", "1=h:1,2=h:2"].map((word) => shellWord(word, "win32"))).toEqual([
+    '"C:\\my data"',
+    "1=h:1,2=h:2",
+  ]);
+});
+
+test("a suggested command gets the flags that lead to the cluster, and no others", () => {
+  const texts = {
+    nodes: "h:1",
+    "tls.caFile": "my ca",
+    clusterId: "shop",
+    secret: "hidden",
+    timeout: "9",
+    dryRun: "true",
+  };
+  const completed = forThisCluster('no leader; see "kvraft status"', texts);
+  expect(completed).toMatch(
+    /^no leader; see "kvraft status( --nodes h:1| --cluster-id shop| --tls-ca-file .my ca.){3}"$/,
+  );
+  for (const other of [
+    'see "kvraft shards" at its map',
+    "use `kvraft backup F --from-dir D`",
+    'may not write "kvraft status"',
+  ]) {
+    expect(forThisCluster(other, texts)).toBe(other);
+  }
+});
+
+test("the command for a new node fits the cluster", () => {
+  const peers = [
+    { id: 2, address: "b:1", error: "down" },
+    { id: 3, address: "c:1", error: null },
+  ];
+  const status = { id: 1, advertised: "a:1", clusterId: "kvraft", clusterIdentity: "ab", engine: "raft", peers };
+  const command = (groups: object, hasData = false): string =>
+    startCommandOf({ id: 1, host: "d", port: 1 }, { own: { ...status, groups } as unknown as NodeStatus }, hasData);
+  expect(command({ kv: { kind: "kv" } }, true)).toBe(
+    "kvraft serve --join --myid 1 --nodes 1=d:1,3=c:1 --allow-unauthenticated --data-dir kvraft-data-ab-0",
+  );
+  expect(command({ jobs: { kind: "custom" } })).toMatch(/^run your program.* nodes: "1=d:1,3=c:1"$/);
+});
