@@ -4,11 +4,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 
 import type { Lock } from "../../../kvraft/index.js";
-import { connect, type KvClient } from "../../../server/index.js";
+import { connect, type ClientSettings, type KvClient } from "../../../server/index.js";
 import { until } from "../waiting.js";
 
-const PREFIX = "journal/";
-const LOCK = "steady";
+export const PREFIX = "journal/";
+export const LOCK = "steady";
 /** Each watch event carries the whole value, so the appends move on to a new key after this many. */
 const APPENDS_PER_KEY = 20;
 const APPEND_PAUSE_MS = 25;
@@ -36,8 +36,8 @@ export class SteadyClient {
   #lock: Lock | undefined;
   readonly #client: KvClient;
 
-  constructor(address: string) {
-    this.#client = connect({ nodes: address, connectTimeoutMs: PROGRESS_MS });
+  constructor(address: string, settings: ClientSettings = {}) {
+    this.#client = connect({ ...settings, nodes: address, connectTimeoutMs: PROGRESS_MS });
     this.failed = new Promise((_, reject) => {
       this.#fail = reject;
     });
