@@ -68,20 +68,26 @@ function keyPair(own: () => KeyObject, theirs: KeyObject): Credential {
 // ---- users ------------------------------------------------------------------------------------------------------------------
 
 const SEED_BYTES = 32;
-/** The DER prefixes that turn a raw 32-byte key into PKCS #8 and SPKI, the formats that Node reads. */
+/** The DER prefix that turns a raw 32-byte key into PKCS #8. Node reads a private JWK only together with its public half. */
 const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
-const SPKI_PREFIX = Buffer.from("302a300506032b6570032100", "hex");
 
 const privateKey = (seed: Uint8Array): KeyObject =>
   createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, seed]), format: "der", type: "pkcs8" });
 const publicKey = (bytes: Uint8Array): KeyObject =>
-  createPublicKey({ key: Buffer.concat([SPKI_PREFIX, bytes]), format: "der", type: "spki" });
+  createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x: Buffer.from(bytes).toString("base64url") }, format: "jwk" });
 const publicBytes = (key: KeyObject): Uint8Array =>
-  new Uint8Array(createPublicKey(key).export({ format: "der", type: "spki" }).subarray(SPKI_PREFIX.length));
+  new Uint8Array(Buffer.from(createPublicKey(key).export({ format: "jwk" }).x as string, "base64url"));
+
+/** Importing a private key takes most of a millisecond, and every login of a user needs this one twice. */
+let lastNodesKey: { readonly seed: Buffer; readonly key: KeyObject } | undefined;
 
 /** Derives the signing key that all nodes share from the node secret. */
-const nodesKey = (secret: Secret): KeyObject =>
-  privateKey(createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest());
+function nodesKey(secret: Secret): KeyObject {
+  const seed = createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest();
+  if (lastNodesKey === undefined || !timingSafeEqual(lastNodesKey.seed, seed))
+    lastNodesKey = { seed, key: privateKey(seed) };
+  return lastNodesKey.key;
+}
 
 export const secretOfNodes = (secret: Secret): string | Uint8Array =>
   typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.peer;
