@@ -1,6 +1,6 @@
 // Follows members that return at another address. An address is only where to dial: the incarnation in a node's answer says which
 // member it is. A node calls such a member at its new address at once, because an election may depend on it, and then asks the
-// leader to log that address.
+// leader to log that address. Until the members have changed, no list has addresses, and each node finds the member anew after a restart.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
@@ -27,13 +27,13 @@ export class Moves {
   /** Whether a member is not reached at its logged address, and this node has heard of another one. */
   isSuspected(lists: readonly MemberList[]): boolean {
     const peers = this.#peers;
-    const logged = lists
-      .flatMap(({ members }) => members)
-      .filter(({ id, address }) => id !== peers.myid && address !== "");
-    return logged.some((member) => {
+    const others = lists.flatMap(({ members }) => members).filter(({ id }) => id !== peers.myid);
+    return others.some((member) => {
       const used = peers.addressOf(member);
-      if (used !== undefined && addressText(used) !== member.address) return true;
-      const isElsewhere = (node: NodeAddress): boolean => node.id === member.id && addressText(node) !== member.address;
+      if (used === undefined) return false;
+      if (member.address !== "" && addressText(used) !== member.address) return true;
+      const isElsewhere = (node: NodeAddress): boolean =>
+        node.id === member.id && addressText(node) !== addressText(used);
       return !peers.isConnected(member.id) && peers.contacts().some(isElsewhere);
     });
   }
@@ -41,13 +41,13 @@ export class Moves {
   /** Takes the answers of all nodes of this cluster that could be reached. */
   follow(lists: readonly MemberList[], desired: MemberList | null, reports: readonly Report[]): void {
     for (const member of lists.flatMap(({ members }) => members)) {
-      if (member.address === "" || member.incarnation === "") continue;
-      const answers = reports.filter(
-        ({ node, incarnation }) => node.id === member.id && incarnation === member.incarnation,
-      );
-      // If the logged address still answers as this incarnation, the other one is an alias or a cloned disk.
+      const listed = this.#peers.listedAddressOf(member);
+      const known = this.#peers.complete({ generation: 0, members: [member] }).members[0]?.incarnation;
+      if (listed === undefined || known === "") continue;
+      const answers = reports.filter(({ node, incarnation }) => node.id === member.id && incarnation === known);
+      // If the listed address still answers as this incarnation, the other one is an alias or a cloned disk.
       const found =
-        answers.find(({ node }) => addressText(node) === member.address) ??
+        answers.find(({ node }) => addressText(node) === addressText(listed)) ??
         answers.find(({ node, address }) => addressText(node) === address);
       if (found === undefined) continue;
       this.#peers.redirect(member, found.node);
@@ -55,6 +55,16 @@ export class Moves {
       const isWanted = desired?.members.some((each) => isSame(each, member)) === true;
       if (isWanted && addressText(found.node) !== member.address) this.#request(found.node);
     }
+  }
+
+  /** Logs this node's own address if it is the only member, because then no peer can notice that it has moved. */
+  async followSelf(desired: MemberList | null, own: NodeAddress, incarnation: string): Promise<void> {
+    const [member, ...others] = desired?.members ?? [];
+    if (member?.incarnation !== incarnation || others.length > 0 || own.port === 0) return;
+    const listed = this.#peers.listedAddressOf(member);
+    if (listed === undefined || addressText(listed) === addressText(own)) return;
+    const answer = await this.#peers.standingOf(listed);
+    if (typeof answer === "string" || answer.incarnation !== incarnation) this.#request(own);
   }
 
   #request(node: NodeAddress): void {

@@ -34,7 +34,7 @@ export class Staying {
 
   /** Resolves when `signal` is aborted. @throws DataLostError, RemovedError */
   async watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
-    const { identity, admission, cluster, clock } = this.#options;
+    const { identity, admission, cluster, clock, config } = this.#options;
     while (!signal.aborted) {
       const { fromLeaders, rejected } = admission;
       await pause(clock, CHECK_MS, signal);
@@ -46,6 +46,7 @@ export class Staying {
       const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
       const unmet = this.#unmet();
       await this.#checkStrangers();
+      await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);
       const isCalm = !isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0;
       if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
       const { reports } = await askContacts(this.#options.peers);
