@@ -109,13 +109,29 @@ export class Joining {
     const { identity, config, peers } = this.#options;
     return {
       id: member.id,
-      meet: (isReplacing) => {
+      meet: async (isReplacing) => {
         const node = peers.addressOf(member);
+        if (node === undefined) return null;
         const args = [config.myid, identity.incarnation, isReplacing];
-        return node === undefined ? Promise.resolve(null) : peers.callAt(node, `${PEER_SERVICE}.Meet`, args);
+        const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
+        const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
+        return isContradicted && takesPart(identity.state) && (await this.#mayBeSucceeded(node)) ? null : reply;
       },
       isConnected: () => peers.isConnected(member.id),
     };
+  }
+
+  /**
+   * Whether a peer may know this node's id with other data because another machine has taken the id over. Then this node has lost
+   * nothing, and must not be told to replace that one: it was removed, as staying.ts will find.
+   */
+  async #mayBeSucceeded(peer: NodeAddress): Promise<boolean> {
+    const { config, peers } = this.#options;
+    const standing = await peers.standingOf(peer);
+    // A peer of release 0.1.0 has no standing, and its members never change.
+    if (typeof standing === "string") return false;
+    const { address = "" } = newestOf(standing.lists).members.find(({ id }) => id === config.myid) ?? {};
+    return address !== "" && address !== addressText(config.address);
   }
 
   // ---- becoming a member --------------------------------------------------------------------------------------------------
@@ -150,7 +166,7 @@ export class Joining {
   async #look(): Promise<View | null> {
     const { identity, config, peers } = this.#options;
     const { reports: all, silent } = await askContacts(peers);
-    const reports = reportsOfIntended(all, config.nodes, identity.clusterIdentity);
+    const reports = reportsOfIntended(all, config, identity.clusterIdentity);
     this.#expected = reports.find(({ clusterIdentity }) => clusterIdentity)?.clusterIdentity ?? null;
     const newest = newestOf(reports.flatMap(({ lists }) => lists));
     const source = reports.find(({ lists }) => lists.includes(newest));

@@ -1,3 +1,4 @@
+import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import { keyOf } from "../peers/connections.js";
 import type { Peers } from "../peers/peers.js";
@@ -22,16 +23,20 @@ export async function askContacts(peers: Peers): Promise<{ reports: Report[]; si
 
 /**
  * Keeps the reports of the cluster that a node without a vote is meant to be in: the one in its data directory, or else that of
- * most of its configured nodes. A reused machine is also called by its former cluster, which counts only if none of those answers.
+ * most of its configured nodes. A reused machine is also called by its former cluster. So if none of those answers, another node counts
+ * only if it has this one as a member, by its id and address.
  */
 export function reportsOfIntended(
   reports: readonly Report[],
-  configured: readonly NodeAddress[],
+  { nodes: configured, address }: { readonly nodes: readonly NodeAddress[]; readonly address: NodeAddress },
   known: string | null,
 ): Report[] {
   const seeds = reports.filter(({ node }) => configured.some((each) => keyOf(each) === keyOf(node)));
   const identityOf = ({ clusterIdentity = null }: Report): string | null => clusterIdentity;
-  const asked = seeds.length > 0 ? seeds : reports;
+  // A node of release 0.2.0 does not say where it calls.
+  const callers = reports.filter(({ callsAt }) => callsAt === undefined || callsAt === addressText(address));
+  const asked = seeds.length > 0 ? seeds : callers;
+  if (asked.length === 0 && known === null) return [];
   const countOf = (identity: string | null): number => asked.filter((report) => identityOf(report) === identity).length;
   const [first = null, second] = [...new Set(asked.map(identityOf))].sort((a, b) => countOf(b) - countOf(a));
   if (known === null && second !== undefined && countOf(first) === countOf(second)) return [];
