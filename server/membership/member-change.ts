@@ -146,7 +146,8 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const { id } = node;
   const address = addressText(node);
   const start = startCommandOf(node, survey);
-  const anew = `stop it, and start it on an empty data directory: ${startCommandOf(node, survey, true)}`;
+  // The address may be a typing mistake, and the node there another cluster's only copy of its data.
+  const anew = `if a cluster still has it as a member, remove it there first; then stop it, and start it on an empty data directory: ${startCommandOf(node, survey, true)}`;
   const probe = await survey.probeNew(node);
   if ("trouble" in probe && probe.isStranger) {
     const what = `node ${id} at ${address} has the data of another cluster`;
