@@ -33,7 +33,6 @@ import { DEFAULT_GROUP, type NodeAddress, type WithUnits } from "./config/settin
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { Sample } from "./monitoring/rates.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./monitoring/readiness.js";
-import { refusalOf } from "./peers/local-end.js";
 import type { AdminReply } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
 import { UnavailableError } from "./protocol/unavailable.js";
@@ -140,7 +139,7 @@ export class KvClient implements AsyncDisposable {
     const refused = new AbortController();
     const attempts = this.#discovery.trustedEnds.map((end) =>
       end.ready({ timeoutMs, signal: refused.signal }).catch((error: unknown) => {
-        if (refusalOf(this.#discovery.trustedEnds) !== null) refused.abort();
+        if (this.#discovery.refusal() !== null) refused.abort();
         throw error;
       }),
     );
@@ -151,7 +150,7 @@ export class KvClient implements AsyncDisposable {
     try {
       await Promise.any(attempts);
     } catch {
-      throw refusalOf(this.#discovery.trustedEnds) ?? this.#unreachable();
+      throw this.#discovery.refusal() ?? this.#unreachable();
     } finally {
       clock.clearTimeout(timer);
     }
@@ -178,7 +177,7 @@ export class KvClient implements AsyncDisposable {
     }
     return (
       this.#discovery.home.refusal() ??
-      refusalOf(this.#discovery.trustedEnds) ??
+      this.#discovery.refusal() ??
       (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null)
     );
   };

@@ -170,6 +170,9 @@ export class Session implements ChannelOwner {
       const message = `this node belongs to cluster "${clusterId}", the caller to "${hello.clusterId}"`;
       throw new RefusedError("cluster", message);
     }
+    // To a client, another cluster's node ids and users mean nothing. A peer has to authenticate first, because this node asks it back.
+    const foreign = hello.role === "client" ? this.#identityRefusal(hello) : null;
+    if (foreign !== null) throw foreign;
     if (hello.expectNodeId !== "" && hello.expectNodeId !== nodeId) {
       const message = `this is node "${nodeId}", not "${hello.expectNodeId}"; one of the addresses is wrong`;
       throw new RefusedError("node", message);

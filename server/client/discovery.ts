@@ -8,14 +8,16 @@
 // to lead to another cluster, so home.ts decides which nodes the client believes.
 
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { ANY_INSTANCE, type TcpEnd } from "../../transport/index.js";
+import { ANY_INSTANCE, type RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seeds.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
+import { refusalOf } from "../peers/local-end.js";
 import { Home } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MemberPolls } from "./member-polls.js";
+import { Scouts } from "./scouts.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
 /** The least time between two refreshes of the member list. */
@@ -47,6 +49,7 @@ export class Discovery {
   readonly #clock: Clock;
   readonly #listeners = new Set<() => void>();
   readonly #learned = new Map<number, Link>();
+  readonly #scouts = new Scouts((address) => new Link(address, false, this.#options, this.#onLinkChange));
   readonly #asking = new Set<Link>();
   #listed: Membership | null = null;
   #refreshedAtMs = -Infinity;
@@ -99,6 +102,21 @@ export class Discovery {
     return this.links.flatMap(({ isTrusted, isRemoved, isRetired, isUsable, end }) =>
       isTrusted && !isRemoved && (isUsable || !isRetired) ? [end] : [],
     );
+  }
+
+  /**
+   * Returns the error with which calls should fail because retrying cannot help, or null. Once the client has met its cluster, another
+   * node at one of its addresses counts as a dead one, because machines are reused. Only if other clusters have taken all addresses is
+   * that an error.
+   */
+  refusal(): RefusedError | null {
+    const ends = this.trustedEnds;
+    const refusal = refusalOf(ends);
+    if (refusal === null || !this.home.isKnown) return refusal;
+    const reasons = ends.map((end) => (end.state().error as Partial<RefusedError> | null)?.reason);
+    if (reasons.every((reason) => reason === "cluster")) return refusal;
+    const refusing = ends.filter((_, i) => ![undefined, "busy", "cluster", "node"].includes(reasons[i]));
+    return 2 * refusing.length > ends.length ? refusalOf(refusing) : null;
   }
 
   /** Waits briefly for the client to choose its cluster, and resolves to whether it has. */
@@ -191,7 +209,9 @@ export class Discovery {
   /** Shuts out the links to other clusters, and takes the newest members that the remaining ones have listed. */
   #review(): void {
     const { seeds, links } = this;
-    if (this.home.review({ seeds, links, listed: this.#listed, isOverdue: this.#isOverdue })) {
+    if (
+      this.home.review({ seeds, links, scouts: this.#scouts.links, listed: this.#listed, isOverdue: this.#isOverdue })
+    ) {
       // A restored cluster counts its generations anew.
       this.#listed = null;
       this.restores++;
@@ -233,7 +253,9 @@ export class Discovery {
     this.#review();
     const listed = this.#listed?.members;
     if (listed !== undefined) this.#relink(listed);
-    const all = [...this.seeds, ...this.#learned.values()];
+    const ordinary = [...this.seeds, ...this.#learned.values()];
+    if (this.home.isKnown) this.#scouts.update(ordinary);
+    const all = [...ordinary, ...this.#scouts.links];
     const isCertain = ({ address }: Link): boolean => address.id !== undefined;
     this.links = [...all.filter(isCertain), ...all.filter((link) => !isCertain(link))];
     const members = new Map<number, NodeAddress>();

@@ -22,6 +22,8 @@ const UNPROVEN = "it has not shown yet that it belongs to this client's cluster"
 export interface Survey {
   readonly seeds: readonly Link[];
   readonly links: readonly Link[];
+  /** The links that are trusted as soon as they lead to the home, or to a restore that the client moves to; see scouts.ts. */
+  readonly scouts: readonly Link[];
   /** The newest members that a node of the home has listed. */
   readonly listed: Membership | null;
   /** Whether the client has waited long enough for the seeds that have not answered. */
@@ -50,8 +52,9 @@ export class Home {
   /** Gives each connected link its `objection`. Returns true if the home has moved to a restored cluster. */
   review(survey: Survey): boolean {
     const met = survey.links.filter(({ isReady }) => isReady);
+    const hasMoved = this.#follow(met.filter((link) => link.isTrusted || survey.scouts.includes(link)));
+    for (const scout of survey.scouts) scout.isTrusted ||= this.includes(scout);
     const trusted = met.filter(({ isTrusted }) => isTrusted);
-    const hasMoved = this.#follow(trusted);
     if (this.identity === null) this.#choose(trusted, survey);
     else if (this.#instance === undefined) this.#instance = latestInstanceOf(trusted, this.identity);
     // Null is an instance too, so `??=` would replace it.
@@ -85,6 +88,7 @@ export class Home {
     const isLed = trusted.some((link) => link.isUsable && link.instanceId === this.#instance && link.mayHaveLeader);
     this.hasSuccessor = successor !== undefined && isLed;
     if (successor === undefined || isLed) return false;
+    successor.isTrusted = true;
     this.identity = successor.identity;
     this.#instance = successor.instanceId;
     return true;
@@ -102,7 +106,9 @@ export class Home {
       return instanceId !== undefined && (this.#instance === undefined || instanceId === this.#instance);
     });
     // The cluster that the client is using already has got its identity.
-    const upgraded = candidates.find((link) => link.identity !== null && isListed(link, listed));
+    const upgraded = candidates.find(
+      (link) => link.identity !== null && (isListed(link, listed) || (this.isKnown && isAtMember(link, listed))),
+    );
     const camps = campsOf(candidates.filter((link) => seeds.includes(link) && !link.isRetired));
     const [first = [], second = []] = camps;
     const leader = upgraded ?? first[0];
@@ -159,6 +165,11 @@ function campsOf(links: readonly Link[]): Link[][] {
 
 function isListed({ end }: Link, listed: Membership | null): boolean {
   return end.bootId !== "" && listed?.members.some(({ bootId }) => bootId === end.bootId) === true;
+}
+
+/** Whether the link reaches a listed member's id at that member's address. The node may have restarted since it was listed. */
+function isAtMember(link: Link, listed: Membership | null): boolean {
+  return listed?.members.some((member) => member.id === link.nodeId && link.isAt(member)) === true;
 }
 
 /** Whether the members of the node behind `link` include every seed. */

@@ -8,7 +8,6 @@ import { Router } from "../client/router.js";
 import { addressText } from "../config/address-text.js";
 import { resolveSeeds } from "../config/seeds.js";
 import { DEFAULT_GROUP, NODE_GROUP } from "../config/settings.js";
-import { refusalOf } from "../peers/local-end.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
 
@@ -139,9 +138,9 @@ export class GroupConnection {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;
     // A stranger at the address of a known cluster counts as a dead node: the map may be about to get the new addresses.
-    const found = refusalOf(this.discovery.trustedEnds);
-    const refusal =
-      found !== null && this.group.clusterIdentity !== undefined && found.reason === "cluster" ? null : found;
+    const found = this.discovery.refusal();
+    const isKnown = this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
+    const refusal = isKnown && found?.reason === "cluster" ? null : found;
     const nowMs = this.#options.runtime.clock.now();
     this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
     if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;
