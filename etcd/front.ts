@@ -62,8 +62,8 @@ const HEAP_BYTES_PER_WATCH = 4096;
 
 const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, status]) => [status, snakeCase(name)]));
 
-/** Serves etcd's API for one key/value group. @throws ListenError */
-export async function openFront(options: FrontOptions): Promise<Front> {
+/** Serves etcd's API for one key/value group. The simulator replaces `openPort`, which needs real sockets. @throws ListenError */
+export async function openFront(options: FrontOptions, openPort = listen): Promise<Front> {
   const { host, port, names, tls, server, client, runtime, logger, memory } = options;
   const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
   const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, fitting) } = options;
@@ -103,7 +103,7 @@ export async function openFront(options: FrontOptions): Promise<Front> {
     watches.close();
     replica.close();
   };
-  const listener = await listen({
+  const listener = await openPort({
     host,
     port,
     names,

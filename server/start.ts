@@ -39,6 +39,7 @@ const NODE_OPTIONS = [
   "sockets",
   "limits",
   "watch",
+  "openEtcdFront",
 ];
 
 /** Creates a node without starting it, so that the caller can attach listeners before the first event. @throws ConfigError */
@@ -51,7 +52,14 @@ export function makeNode(options: NodeOptions): KvNode {
     );
   }
   configured(() => checkSettingNames("startNode", options, NODE_OPTIONS));
-  const { stateMachines = {}, groupSettings = {}, services: _v, maxRaftStates: _x, ...others } = options;
+  const {
+    stateMachines = {},
+    groupSettings = {},
+    services: _v,
+    maxRaftStates: _x,
+    openEtcdFront: _e,
+    ...others
+  } = options;
   const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
   const config = resolveNode(settings);
   for (const [group, machine] of Object.entries(stateMachines)) {

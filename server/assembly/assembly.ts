@@ -168,7 +168,7 @@ export class Assembly implements NodeParts {
     const config = this.config;
     try {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
-      const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd));
+      const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd, this.options.openEtcdFront));
       const identity = await Identity.open(config, this.runtime, this.#disk);
       this.#identity = identity;
       this.#peers = new Peers(config, this.transportOptions, identity);

@@ -10,6 +10,7 @@ import { awaitName } from "../peers/await-name.js";
 import { notReady } from "../protocol/status.js";
 import { authHostOf } from "./etcd-auth.js";
 import { EtcdMembers } from "./etcd-members.js";
+import type { NodeOptions } from "./node-options.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
 import { nodeStatus, type StatusParts } from "./node-status.js";
 
@@ -38,12 +39,13 @@ type EtcdParts = StatusParts &
 export async function loadEtcdPort(
   config: ResolvedNode,
   etcd: ResolvedEtcd,
+  simulated: NodeOptions["openEtcdFront"],
 ): Promise<(parts: EtcdParts) => Promise<EtcdPort>> {
   const { tls, secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
   const { host, port } = etcd;
   const mayBeReachable = tls !== undefined || secret !== undefined || config.allowUnauthenticated;
   if (!mayBeReachable && !LOOPBACK.test(host)) throw new UnsafeBindError(host);
-  const { openFront } = await import("../../etcd/index.js");
+  const openFront = simulated ?? (await import("../../etcd/index.js")).openFront;
   return async (parts) => {
     const { runtime, logger, identity } = parts;
     if (config.maxClusterVersion === 1) {

@@ -1,3 +1,4 @@
+import type { Front, FrontOptions } from "../../etcd/index.js";
 import type { Disk, Runtime, Sockets } from "../../runtime/index.js";
 import type { Waiting } from "../../service/internal.js";
 import type { Logger, TransportLimits } from "../../transport/index.js";
@@ -24,6 +25,8 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly limits?: Partial<TransportLimits>;
   /** For tests: returns hooks into the storage, engine and state machine of the named group. */
   readonly watch?: (group: string) => GroupWatcher | undefined;
+  /** @internal For the simulator, which can neither load a module nor run an HTTP/2 server. */
+  readonly openEtcdFront?: (options: FrontOptions) => Promise<Front>;
 }
 
 /** The events that a `KvNode` emits, with the arguments of their listeners. */

@@ -1,4 +1,4 @@
-export { chance, shuffled } from "./plan/random.js";
+export { chance, pick, shuffled } from "./plan/random.js";
 export { describeViolation, type Outcome, type Violation } from "./outcome.js";
 export { generatePlan } from "./plan/generate.js";
 export { ENGINE_NAMES, checkPlan } from "./plan/plan.js";
@@ -35,3 +35,10 @@ export { keepGuard } from "../../sim/internal.js";
 export { Nemesis } from "./cluster/nemesis.js";
 export { SimulatedCluster } from "./cluster/simulated-cluster.js";
 export { Load } from "./workload/load.js";
+export { Injector, type ActiveFault, type MachineFault, type Targets } from "./cluster/injector.js";
+export { followLossAdvice, hasLossAdvice, lostPaths } from "./cluster/lost-files.js";
+export { violationOf } from "./outcome.js";
+export { fault, generateFaults, LOST_PARTS, type LostPart } from "./plan/faults.js";
+export { disk as diskPlan, network as networkPlan } from "./plan/plan.js";
+export { ms, type Of } from "./plan/shape.js";
+export { generateDisk, generateNetwork } from "./plan/generate.js";

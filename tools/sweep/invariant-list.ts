@@ -42,6 +42,14 @@ export const INVARIANTS = {
   shardWatch: "a watch sees each change once through a move",
   shardLease: "no lease of a shard ends early",
   shardLimits: "limits bound a whole group",
+  // For fleets.
+  rightCluster: "every acknowledged write is in its client's cluster",
+  noExit: "no node exits unless it was removed or lost data",
+  spareVoters: "as many voters may fail as the cluster says",
+  commandsFinish: "every accepted command finishes",
+  commandsWork: "a command fails only for a reason",
+  adviceIsSafe: "following an error's advice loses no data",
+  usersAgree: "every cluster of a store has the store's users",
   // For scenarios without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

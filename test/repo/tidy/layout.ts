@@ -51,7 +51,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/sweep",
     "tools/inspector",
   ],
-  "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes"],
+  "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes", "tools/sweep/fleet"],
   etcd: ["runtime", "labrpc", "transport", "consensus", "service", "kvraft"],
   server: [
     "etcd",
@@ -69,8 +69,21 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   /** The live page that a node serves; it looks like the inspector's. */
   scripts: [],
   "tools/dashboard": ["server", "tools/inspector"],
-  /** Whole nodes in virtual time: the one module that sees both the simulation and the server. */
+  /** Whole nodes in virtual time. */
   "tools/sweep/nodes": ["runtime", "consensus", "service", "kvraft", "sim", "tools/sweep", "server"],
+  /** Several clusters of whole nodes, with an operator and programs. */
+  "tools/sweep/fleet": [
+    "runtime",
+    "labrpc",
+    "kvraft",
+    "shards",
+    "sim",
+    "transport",
+    "etcd",
+    "server",
+    "tools/sweep",
+    "tools/sweep/nodes",
+  ],
   "tools/demo": ["runtime", "sim", "tools/sweep", "tools/inspector"],
   "tools/cli": [
     "runtime",
@@ -82,6 +95,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "sim",
     "tools/sweep",
     "tools/sweep/runner",
+    "tools/sweep/fleet",
     "tools/inspector",
     "tools/labs",
     "server",
@@ -146,6 +160,8 @@ function mayBypassEntryPoint(importer: string, module: string, target: string): 
   if (importer === "test" || importer === "bench") return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
+  // A fleet calls them through a port of its own.
+  if (importer === "tools/sweep/fleet" && module === "etcd") return true;
   return MAY_IMPORT_ANY_FILE.has(importer) && target !== posix.join(module, "index.ts");
 }
 

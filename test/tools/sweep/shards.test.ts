@@ -93,11 +93,11 @@ describe("the sharded sweep", () => {
 
   test("has its own lines in a list of seeds, and its own replay command", () => {
     const list = "1 a\nshards 2 b\nshards paxos 3 c\npaxos 4 d";
-    expect([parseSeedList(list), parseSeedList(list, "raft", true), parseSeedList(list, "paxos", true)]).toEqual([
-      [1],
-      [2],
-      [3],
-    ]);
+    expect([
+      parseSeedList(list),
+      parseSeedList(list, "raft", "shards"),
+      parseSeedList(list, "paxos", "shards"),
+    ]).toEqual([[1], [2], [3]]);
     expect(replayCommand(generateShardedPlan(7, "paxos"))).toBe("npx kvraft sweep --engine paxos --shards --replay 7");
   });
 });

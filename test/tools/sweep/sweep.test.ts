@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 
 import { readPlan } from "../../../tools/cli/sweep/files.js";
-import { describeStop, failureLine } from "../../../tools/cli/sweep/format.js";
+import { describePlan, describeStop, failureLine } from "../../../tools/cli/sweep/format.js";
 import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
 import { generatePlan, testOfPlan, type Outcome, type Plan } from "../../../tools/sweep/index.js";
 import { shrinkPlan, type Shrunk } from "../../../tools/sweep/runner/index.js";
@@ -51,12 +51,12 @@ function rich(): Plan {
 describe("a sweep", () => {
   test("a failure is reported in one line, with all that is needed to reproduce it", () => {
     const plan = generatePlan(7);
-    const line = failureLine(broken(plan), plan, "abc1234");
+    const line = failureLine(broken(plan), describePlan(plan), { engine: "raft" }, "abc1234");
     expect(line).not.toContain("\n");
     expect(line).toContain("FAILED seed 7 of abc1234 [");
     expect(line).toContain("a rule: so it was | replay: npx kvraft sweep --replay 7");
     const paxos = generatePlan(7, "paxos");
-    expect(failureLine(broken(paxos), paxos, "abc1234")).toMatch(
+    expect(failureLine(broken(paxos), describePlan(paxos), { engine: "paxos" }, "abc1234")).toMatch(
       / of paxos.*replay: npx kvraft sweep --engine paxos --replay 7$/,
     );
   });

@@ -7,18 +7,31 @@ import { nodeDisk } from "../../../storage/index.js";
 import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
 import { checkPlan, type Outcome, type Plan } from "../../sweep/index.js";
 import { planOf, programOf, STUCK, type Drawing } from "../../sweep/runner/index.js";
-import { replayCommand } from "./format.js";
+import { modesOf, replayCommand } from "./format.js";
 
 /**
  * Generates the plan of a seed, or reads a plan from a file. A file specifies its own engine.
  * @throws InvalidArgumentError if `source` is neither.
  */
 export function readPlan(source: string, drawing: Drawing = { engine: "raft" }): Plan {
-  if (/^\d+$/.test(source)) {
-    const seed = Number(source);
-    if (!Number.isSafeInteger(seed)) throw new InvalidArgumentError(`seed ${source} is too large`);
-    return planOf(seed, drawing);
-  }
+  const seed = seedOf(source);
+  return seed === null ? readPlanFile(source, checkOrdinaryPlan) : planOf(seed, drawing);
+}
+
+function checkOrdinaryPlan(value: unknown): Plan {
+  if (Object.hasOwn(value ?? {}, "stores")) throw new InvalidArgumentError("it describes a fleet; add --fleet");
+  return checkPlan(value);
+}
+
+/** Returns the seed that an argument of --replay or --shrink names, or null if it names a file. */
+export function seedOf(source: string): number | null {
+  if (!/^\d+$/.test(source)) return null;
+  const seed = Number(source);
+  if (!Number.isSafeInteger(seed)) throw new InvalidArgumentError(`seed ${source} is too large`);
+  return seed;
+}
+
+export function readPlanFile<P>(source: string, check: (value: unknown) => P): P {
   let plan: unknown;
   try {
     plan = JSON.parse(decodeText(readFileSync(source)));
@@ -26,7 +39,7 @@ export function readPlan(source: string, drawing: Drawing = { engine: "raft" }):
     throw new InvalidArgumentError(`${source} is neither a seed nor a file with a plan (${(cause as Error).message})`);
   }
   try {
-    return checkPlan(plan);
+    return check(plan);
   } catch (error) {
     if (!(error instanceof InvalidArgumentError)) throw error;
     throw new InvalidArgumentError(`${source} holds no plan: ${error.message}`);
@@ -48,8 +61,22 @@ export async function makeFolder(name: string, dir: string): Promise<void> {
   checkWritable(name, join(dir, SUMMARY));
 }
 
+/** Writes the plan of a failed seed and, if it `canRun` again, a record of the run. Resolves to the record's file, or null. */
+export type KeepFailure = (base: string, seed: number, canRun: boolean) => Promise<string | null>;
+
+/** Keeps failures as HTML pages. */
+export function keepAsPage(drawing: Drawing): KeepFailure {
+  return async (base, seed, canRun) => {
+    const plan = planOf(seed, drawing);
+    writePlan(`${base}.json`, plan);
+    if (!canRun) return null;
+    await writePage(`${base}.html`, plan, replayCommand(plan));
+    return `${base}.html`;
+  };
+}
+
 /**
- * Writes the sweep's summary, and a plan and an HTML page for each failure. Calls `onPage` for each page. Returns null, or the
+ * Writes the sweep's summary, and a plan and a record for each failure. Calls `onFile` for each record. Returns null, or the
  * error that stopped it, such as a full disk. It does not throw that error, so that the caller can still print the findings.
  */
 export async function keepResults(
@@ -57,20 +84,18 @@ export async function keepResults(
   drawing: Drawing,
   summary: unknown,
   failures: readonly Outcome[],
-  onPage: (seed: number, file: string) => void,
+  keep: KeepFailure,
+  onFile: (seed: number, file: string) => void,
 ): Promise<KvraftError | null> {
   try {
     writeText(join(dir, SUMMARY), `${JSON.stringify(summary, null, 2)}\n`);
+    const { engine } = drawing;
     for (const { seed, violation } of failures) {
-      const plan = planOf(seed, drawing);
-      const { engine, nodes, shards } = drawing;
-      const mode = nodes ? "nodes-" : shards ? "shards-" : "";
-      const base = join(dir, `${engine === "raft" ? "" : `${engine}-`}${mode}seed-${seed}`);
-      writePlan(`${base}.json`, plan);
+      const name = [...(engine === "raft" ? [] : [engine]), ...modesOf(drawing), "seed", seed].join("-");
       // A run that never ends cannot be recorded, and one that crashed its worker would crash this thread too.
-      if (violation?.rule === STUCK || violation?.seq === 0) continue;
-      await writePage(`${base}.html`, plan, replayCommand(plan));
-      onPage(seed, `${base}.html`);
+      const canRun = violation?.rule !== STUCK && violation?.seq !== 0;
+      const file = await keep(join(dir, name), seed, canRun);
+      if (file !== null) onFile(seed, file);
     }
     return null;
   } catch (error) {
@@ -79,7 +104,7 @@ export async function keepResults(
   }
 }
 
-export function writePlan(file: string, plan: Plan): void {
+export function writePlan(file: string, plan: object): void {
   writeText(file, `${JSON.stringify(plan, null, 2)}\n`);
 }
 

@@ -7,7 +7,10 @@ import {
   type Outcome,
   type Plan,
 } from "../../sweep/index.js";
-import type { Shrunk, Tally, Unreached } from "../../sweep/runner/index.js";
+import type { Drawing, Shrunk, Tally, Unreached } from "../../sweep/runner/index.js";
+
+/** A short sweep of fleets misses hundreds of pairs. The summary file has all names. */
+const MAX_NAMES = 100;
 
 /** Summarizes a plan in one line. */
 export function describePlan(plan: Plan): string {
@@ -37,19 +40,31 @@ function describeFaults(kinds: readonly FaultKind[]): string {
 }
 
 /** Formats a failure as one line, with everything needed to reproduce it. */
-export function failureLine({ seed, violation }: Outcome, plan: Plan, code: string): string {
+export function failureLine({ seed, violation }: Outcome, plan: string, drawing: Drawing, code: string): string {
   const what = violation === null ? "" : describeViolation(violation);
-  return `FAILED seed ${seed} of ${code} [${describePlan(plan)}] ${what} | replay: ${replayCommand(plan)}`;
+  return `FAILED seed ${seed} of ${code} [${plan}] ${what} | replay: ${replayCommand({ ...drawing, seed })}`;
 }
 
-export function replayCommand({
-  engine = "raft",
-  nodes,
-  seed,
-  shards,
-}: Pick<Plan, "engine" | "nodes" | "seed" | "shards">): string {
-  const mode = nodes ? "--nodes " : shards ? "--shards " : "";
-  return `npx kvraft sweep ${engine === "raft" ? "" : `--engine ${engine} `}${mode}--replay ${seed}`;
+/** A sweep's options, or a plan. A field is set if the mode of that name is on. */
+type Modes = { readonly [Mode in "nodes" | "shards" | "fleet"]?: unknown };
+
+/** Returns the names of the options that select the kind of plan. */
+export function modesOf(modes: Modes): string[] {
+  return (["nodes", "shards", "fleet"] as const).filter((mode) => modes[mode]);
+}
+
+export function replayCommand(run: Modes & Pick<Plan, "engine" | "seed">): string {
+  const { engine = "raft", seed } = run;
+  const flags = [...(engine === "raft" ? [] : [`engine ${engine}`]), ...modesOf(run), `replay ${seed}`];
+  return `npx kvraft sweep ${flags.map((flag) => `--${flag}`).join(" ")}`;
+}
+
+/** Formats the outcome of one run. */
+export function verdictLine({ seed, violation, hash, events, simulatedMs, operations, unanswered }: Outcome): string {
+  const figures = `${events} events in ${(simulatedMs / 1000).toFixed(1)} simulated s, hash ${hash}`;
+  if (violation === null)
+    return `seed ${seed}: all invariants held; ${operations} operations, ${unanswered} unanswered; ${figures}`;
+  return `seed ${seed} violated "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
 }
 
 /** Returns a line that says that shrinking stopped early, or "" if it finished. `before` is the original plan. */
@@ -65,27 +80,33 @@ export function describeStop({ plan, runs, isDone }: Shrunk, before: Plan, planF
 export function describeSweep(tally: Tally, seconds: number, warmRate: number): string {
   const { neverReached, failures, seeds, simulatedMs, operations } = tally;
   const warm = warmRate > 0 ? ` (${Math.round(warmRate)} in the second half)` : "";
+  const more = neverReached.length - MAX_NAMES;
+  const names = `${neverReached.slice(0, MAX_NAMES).join(", ")}${more > 0 ? `, and ${more} more` : ""}`;
   return (
     `${seeds} seeds in ${seconds.toFixed(1)} s, ${Math.round(seeds / seconds)} a second${warm}; ` +
     `${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${operations} operations\n` +
-    `never reached: ${neverReached.length === 0 ? "nothing" : neverReached.join(", ")}\n` +
+    `never reached: ${names || "nothing"}\n` +
     (failures.length === 0 ? "all invariants held" : `${failures.length} FAILED`)
   );
 }
 
-/** Returns a line for each kind of fault and each rare state, with how many seeds reached it and how often. */
-export function coverageLines(tally: Tally): string[] {
-  const line = (name: string, label: string, words = ""): string => {
-    const { seeds, times } = tally.reached(name);
-    return `  ${label.padEnd(28)} ${String(seeds).padStart(8)} ${String(times).padStart(10)}${words}`;
-  };
+function countLine(tally: Tally, name: string, label: string): string {
+  const { seeds, times } = tally.reached(name);
+  return `  ${label.padEnd(28)} ${String(seeds).padStart(8)} ${String(times).padStart(10)}`;
+}
+
+/** Returns a line for each kind of fault, with how many seeds reached it and how often. */
+export function faultLines(tally: Tally): string[] {
   return [
     "faults                            seeds      times",
-    ...tally.faults.map((name) => line(name, name.replace("fault.", "").replace("hook.", "crash at "))),
-    "",
-    "rare states",
-    ...Object.entries(tally.marks).map(([name, words]) => line(name, name, `  ${words}`)),
+    ...tally.faults.map((name) => countLine(tally, name, name.replace("fault.", "").replace("hook.", "crash at "))),
   ];
+}
+
+/** Returns the lines of the faults, and one for each rare state. */
+export function coverageLines(tally: Tally): string[] {
+  const marks = Object.entries(tally.marks).map(([name, words]) => `${countLine(tally, name, name)}  ${words}`);
+  return [...faultLines(tally), "", "rare states", ...marks];
 }
 
 /** Returns a line for each function or branch of the product that no seed has reached. */

@@ -16,6 +16,7 @@ const MODES: Readonly<Record<string, readonly Mode[]>> = {
   engine: ["a sweep", "--replay", "--shrink"],
   nodes: ["a sweep", "--replay", "--shrink"],
   shards: ["a sweep", "--replay", "--shrink"],
+  fleet: ["a sweep", "--replay", "--shrink"],
 };
 
 /** Pairs of mutually exclusive options. --inspect needs a recording, and --check-determinism does not make one. */
@@ -23,6 +24,9 @@ const CONFLICTS = [
   ["shrink", "replay"],
   ["today", "from"],
   ["shards", "nodes"],
+  ["fleet", "nodes"],
+  ["fleet", "shards"],
+  ["fleet", "inspect"],
   ["inspect", "checkDeterminism"],
 ] as const;
 

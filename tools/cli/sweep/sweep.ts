@@ -22,9 +22,9 @@ import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../../sweep/i
 import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../../sweep/runner/index.js";
 import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
-import { keepResults, makeFolder, readPlan, writePage, writePlan } from "./files.js";
+import { keepAsPage, keepResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
 import { codeLines, coverageLines, describePlan, describeStop, describeSweep } from "./format.js";
-import { failureLine, replayCommand } from "./format.js";
+import { failureLine, faultLines, replayCommand, verdictLine } from "./format.js";
 import { checkModes } from "./modes.js";
 import { Progress } from "./progress.js";
 import { parseSeedList } from "./seed-list.js";
@@ -39,6 +39,7 @@ const sweepFlags = {
   engine: setting(oneOf(ENGINE_NAMES), "raft", "<name>", "consensus algorithm"),
   nodes: setting(boolean, false, "", "run whole nodes over simulated connections; takes about four times as long"),
   shards: setting(boolean, false, "", "run sharded stores whose shards move between groups"),
+  fleet: setting(boolean, false, "", "run several clusters on reused machines, with an operator who changes them"),
   seeds: setting(integer(1, MAX_SEEDS), 1000, "<number>", "number of seeds"),
   from: setting(integer(0, Number.MAX_SAFE_INTEGER - MAX_SEEDS), 1, "<seed>", "first seed"),
   today: setting(boolean, false, "", "derive the first seed from today's date (UTC)"),
@@ -46,7 +47,7 @@ const sweepFlags = {
     nonEmpty,
     undefined,
     "<file>",
-    'first run the seeds in this file, one per line: "[shards] [paxos] SEED why"',
+    'first run the seeds in this file, one per line: "[shards|fleet] [paxos] SEED why"',
   ),
   workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
   seconds: setting(integer(1, 1e6), undefined, "<seconds>", "start no more seeds after this time"),
@@ -62,7 +63,7 @@ const sweepFlags = {
     nonEmpty,
     "kvraft-sweep",
     "<folder>",
-    "output folder for summary.json and each failure's plan and HTML page",
+    "output folder for summary.json and each failure's plan and HTML page (with --fleet: log)",
   ),
   replay: setting(nonEmpty, undefined, "<seed|file>", "run one seed, or the plan in a file, and print its events"),
   shrink: setting(nonEmpty, undefined, "<seed|file>", "minimize a failing run and write it as a test"),
@@ -81,7 +82,14 @@ export function sweepCommand(program: Command, outside: Outside): void {
     checkModes(texts);
     const flags = { ...readFlags(sweepFlags, texts), json: texts["json"] !== undefined };
     const { replay, shrink } = flags;
-    const read = (source: string): Plan => readPlanOf(source, flags, texts["engine"] !== undefined);
+    const isGivenEngine = texts["engine"] !== undefined;
+    const source = replay ?? shrink;
+    if (flags.fleet && source !== undefined) {
+      const { readFleetPlan, replayFleet, shrinkFleetPlan } = await import("./fleet.js");
+      const plan = withEngine(readFleetPlan(source, flags.engine), source, flags, isGivenEngine);
+      return (replay === undefined ? shrinkFleetPlan : replayFleet)(plan, flags, outside);
+    }
+    const read = (from: string): Plan => withEngine(readPlan(from, flags), from, flags, isGivenEngine);
     if (replay !== undefined) return replayOne(read(replay), replay, flags, outside);
     if (shrink !== undefined) return shrinkOne(read(shrink), flags, outside);
     return sweepMany(flags, outside);
@@ -89,9 +97,12 @@ export function sweepCommand(program: Command, outside: Outside): void {
 }
 
 async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<number> {
-  const { checkDeterminism, coverage, dir, engine, nodes, shards, json, maxFailures, seeds, workers } = flags;
+  const { checkDeterminism, coverage, dir, engine, nodes, shards, fleet, json, maxFailures, seeds, workers } = flags;
   const also = flags.also === undefined ? [] : readSeedList(flags.also, flags);
   await makeFolder("--dir", dir);
+  const fleets = fleet ? await import("./fleet.js") : null;
+  const describe = (seed: number): string =>
+    fleets?.describeFleetSeed(seed, engine) ?? describePlan(planOf(seed, flags));
   const firstSeed = flags.today ? seedOfToday() : flags.from;
   const code = codeName();
   const count = seeds + also.length;
@@ -112,6 +123,7 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
       engine,
       nodes,
       shards,
+      fleet,
       checkDeterminism,
       seeds: all(),
       count,
@@ -119,26 +131,30 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
       maxFailures,
       stuckMs: STUCK_MS,
       signal: stop.signal,
-      watchesCode: coverage && workers > 1,
+      watchesCode: coverage && workers > 1 && !fleet,
       seconds: flags.seconds ?? Infinity,
       onRun: (sums, outcome) => {
         if (!outcome.ok) {
           progress.clear();
-          err(`${failureLine(outcome, planOf(outcome.seed, flags), code)}\n`);
+          err(`${failureLine(outcome, describe(outcome.seed), flags, code)}\n`);
         }
         progress.update(sums);
       },
     });
     progress.clear();
     const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond: warmRate };
-    const head = { code, engine, nodes, shards, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
+    const head = { code, engine, nodes, shards, fleet, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
     const summary = { ...head, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
-    const unwritten = await keepResults(dir, flags, summary, tally.failures, (seed, file) =>
-      err(`seed ${seed}: open ${file} in a browser to see what happened\n`),
+    const keep = fleets?.keepAsLog(engine) ?? keepAsPage(flags);
+    const unwritten = await keepResults(dir, flags, summary, tally.failures, keep, (seed, file) =>
+      err(`seed ${seed}: open ${file}${fleet ? "" : " in a browser"} to see what happened\n`),
     );
     if (json) out(`${JSON.stringify(summary)}\n`);
     else {
-      if (coverage) out(`${[...coverageLines(tally), ...codeLines(unreached)].join("\n")}\n`);
+      const lines = fleets
+        ? [...faultLines(tally), "", ...fleets.pairLines(tally)]
+        : [...coverageLines(tally), ...codeLines(unreached)];
+      if (coverage) out(`${lines.join("\n")}\n`);
       const where = unwritten === null ? `summary in ${join(dir, "summary.json")}` : "not all of it could be written";
       out(`${describeSweep(tally, seconds, warmRate)}; ${where}\n`);
     }
@@ -152,10 +168,13 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
   }
 }
 
-/** Reads a plan, and rejects a file whose engine differs from --engine, because the user has probably picked the wrong file. */
-function readPlanOf(source: string, drawing: Drawing, isGivenEngine: boolean): Plan {
-  const plan = readPlan(source, drawing);
-  const { engine } = drawing;
+/** Rejects a file whose engine differs from --engine, because the user has probably picked the wrong file. */
+function withEngine<P extends Pick<Plan, "engine">>(
+  plan: P,
+  source: string,
+  { engine }: Drawing,
+  isGivenEngine: boolean,
+): P {
   const { engine: own = "raft" } = plan;
   if (!isGivenEngine || own === engine) return plan;
   throw new InvalidArgumentError(`--engine ${engine} cannot be used with ${source}, which is a plan for ${own}`);
@@ -163,8 +182,7 @@ function readPlanOf(source: string, drawing: Drawing, isGivenEngine: boolean): P
 
 async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<number> {
   if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
-  const isSeed = /^\d+$/.test(source);
-  const replay = isSeed ? replayCommand(plan) : `npx kvraft sweep --replay ${source}`;
+  const replay = seedOf(source) !== null ? replayCommand(plan) : `npx kvraft sweep --replay ${source}`;
   const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await record();
   async function record(): Promise<Outcome> {
     const program = await programOf(plan);
@@ -177,7 +195,7 @@ async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }:
     return recorded.outcome;
   }
   if (flags.json) out(`${JSON.stringify(outcome)}\n`);
-  else out(`${verdict(outcome)}\n`);
+  else out(`${verdictLine(outcome)}\n`);
   return outcome.ok ? Exit.ok : Exit.no;
 }
 
@@ -196,7 +214,7 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
   writePlan(planFile, plan);
   if (flags.inspect !== undefined) await writePage(flags.inspect, plan, `npx kvraft sweep --replay ${planFile}`);
   out(
-    `${verdict(outcome)}\n${shrunk.runs} runs; what is left: ${describePlan(plan)}\n` +
+    `${verdictLine(outcome)}\n${shrunk.runs} runs; what is left: ${describePlan(plan)}\n` +
       `a test for test/tools/sweep/ is in ${testFile}, the plan in ${planFile}\n${describeStop(shrunk, before, planFile)}`,
   );
   return Exit.no;
@@ -219,14 +237,7 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
   return { testFile, planFile };
 }
 
-function verdict({ seed, violation, hash, events, simulatedMs, operations, unanswered }: Outcome): string {
-  const figures = `${events} events in ${(simulatedMs / 1000).toFixed(1)} simulated s, hash ${hash}`;
-  if (violation === null)
-    return `seed ${seed}: all invariants held; ${operations} operations, ${unanswered} unanswered; ${figures}`;
-  return `seed ${seed} violated "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
-}
-
-function readSeedList(file: string, { engine, shards }: Drawing): number[] {
+function readSeedList(file: string, { engine, shards, fleet }: Drawing): number[] {
   let text: string;
   try {
     text = decodeText(readFileSync(file));
@@ -234,7 +245,7 @@ function readSeedList(file: string, { engine, shards }: Drawing): number[] {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
   }
   try {
-    return parseSeedList(text, engine, shards);
+    return parseSeedList(text, engine, fleet ? "fleet" : shards ? "shards" : "");
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file}: ${(cause as Error).message}`, { cause });
   }

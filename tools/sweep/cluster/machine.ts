@@ -6,6 +6,7 @@ import { openStorage, withWrite, type DurableStorage, type Storage } from "../..
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
 import { engineOf, type Watch } from "./engine.js";
 import { hashBytes } from "../hash.js";
+import { followLossAdvice, hasLossAdvice, lostPaths } from "./lost-files.js";
 import type { Hub } from "./hub.js";
 import { memberOptions, reconcile, type MembersContext } from "./changing-members.js";
 import type { CoreState } from "./observer.js";
@@ -20,8 +21,6 @@ const RESTART_MS = 100;
 const DIRECTORY = "/data";
 /** The error codes with which storage refuses to open when files are missing. */
 const LOSS_CODES = ["DATA_LOST", "CORRUPT_LOG", "WRONG_DIRECTORY"];
-/** Matches a node's recovery instructions, and captures the path to remove first. */
-const CURE = /(?:remove (\S+) and )?start this node once with --replace-lost-data/;
 /** Matches the message with which a node reports that no files are missing any more. */
 const CURED = /start this node without it/;
 
@@ -246,8 +245,8 @@ export class KvMachine extends Machine {
     const isLoss = this.hasLostFiles && LOSS_CODES.some((code) => codes.includes(code));
     const isCured = this.hasLostFiles && CURED.test(error.message);
     const isDisk = codes.includes("DISK_FAILED") || codes.includes("DISK_FULL");
-    const cure = isLoss && program !== null ? CURE.exec(error.message) : null;
-    if (!isDisk && !isCured && (program === null ? !isLoss : cure === null)) return onError(this.number, error);
+    const isCurable = isLoss && program !== null && hasLossAdvice(error);
+    if (!isDisk && !isCured && (program === null ? !isLoss : !isCurable)) return onError(this.number, error);
     hub.emit("failed", { server: this.number, error });
     if (this.boot !== boot) return;
     this.crash(false, isDisk ? "disk" : "lost files");
@@ -255,9 +254,8 @@ export class KvMachine extends Machine {
       this.isRetired = true;
       return;
     }
-    if (cure !== null) {
-      const [, path] = cure;
-      if (path !== undefined) this.disk.lose(path);
+    if (isCurable) {
+      followLossAdvice(this.disk, error);
       this.#replacesLost = true;
     }
     this.#startSoon();
@@ -301,12 +299,8 @@ export class KvMachine extends Machine {
   }
 
   #pathsOf(what: LostPart): string[] {
-    if (what !== "segment" && what !== "snapshot") {
-      return [this.#context.program?.pathsOf(this.number)[what] ?? DIRECTORY];
-    }
-    const segments = this.disk.names(this.#directory).filter((name) => name.startsWith("wal-"));
-    const names = what === "segment" ? segments.sort().slice(-1) : this.snapshotFiles;
-    return names.map((name) => `${this.#directory}/${name}`);
+    const bare = { everything: DIRECTORY, directory: DIRECTORY, identity: DIRECTORY };
+    return lostPaths(this.disk, this.#context.program?.pathsOf(this.number) ?? bare, what);
   }
 
   // ---- instrumentation ----------------------------------------------------------------------------------------------------

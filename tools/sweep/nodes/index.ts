@@ -1,3 +1,4 @@
 export { NodeCluster, type NodeClusterOptions } from "./cluster.js";
 export { nodeProgram } from "./program.js";
 export { NodeMachine, type NodeFailure, type NodeSettings } from "./machine.js";
+export { SECRET } from "./addresses.js";

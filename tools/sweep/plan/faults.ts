@@ -154,7 +154,7 @@ const HOOKS: readonly HookName[] = [
 ];
 
 /** Only full nodes have an identity and parent directories. Bare servers lose their log directory instead. */
-const LOST_PARTS = ["segment", "snapshot", "directory", "identity", "everything"] as const;
+export const LOST_PARTS = ["segment", "snapshot", "directory", "identity", "everything"] as const;
 const lostPart = oneOf(LOST_PARTS);
 export type LostPart = Of<typeof lostPart>;
 

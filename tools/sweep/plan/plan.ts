@@ -53,7 +53,7 @@ const storage = allOf({ segmentBytes, recordBytes, diskFullRetryMs });
 /** Bandwidth. 1 Mbit/s is 125 bytes a millisecond. */
 const bytesPerMs = positive();
 
-const disk = allOf(
+export const disk = allOf(
   {
     writeMs: range,
     syncMs: range,
@@ -72,7 +72,7 @@ const disk = allOf(
 export type DiskPlan = Of<typeof disk>;
 
 /** The network conditions: see `LinkConditions`. */
-const network = allOf(
+export const network = allOf(
   {
     delayMs: range,
     loss: rate,

@@ -1,6 +1,7 @@
-export { DETERMINISM, checkPlanRun, planOf, programOf, type Drawing } from "./judge.js";
+export { DETERMINISM, checkFleetRun, checkPlanRun, planOf, programOf, type Drawing } from "./judge.js";
 export { STUCK } from "./pool.js";
 export { shrinkPlan, type Shrunk, type ShrinkOptions } from "./shrink.js";
+export { shrinkFleet } from "./shrink-fleet.js";
 export { sweep, type Swept, type SweepOptions } from "./sweep.js";
 export { Tally } from "./tally.js";
 export type { Unreached } from "./unreached.js";

@@ -1,3 +1,4 @@
+import type { FleetPlan } from "../fleet/index.js";
 import { generatePlan, generateShardedPlan, runPlan } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
@@ -8,6 +9,8 @@ export interface Drawing {
   readonly nodes?: boolean | undefined;
   /** If true, the plans are of sharded stores. */
   readonly shards?: boolean | undefined;
+  /** If true, the plans are of fleets. They have a type of their own, so `planOf` does not apply. */
+  readonly fleet?: boolean | undefined;
 }
 
 /** Minimum disk bandwidth. A node considers its disk hung if one write takes longer than an election timeout. */
@@ -56,19 +59,33 @@ export interface Assignment extends CheckOptions {
 /** The invariant that a nondeterministic run violates. */
 export const DETERMINISM = "equal plans, equal runs";
 
-export function checkSeed(seed: number, options: CheckOptions): Promise<Outcome> {
-  return checkPlanRun(planOf(seed, options), options);
+export async function checkSeed(seed: number, options: CheckOptions): Promise<Outcome> {
+  if (!options.fleet) return checkPlanRun(planOf(seed, options), options);
+  const { generateFleetPlan } = await import("../fleet/index.js");
+  return checkFleetRun(generateFleetPlan(seed, options.engine), options);
 }
 
-export async function checkPlanRun(
-  plan: Plan,
-  { checkDeterminism }: Pick<CheckOptions, "checkDeterminism">,
-): Promise<Outcome> {
+type Checks = Pick<CheckOptions, "checkDeterminism">;
+
+export async function checkPlanRun(plan: Plan, checks: Checks): Promise<Outcome> {
   const program = await programOf(plan);
-  const outcome = await runPlan(plan, { program });
+  return compared(await runPlan(plan, { program }), checks, () => runPlan(plan, { program, oracles: false }));
+}
+
+/** The second run has a log, so that it shows that `--replay` repeats the first. */
+export async function checkFleetRun(plan: FleetPlan, checks: Checks): Promise<Outcome> {
+  const { runFleet } = await import("../fleet/index.js");
+  return compared(await runFleet(plan), checks, () => runFleet(plan, { onLine: () => {} }));
+}
+
+async function compared(
+  outcome: Outcome,
+  { checkDeterminism }: Checks,
+  repeat: () => Promise<Outcome>,
+): Promise<Outcome> {
   // A run ends at its first violation. Without oracles it would continue, so the hashes would not be comparable.
   if (!checkDeterminism || outcome.violation !== null) return outcome;
-  const again = await runPlan(plan, { program, oracles: false });
+  const again = await repeat();
   if (again.hash === outcome.hash && again.events === outcome.events) return outcome;
   const message = `${outcome.events} events with hash ${outcome.hash}, then ${again.events} with ${again.hash}`;
   const violation = { rule: DETERMINISM, message, atMs: outcome.simulatedMs, seq: outcome.events };

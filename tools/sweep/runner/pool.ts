@@ -93,8 +93,9 @@ class PoolWorker {
       this.#assigned.push(value);
     }
     if (this.#assigned.length === 0 || this.#options.signal.aborted) return this.#finish();
-    const { checkDeterminism, engine, nodes, shards } = this.#options;
-    this.#thread().postMessage({ seeds: this.#assigned, checkDeterminism, engine, nodes, shards } satisfies Assignment);
+    const { checkDeterminism, engine, nodes, shards, fleet } = this.#options;
+    const assignment: Assignment = { seeds: this.#assigned, checkDeterminism, engine, nodes, shards, fleet };
+    this.#thread().postMessage(assignment);
     this.#watch();
   }
 

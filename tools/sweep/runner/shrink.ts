@@ -1,4 +1,5 @@
 import { runPlan, type MemberChange, type Outcome, type Plan } from "../index.js";
+import { ddmin } from "./ddmin.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
 
@@ -26,7 +27,7 @@ const DEFAULT_MAX_RUNS = 3000;
 const SEEDS = 3;
 
 /**
- * Shrinks a failing plan by delta debugging (Zeller and Hildebrandt): removes faults, clients and operations, and simplifies
+ * Shrinks a failing plan by delta debugging: removes faults, clients and operations, and simplifies
  * the rest, as long as the same invariant is violated. Each part of a plan has its own random stream, so removing one leaves
  * the others unchanged.
  * @returns null if `plan` violates no invariant.
@@ -84,25 +85,12 @@ class Shrinker {
     if (atMs < this.#plan.chaosMs) await this.#try({ ...this.#plan, chaosMs: Math.max(1, Math.ceil(atMs)) });
   }
 
-  /** ddmin: leaves out halves, then quarters, down to single parts. */
-  async #reduce<T>(parts: readonly T[], build: (parts: readonly T[]) => Plan): Promise<void> {
-    let left = parts;
-    if (left.length > 0 && (await this.#try(build([])))) return;
-    for (let size = Math.ceil(left.length / 2); size >= 1 && left.length > 0 && !this.#isOver;) {
-      let isSmaller = false;
-      for (let at = 0; at < left.length && !this.#isOver;) {
-        const without = [...left.slice(0, at), ...left.slice(at + size)];
-        if (await this.#try(build(without))) {
-          left = without;
-          isSmaller = true;
-        } else {
-          at += size;
-        }
-      }
-      if (size === 1 && !isSmaller) break;
-      size = isSmaller ? Math.min(size, Math.ceil(left.length / 2)) : Math.floor(size / 2);
-      if (size === 0) break;
-    }
+  #reduce<T>(parts: readonly T[], build: (parts: readonly T[]) => Plan): Promise<void> {
+    return ddmin(
+      parts,
+      (left) => this.#try(build(left)),
+      () => this.#isOver,
+    );
   }
 
   /** Adopts the plan if it violates the same invariant, with its own seed or another one. */

@@ -32,10 +32,16 @@ export interface Swept {
   readonly unreached: readonly Unreached[] | null;
 }
 
+async function makeTally({ engine, shards, fleet }: SweepOptions): Promise<Tally> {
+  if (!fleet) return new Tally(shards ? SHARD_MARKS : ENGINES[engine].marks);
+  const { FEATURES, FLEET_FAULTS, pairsOf } = await import("../fleet/index.js");
+  return new Tally(Object.fromEntries(pairsOf(FEATURES).map((pair) => [pair, ""])), FLEET_FAULTS);
+}
+
 /** Runs and judges the seeds. */
 export async function sweep(options: SweepOptions): Promise<Swept> {
   const { engine, count, maxFailures, onRun, seeds, signal } = options;
-  const tally = new Tally(options.shards ? SHARD_MARKS : ENGINES[engine].marks);
+  const tally = await makeTally(options);
   const code = options.watchesCode ? new CodeTally(engine, options.shards) : null;
   const enough = new AbortController();
   const timer = options.seconds < Infinity ? setTimeout(() => enough.abort(), options.seconds * 1000) : undefined;

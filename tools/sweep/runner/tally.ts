@@ -1,4 +1,4 @@
-import { FAULT_KINDS, MARKS, type Outcome } from "../index.js";
+import { FAULT_KINDS, MARKS, type FaultKind, type Outcome } from "../index.js";
 
 export interface Reached {
   /** The number of runs in which the fault or mark occurred. */
@@ -17,9 +17,12 @@ export class Tally {
   readonly failures: Outcome[] = [];
   /** The rare states that the engine can reach, in words. */
   readonly marks: Readonly<Record<string, string>>;
+  readonly #faultKinds: readonly FaultKind[];
   readonly #coverage = new Map<string, { seeds: number; times: number }>();
 
-  constructor(marks: Readonly<Record<string, string>> = MARKS) {
+  /** `faultKinds` are those that the plans can have. */
+  constructor(marks: Readonly<Record<string, string>> = MARKS, faultKinds = FAULT_KINDS) {
+    this.#faultKinds = faultKinds;
     this.marks = marks;
   }
 
@@ -47,7 +50,7 @@ export class Tally {
   /** The fault classes, with a separate one for each crash hook. */
   get faults(): readonly string[] {
     const hooks = [...this.#coverage.keys()].filter((name) => name.startsWith("fault.hook.")).sort();
-    return [...FAULT_KINDS.filter((kind) => kind !== "hook").map((kind) => `fault.${kind}`), ...hooks];
+    return [...this.#faultKinds.filter((kind) => kind !== "hook").map((kind) => `fault.${kind}`), ...hooks];
   }
 
   get neverReached(): readonly string[] {

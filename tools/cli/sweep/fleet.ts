@@ -1,0 +1,94 @@
+// The parts of `kvraft sweep` that differ for a fleet. Its runs have a log instead of a page, because the inspector shows one cluster.
+
+import { InvalidArgumentError } from "../../../runtime/index.js";
+import { checkWritable, writeText } from "../../inspector/index.js";
+import { checkFleetPlan, describeFleet, FEATURES, generateFleetPlan, isSupported } from "../../sweep/fleet/index.js";
+import { pairName, runFleet, type Feature, type FleetPlan } from "../../sweep/fleet/index.js";
+import type { EngineName } from "../../sweep/index.js";
+import { checkFleetRun, shrinkFleet, type Tally } from "../../sweep/runner/index.js";
+import { Exit, type Outside } from "../outside.js";
+import { readPlanFile, seedOf, writePlan, type KeepFailure } from "./files.js";
+import { verdictLine } from "./format.js";
+
+interface FleetFlags {
+  readonly checkDeterminism: boolean;
+  readonly json: boolean;
+  readonly quiet: boolean;
+  readonly to: string | undefined;
+}
+
+/** Generates the plan of a seed, or reads a plan from a file. @throws InvalidArgumentError if `source` is neither. */
+export function readFleetPlan(source: string, engine: EngineName): FleetPlan {
+  const seed = seedOf(source);
+  return seed === null ? readPlanFile(source, checkFleetPlan) : generateFleetPlan(seed, engine);
+}
+
+export const describeFleetSeed = (seed: number, engine: EngineName): string =>
+  describeFleet(generateFleetPlan(seed, engine));
+
+export async function replayFleet(plan: FleetPlan, flags: FleetFlags, { out }: Outside): Promise<number> {
+  const { checkDeterminism, json, quiet } = flags;
+  const isVerbose = !(checkDeterminism || json || quiet);
+  if (isVerbose) out(`${describeFleet(plan)}\n\n`);
+  const outcome = await (isVerbose
+    ? runFleet(plan, { onLine: (line) => out(`${line}\n`) })
+    : checkFleetRun(plan, { checkDeterminism }));
+  out(json ? `${JSON.stringify(outcome)}\n` : `${isVerbose ? "\n" : ""}${verdictLine(outcome)}\n`);
+  return outcome.ok ? Exit.ok : Exit.no;
+}
+
+export async function shrinkFleetPlan(before: FleetPlan, { to }: FleetFlags, { out, err }: Outside): Promise<number> {
+  const file = to ?? `fleet-seed-${before.seed}.json`;
+  if (!file.endsWith(".json")) {
+    throw new InvalidArgumentError(`--to ${file}: a fleet is shrunk to a plan, so the name must end in .json`);
+  }
+  checkWritable(to === undefined ? "the plan" : "--to", file);
+  const shrunk = await shrinkFleet(before, runFleet, (plan, runs) =>
+    err(`after ${runs} runs: ${describeFleet(plan)}\n`),
+  );
+  if (shrunk === null) {
+    out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
+    return Exit.ok;
+  }
+  writePlan(file, shrunk.plan);
+  out(
+    `${verdictLine(shrunk.outcome)}\n${shrunk.runs} runs; what is left: ${describeFleet(shrunk.plan)}\nthe plan is in ${file}\n`,
+  );
+  return Exit.no;
+}
+
+/** Keeps failures as logs. */
+export function keepAsLog(engine: EngineName): KeepFailure {
+  return async (base, seed, canRun) => {
+    const plan = generateFleetPlan(seed, engine);
+    writePlan(`${base}.json`, plan);
+    if (!canRun) return null;
+    const lines = [describeFleet(plan), ""];
+    await runFleet(plan, { onLine: (line) => void lines.push(line) });
+    writeText(`${base}.log`, `${lines.join("\n")}\n`);
+    return `${base}.log`;
+  };
+}
+
+/** Returns the table of the pairs of features. Its columns have the numbers of the rows. */
+export function pairLines(tally: Tally): string[] {
+  const countOf = (one: Feature, other: Feature): string =>
+    isSupported(one, other) ? String(tally.reached(pairName(one, other)).seeds) : "-";
+  const width = 1 + Math.max(2, ...FEATURES.map((feature) => countOf(feature, feature).length));
+  const nameWidth = Math.max(...FEATURES.map(({ length }) => length));
+  const row = (label: string, cells: readonly string[]): string =>
+    `${label.padEnd(nameWidth + 5)}${cells.map((cell) => cell.padStart(width)).join("")}`;
+  return [
+    'seeds in which two features met in one store ("-": the product does not support the pair)',
+    ...FEATURES.map((one, i) =>
+      row(
+        `${String(i + 1).padStart(4)} ${one}`,
+        FEATURES.slice(0, i + 1).map((other) => countOf(one, other)),
+      ),
+    ),
+    row(
+      "",
+      FEATURES.map((_, i) => String(i + 1)),
+    ),
+  ];
+}

@@ -1,0 +1,195 @@
+import { forkRandom, poll, type Clock, type Random } from "../../../runtime/index.js";
+import { connect, type KvClient } from "../../../server/internal.js";
+import { clientName, LinkNetwork, socketsOf, type Host, type SimRuntime } from "../../../sim/internal.js";
+import type { Logger } from "../../../transport/index.js";
+import { INVARIANTS, type Invariant, type Violation } from "../index.js";
+import { SECRET } from "../nodes/index.js";
+import { nameOf, type Site, type Store } from "./inventory.js";
+import { FleetMachine } from "./machine.js";
+import type { FleetPlan } from "./plan.js";
+import { Pool } from "./pool.js";
+
+/** Whatever is waited for must happen within this time after the last fault has ended. */
+export const LIVENESS_MS = 45_000;
+/** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
+const AFTERMATH_MS = 8000;
+const LOOK_MS = 50;
+const RETRY_MS = 300;
+
+/** The codes with which a command may fail during a fault. The operator repeats it then. */
+const PASSING_CODES = [
+  ...["UNAVAILABLE", "TIMEOUT", "BUSY", "STOPPED", "CLOSED", "ABORTED", "NOT_LEADER"],
+  ...["NODE_UNREACHABLE", "NO_MAJORITY", "NODE_TOO_SMALL", "BACKUP_INTERRUPTED"],
+];
+
+export const codeOf = (error: unknown): string => String((error as { code?: unknown } | null)?.code);
+
+interface ConnectOptions {
+  readonly secret?: string;
+  readonly host?: Host;
+  readonly nodes?: string[];
+  readonly connectTimeoutMs?: number;
+}
+
+/** The machines, network and stores of one run, and its first violation. */
+export class Fleet {
+  readonly plan: FleetPlan;
+  readonly runtime: SimRuntime;
+  readonly clock: Clock;
+  readonly network: LinkNetwork;
+  readonly pool: Pool;
+  readonly stores: Store[] = [];
+  /** The machine on which the operator runs commands. */
+  readonly operatorHost: Host;
+  violation: Violation | null = null;
+  /** Resolves at the first violation, which ends the run. */
+  readonly broken: Promise<void>;
+  /** The number of notes so far. */
+  events = 0;
+  /** The time at which the last fault that has been scheduled ends. */
+  calmAtMs = 0;
+  #stoppedAtMs = -Infinity;
+  #break: () => void = () => {};
+  #hosts = 0;
+  #streams = 0;
+  readonly #onLine: ((line: string) => void) | undefined;
+
+  /** `onLine` gets the operator's steps, the faults, and what nodes and clients log. */
+  constructor(plan: FleetPlan, runtime: SimRuntime, onLine?: (line: string) => void) {
+    this.plan = plan;
+    this.runtime = runtime;
+    this.clock = runtime.clock;
+    this.#onLine = onLine;
+    this.broken = new Promise((resolve) => (this.#break = resolve));
+    this.network = new LinkNetwork(runtime, { conditions: plan.network });
+    this.operatorHost = this.makeHost();
+    const { engine, electionTimeout, maxRaftState, machines: servers, disk } = plan;
+    const context: ConstructorParameters<typeof FleetMachine>[1] = {
+      runtime,
+      network: this.network,
+      servers,
+      disk,
+      settings: { engine, electionTimeout, maxRaftState },
+      loggerOf: (service) => this.#loggerOf(nameOf(service)),
+      note: (text) => this.note(text),
+      fail: (rule, message) => this.fail(rule, message),
+      onStop: () => void (this.#stoppedAtMs = this.clock.now()),
+    };
+    this.pool = new Pool(Array.from({ length: servers }, (_, number) => new FleetMachine(number, context)));
+  }
+
+  get sites(): Site[] {
+    return this.stores.flatMap(({ sites }) => sites);
+  }
+
+  note(text: string): void {
+    this.events++;
+    this.#print(text);
+  }
+
+  /** Records a violation. The first one ends the run. */
+  fail(rule: Invariant, message: string): void {
+    if (this.violation !== null) return;
+    this.note(`VIOLATION ${INVARIANTS[rule]}: ${message}`);
+    this.violation = { rule: INVARIANTS[rule], message, atMs: this.clock.now(), seq: this.events };
+    this.#break();
+  }
+
+  /** Like `fail`, for a caller that cannot go on. */
+  abandon(rule: Invariant, message: string): Promise<never> {
+    this.fail(rule, message);
+    return new Promise(() => {});
+  }
+
+  /** Returns a new machine for a client. */
+  makeHost(): Host {
+    return this.network.host(clientName(this.#hosts++));
+  }
+
+  makeRandom(): Random {
+    return forkRandom(this.runtime.random, `stream ${this.#streams++}`);
+  }
+
+  /** Returns a new client of a cluster. By default it is the operator's, and has the addresses of all members. */
+  connect(site: Site, options: ConnectOptions = {}): KvClient {
+    const { secret = SECRET, host = this.operatorHost, nodes = site.addresses, ...others } = options;
+    const runtime = { clock: this.clock, random: this.makeRandom() };
+    const logger = this.#loggerOf(`${host.name} of ${site.name}`);
+    const { clusterId } = site;
+    return connect({
+      nodes,
+      clusterId,
+      secret,
+      runtime,
+      sockets: socketsOf(host),
+      ...others,
+      ...(logger && { logger }),
+    });
+  }
+
+  /** Waits for `work`, and reports a violation if it takes too long after the faults. `describe` says what it waits for. */
+  async within<T>(rule: Invariant, describe: () => string, work: Promise<T>): Promise<T> {
+    const { clock } = this;
+    const check = (): void => {
+      const leftMs = this.calmAtMs + LIVENESS_MS - clock.now();
+      if (leftMs > 0) timer = clock.setTimeout(check, leftMs);
+      else this.fail(rule, `${LIVENESS_MS} ms after the last fault, ${describe()}`);
+    };
+    let timer = clock.setTimeout(check, LIVENESS_MS);
+    return work.finally(() => clock.clearTimeout(timer));
+  }
+
+  /** Waits until `problemOf` returns null. */
+  async until(rule: Invariant, problemOf: () => string | null | Promise<string | null>): Promise<void> {
+    let problem: string | null = "the first check has not ended";
+    const solved = poll(this.clock, { intervalMs: LOOK_MS }, async () => (problem = await problemOf()) === null);
+    await this.within(rule, () => String(problem), solved);
+  }
+
+  /**
+   * Runs a command as the command line does, with a client of its own, and repeats it if a fault makes it fail. `act` may report
+   * its progress, which explains a command that never ends.
+   */
+  async command<T>(
+    site: Site,
+    name: string,
+    act: (client: KvClient, report: (progress: string) => void) => Promise<T>,
+    secret = SECRET,
+  ): Promise<T> {
+    const what = `"${name}" on ${site.name}`;
+    let state = "it has reported nothing";
+    const run = async (): Promise<T> => {
+      for (; ; await this.clock.sleep(RETRY_MS)) {
+        const beganAtMs = this.clock.now();
+        const client = this.connect(site, { secret });
+        try {
+          return await act(client, (progress) => void (state = progress));
+        } catch (error) {
+          state = `${codeOf(error)}: ${(error as Error).message}`;
+          this.note(`${what} fails with ${state}`);
+          const isDisturbed = Math.max(this.calmAtMs, this.#stoppedAtMs) + AFTERMATH_MS > beganAtMs;
+          if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
+            return this.abandon("commandsWork", `${what} has failed with ${state}`);
+          }
+        } finally {
+          void client.close();
+        }
+      }
+    };
+    this.note(what);
+    return this.within("commandsFinish", () => `${what} has not finished; ${state}`, run());
+  }
+
+  #print(text: string): void {
+    this.#onLine?.(`${(this.clock.now() / 1000).toFixed(3).padStart(8)} ${text}`);
+  }
+
+  #loggerOf(name: string): Logger | undefined {
+    if (this.#onLine === undefined) return undefined;
+    const log = (fields: object, text: string): void => {
+      const details = JSON.stringify(fields, (_, value) => (value instanceof Error ? value.message : value));
+      this.#print(`    ${name}: ${text} ${details === "{}" ? "" : details}`.trimEnd());
+    };
+    return { debug: () => {}, info: log, warn: log, error: log };
+  }
+}

@@ -1,0 +1,101 @@
+import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
+import {
+  FAULT_KINDS,
+  chance,
+  generateDisk,
+  generateFaults,
+  generateNetwork,
+  pick,
+  type EngineName,
+  type Fault,
+} from "../index.js";
+import { SHARD_STEPS, STEP_KINDS, STEP_WEIGHTS, type StepKind } from "./features.js";
+import { FAULT_SERVERS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
+import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
+
+/** A step's faults begin within this time, which is about as long as a member change takes. */
+const FAULT_WINDOW_MS = 1000;
+const FIRST_FAULT_MS = 100;
+
+/** Lost files are a step here, and the other two kinds need hooks into the engine. */
+export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
+
+/** Generates the plan of a seed. Both engines get the same plan. */
+export function generateFleetPlan(seed: number, engine: EngineName = "raft"): FleetPlan {
+  const root = forkRandom(new SeededRandom(seed), "fleet");
+  const random = forkRandom(root, "stores");
+  const holdRate = pick(random, [0, 0, 0, 0.6]);
+  const isSharded = chance(random, 0.45);
+  const stores = [isSharded ? generateShardedStore(random, holdRate) : generateStore(random, holdRate)];
+  if (chance(random, isSharded ? 0.15 : 0.6)) stores.push(generateStore(random, holdRate));
+  return {
+    seed,
+    engine,
+    // A small pool makes the operator reuse machines soon.
+    machines: machinesOf(stores) + random.int(2, 3),
+    electionTimeout: pick(random, [500, 1000, 1000]),
+    maxRaftState: pick(random, [2000, 2000, 1 << 20]),
+    // Loss comes as a fault only, because TCP turns it into delays that are close to an election timeout.
+    network: { ...generateNetwork(forkRandom(root, "network")), loss: 0, slow: 0 },
+    disk: { ...generateDisk(forkRandom(root, "disk")), slowRate: 0 },
+    stores,
+    steps: generateSteps(forkRandom(root, "steps"), stores),
+  };
+}
+
+function generateCluster(random: Random, holdRate: number, sizes: readonly number[]): ClusterPlan {
+  return { size: pick(random, sizes), isHeld: chance(random, holdRate) };
+}
+
+function generateProgram(random: Random, api: ProgramPlan["api"]): ProgramPlan {
+  return { api, addresses: pick(random, ["one", "all", "outdated"]), coordinates: chance(random, 0.5) };
+}
+
+function generateStore(random: Random, holdRate: number): StorePlan {
+  const programs = [generateProgram(random, "clerk"), generateProgram(random, pick(random, ["clerk", "etcd", "etcd"]))];
+  const home = generateCluster(random, holdRate, [1, 2, 3, 3, 3]);
+  return { home, shards: 0, isHomeGroup: false, groups: [], programs };
+}
+
+function generateShardedStore(random: Random, holdRate: number): StorePlan {
+  const cluster = (): ClusterPlan => generateCluster(random, holdRate, [1, 1, 1, 2, 3]);
+  const isHomeGroup = chance(random, 0.6);
+  const groups = Array.from({ length: isHomeGroup ? 1 : random.int(1, 2) }, cluster);
+  const programs = [generateProgram(random, "clerk"), generateProgram(random, "clerk")];
+  return { home: cluster(), shards: random.int(2, 3), isHomeGroup, groups, programs };
+}
+
+function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[] {
+  const isPossible = (kind: StepKind): boolean => {
+    if (SHARD_STEPS.includes(kind)) return stores.some(({ shards }) => shards > 0);
+    return kind !== "upgrade" || stores.some(({ home, groups }) => [home, ...groups].some(({ isHeld }) => isHeld));
+  };
+  // Each kind is left out of some plans, so that the others come more often and meet (swarm testing).
+  const kinds = STEP_KINDS.filter((kind) => isPossible(kind) && (kind === "replace" || chance(random, 0.6)));
+  const weighted = kinds.flatMap((kind) => Array.from({ length: STEP_WEIGHTS[kind] }, () => kind));
+  const faultRate = pick(random, [0, 0.4, 0.4, 0.8]);
+  return Array.from({ length: random.int(4, 7) }, (_, i) => {
+    const own = forkRandom(random, `step ${i}`);
+    return {
+      kind: pick(own, weighted),
+      choices: own.int(0, 1e6),
+      pauseMs: pick(own, [0, 0, 50, own.int(0, 1500)]),
+      overlaps: chance(own, 0.3),
+      faults: chance(own, faultRate) ? generateStepFaults(own) : [],
+    };
+  });
+}
+
+/** Picks up to three of the faults that an ordinary plan would have. */
+function generateStepFaults(random: Random): Fault[] {
+  const context = {
+    servers: FAULT_SERVERS,
+    chaosMs: FAULT_WINDOW_MS + 2 * FIRST_FAULT_MS,
+    leaseReads: false,
+    spare: [],
+  };
+  const all = generateFaults(random, context).filter(({ kind }) => FLEET_FAULTS.includes(kind));
+  const count = Math.min(all.length, random.int(1, 3));
+  const picked = Array.from({ length: count }, () => all.splice(random.int(0, all.length - 1), 1)).flat();
+  return picked.map((fault) => ({ ...fault, atMs: fault.atMs - FIRST_FAULT_MS })).sort((a, b) => a.atMs - b.atMs);
+}

@@ -1,0 +1,120 @@
+// What the operator has set up: stores, their clusters, and the nodes of those.
+
+import type { NodeAddress } from "../../../server/internal.js";
+import type { Machine } from "../../../sim/internal.js";
+import type { NodeSettings } from "../nodes/index.js";
+import type { Feature } from "./features.js";
+import { Ledger } from "./ledger.js";
+import type { StorePlan } from "./plan.js";
+
+export const textOf = ({ host, port }: NodeAddress): string => `${host}:${port}`;
+
+/** A node as the operator has configured it on a machine, like a unit of a service manager. */
+export interface Service {
+  readonly site: Site;
+  machine: Machine;
+  address: NodeAddress;
+  settings: NodeSettings & { readonly dataDir: string };
+  isVoter: boolean;
+  /** Whether the operator has asked for the node's removal, so that it may exit. */
+  isRemoved: boolean;
+  /** Whether the operator has removed some of the node's files, so that it may exit with advice. */
+  hasLostData: boolean;
+}
+
+export const directoryOf = ({ settings, address }: Service): string => `${settings.dataDir}/node-${address.id}`;
+export const nameOf = ({ site, address }: Service): string => `${site.name} node ${address.id} (${address.host})`;
+
+/** One cluster. */
+export class Site {
+  readonly name: string;
+  readonly store: Store;
+  readonly clusterId: string;
+  /** Whether the nodes are held at cluster version 2. */
+  isHeld: boolean;
+  /** Whether the cluster is a shard group of its store, under its own name. */
+  isGroup = false;
+  /** The members as of the last finished command. */
+  readonly members: Service[] = [];
+  /** The nodes that have been started to join, and are no members yet. */
+  readonly joiners = new Set<Service>();
+  /** The addresses of former members. */
+  readonly former: NodeAddress[] = [];
+
+  /** Only the name tells clusters at version 2 apart, so a held cluster has its own, as the manual advises. */
+  constructor(name: string, store: Store, isHeld: boolean, clusterId = isHeld ? name : "kvraft") {
+    this.name = name;
+    this.store = store;
+    this.isHeld = isHeld;
+    this.clusterId = clusterId;
+  }
+
+  get voters(): Service[] {
+    return this.members.filter(({ isVoter }) => isVoter);
+  }
+
+  get nodes(): NodeAddress[] {
+    return this.members.map(({ address }) => address);
+  }
+
+  get addresses(): string[] {
+    return this.nodes.map(textOf);
+  }
+}
+
+/** A user other than the programs' own. */
+export interface Guest {
+  readonly secret: string;
+  readonly write: readonly string[];
+}
+
+/** A backup, with what the operator knew when it was taken. */
+export interface Backup {
+  readonly bytes: readonly Uint8Array[];
+  readonly beganAtMs: number;
+  /** The clusters in the file, the one with the map first. */
+  readonly sites: readonly Pick<Site, "name" | "clusterId" | "isGroup">[];
+  readonly guests: ReadonlyMap<string, Guest>;
+}
+
+/** A plain or sharded store. */
+export class Store {
+  readonly name: string;
+  readonly plan: StorePlan;
+  /** The clusters, the one with the map first. */
+  sites: Site[] = [];
+  readonly ledger = new Ledger();
+  /** The secret of the programs' user. */
+  secret = "";
+  /** The other users, by name. A step that changes them claims this map. */
+  readonly guests = new Map<string, Guest>();
+  /** The secrets that have been replaced, or whose user has been removed. */
+  readonly revoked = new Set<string>();
+  /** A step that changes the shard groups, or depends on them, claims this object. */
+  readonly shardMap = { groupsMade: 0, haveGroupsLeft: false };
+  backup: Backup | null = null;
+  restores = 0;
+  readonly features = new Set<Feature>();
+
+  constructor(name: string, plan: StorePlan) {
+    this.name = name;
+    this.plan = plan;
+  }
+
+  get home(): Site {
+    return this.sites[0] as Site;
+  }
+
+  get groups(): Site[] {
+    return this.sites.filter(({ isGroup }) => isGroup);
+  }
+
+  get isSharded(): boolean {
+    return this.plan.shards > 0;
+  }
+
+  /** Everything that a step claims if no other step may touch the store meanwhile. */
+  get whole(): object[] {
+    return [this.shardMap, this.guests, ...this.sites];
+  }
+}

@@ -1,0 +1,130 @@
+import type { Random } from "../../../../runtime/index.js";
+import type { KvClient } from "../../../../server/internal.js";
+import { pick } from "../../index.js";
+import { codeOf, type Fleet } from "../fleet.js";
+import { textOf, type Store } from "../inventory.js";
+import type { ProgramPlan } from "../plan.js";
+import { APP_PREFIX, Program, THINK_MS } from "./program.js";
+
+const LOCK = `${APP_PREFIX}locks/one`;
+const LOCK_TTL_MS = 3000;
+const READ_EVERY = 3;
+
+/** A program with one client for its whole life. It never gets another address, and its calls have no timeout. */
+export class ClerkProgram extends Program {
+  readonly #client: KvClient;
+  readonly #plan: ProgramPlan;
+  /** The value of the key as of the last event of the watch. */
+  #watched = "";
+  /** The last append that has been acknowledged, and that no restore can have undone. */
+  #expected = { text: "", restores: 0 };
+  /** The store's number of restores when the client was last known to use the newest cluster. */
+  #restores: number;
+
+  constructor(fleet: Fleet, store: Store, plan: ProgramPlan, random: Random) {
+    super(fleet, store);
+    this.#plan = plan;
+    this.#restores = store.restores;
+    const nodes = this.#addresses(random);
+    fleet.note(`${this.name} starts with ${nodes.join(",")}`);
+    this.#client = fleet.connect(store.home, {
+      secret: store.secret,
+      host: this.host,
+      nodes,
+      connectTimeoutMs: Infinity,
+    });
+    this.loop(() => this.#write());
+    if (!plan.coordinates) return;
+    this.loop(() => this.#watch());
+    this.loop(() => this.#lock());
+  }
+
+  override problemSince(sinceMs: number): string | null {
+    const { text, restores } = this.#expected;
+    const isWatched =
+      !this.#plan.coordinates || restores < this.store.restores || ` ${this.#watched}`.includes(` ${text}`);
+    return super.problemSince(sinceMs) ?? (isWatched ? null : `the watch of ${this.name} is at "${this.#watched}"`);
+  }
+
+  override stop(): void {
+    super.stop();
+    void this.#client.close();
+  }
+
+  protected override whyNot(): string {
+    return this.#client.whyNot();
+  }
+
+  #addresses(random: Random): string[] {
+    const { addresses, former } = this.store.home;
+    if (this.#plan.addresses === "one") {
+      this.store.features.add("oneAddress");
+      return [pick(random, addresses)];
+    }
+    const outdated = former.map(textOf).filter((address) => !addresses.includes(address));
+    // A client takes the cluster of most of its addresses, so the members must outnumber the former one.
+    const isOutdated = this.#plan.addresses === "outdated" && addresses.length > 1 && outdated.length > 0;
+    return isOutdated ? [pick(random, outdated), ...addresses] : addresses;
+  }
+
+  async #write(): Promise<void> {
+    const { clerk } = this.#client;
+    const { restores } = this.store;
+    await this.append(async ({ key, text }) => {
+      const isDone = await clerk.append(key, text).then(() => true, this.#excuse);
+      if (!isDone) return false;
+      this.#expected = { text, restores };
+      this.#restores = restores;
+      return true;
+    });
+    if (this.sent % READ_EVERY !== 0 || this.isStopped) return;
+    const readAtMs = this.fleet.clock.now();
+    this.checkRead(await clerk.get(this.key), readAtMs);
+  }
+
+  /** Returns false for the errors that the manual announces, and throws any other. */
+  #excuse = (error: unknown, restores = this.#restores): false => {
+    const isRestored = restores < this.store.restores;
+    if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
+      return false;
+    if (this.store.shardMap.haveGroupsLeft && codeOf(error) === "GROUP_LEFT") return false;
+    throw error;
+  };
+
+  /** Lists the key and watches it, until a restore ends the watch. Each event must add exactly one append. */
+  async #watch(): Promise<void> {
+    const { clerk } = this.#client;
+    const restores = this.#restores;
+    const { entries, revision } = await clerk.list(this.key);
+    this.#watched = String(entries[0]?.value ?? "");
+    try {
+      for await (const { changes } of clerk.watch(this.key, { from: revision + 1 })) {
+        const value = changes.map((change) => (change.type === "put" ? change.entry.value : "deleted")).join();
+        if (!value.startsWith(this.#watched) || !/^\d+ $/.test(value.slice(this.#watched.length))) {
+          this.fleet.fail("watchWhole", `${this.name} sees "${value}" after "${this.#watched}"`);
+        }
+        this.#watched = value;
+      }
+    } catch (error) {
+      this.#excuse(error, restores);
+    }
+  }
+
+  /** Takes the store's lock once. Its token must be new, and above all that were handed out before the call. */
+  async #lock(): Promise<void> {
+    const { ledger } = this.store;
+    const { highestToken } = ledger;
+    const restores = this.#restores;
+    const excuse = (error: unknown): false => this.#excuse(error, restores);
+    const lock = await this.#client.clerk.lock(LOCK, { ttlMs: LOCK_TTL_MS }).catch(excuse);
+    if (lock === false) return;
+    const { token } = lock;
+    if (token <= highestToken || ledger.tokens.has(token)) {
+      this.fleet.fail("lockTokens", `${this.name} has got token ${token}, after ${ledger.highestToken} was handed out`);
+    }
+    ledger.tokens.add(token);
+    ledger.highestToken = Math.max(ledger.highestToken, token);
+    await this.fleet.clock.sleep(2 * THINK_MS);
+    await lock.release().catch(excuse);
+  }
+}

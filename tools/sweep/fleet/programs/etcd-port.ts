@@ -1,0 +1,51 @@
+// etcd's API on the simulator's message network. It stands in for the wire protocols only: logins, rights and the services are the
+// node's own.
+
+import { publicError } from "../../../../etcd/wire/exchange.js";
+import type * as M from "../../../../etcd/messages.js";
+import type { Call } from "../../../../etcd/rpc.js";
+import type { ListenOptions, WireServer } from "../../../../etcd/wire/index.js";
+import { makeService } from "../../../../labrpc/internal.js";
+import type { Process } from "../../../../sim/internal.js";
+import { silentLogger } from "../../../../transport/index.js";
+
+/** The methods that programs call, with their requests and responses. */
+export interface EtcdMethods {
+  authenticate: { request: M.AuthenticateRequest; response: M.AuthenticateResponse };
+  range: { request: M.RangeRequest; response: M.RangeResponse };
+  txn: { request: M.TxnRequest; response: M.TxnResponse };
+}
+
+export interface EtcdCall {
+  readonly method: keyof EtcdMethods;
+  readonly token: string;
+  readonly request: unknown;
+}
+
+/** A response, or the gRPC status of an error. */
+export type EtcdReply = { readonly response: unknown } | { readonly status: number; readonly message: string };
+
+export const ETCD_METHOD = "Etcd.Call";
+
+const withoutBigInts = (_: string, value: unknown): unknown => (typeof value === "bigint" ? String(value) : value);
+
+/** Returns the function with which a node opens its etcd port in this process. */
+export function etcdPortOf(process: Process): (options: ListenOptions) => Promise<WireServer> {
+  return async ({ services, host, port }) => {
+    const handle = async ({ method, token, request }: EtcdCall): Promise<EtcdReply> => {
+      const credentials = { token, certificate: undefined, address: "" };
+      try {
+        // A login has no rights yet, and must not use them.
+        const rights = method === "authenticate" ? undefined : services.identify(credentials);
+        const call = { credentials, rights, requiresLeader: false, signal: new AbortController().signal } as Call;
+        // The wire leaves out the fields that are undefined.
+        return { response: JSON.parse(JSON.stringify(await services[method](request as never, call), withoutBigInts)) };
+      } catch (error) {
+        const shown = publicError(error, method, silentLogger);
+        return { status: shown.status, message: (error as Error).message };
+      }
+    };
+    process.serve(makeService("Etcd", { Call: handle }));
+    return { address: { host, port }, connections: 1, endStreams: () => {}, close: async () => process.serve() };
+  };
+}

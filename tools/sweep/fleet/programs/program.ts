@@ -1,0 +1,72 @@
+import type { Host } from "../../../../sim/internal.js";
+import type { Fleet } from "../fleet.js";
+import type { Store } from "../inventory.js";
+import type { Write } from "../ledger.js";
+
+/** The name of the programs' user, and the prefix of all keys that it may read and write. */
+export const APP_USER = "app";
+export const APP_PREFIX = "p";
+
+/** A program pauses this long between two calls. */
+export const THINK_MS = 400;
+
+/** A program that appends to a key of its own, as an ordinary user, and reads it back. */
+export abstract class Program {
+  readonly host: Host;
+  /** The number of appends that have been sent. */
+  sent = 0;
+  /** The start of the latest append that has been acknowledged. */
+  servedAtMs = -Infinity;
+  protected readonly fleet: Fleet;
+  protected readonly store: Store;
+  protected readonly key: string;
+  protected isStopped = false;
+
+  constructor(fleet: Fleet, store: Store) {
+    this.fleet = fleet;
+    this.store = store;
+    this.host = fleet.makeHost();
+    this.key = `${APP_PREFIX}${store.name}${this.host.name}/log`;
+  }
+
+  get name(): string {
+    return `program ${this.host.name} of store ${this.store.name}`;
+  }
+
+  /** Describes what keeps the program from being served since `sinceMs`, or returns null. */
+  problemSince(sinceMs: number): string | null {
+    return this.servedAtMs >= sinceMs ? null : `${this.name} still waits; ${this.whyNot()}`;
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  /** Repeats `round` with pauses until the program is stopped. Any error that it throws is a violation. */
+  protected loop(round: () => Promise<void>): void {
+    const run = async (): Promise<void> => {
+      for (; !this.isStopped; await this.fleet.clock.sleep(THINK_MS)) await round();
+    };
+    run().catch((error: Error & { code?: string }) => {
+      if (!this.isStopped) this.fleet.fail("error", `${this.name} has got ${error.code}: ${error.message}`);
+    });
+  }
+
+  /** Records the next append. `send` resolves to whether it was acknowledged. */
+  protected async append(send: (write: Write) => Promise<boolean>): Promise<void> {
+    const { clock } = this.fleet;
+    const beganAtMs = clock.now();
+    const write = this.store.ledger.begin(this.key);
+    this.sent++;
+    if (!(await send(write))) return;
+    write.acknowledgedAtMs = clock.now();
+    this.servedAtMs = beganAtMs;
+  }
+
+  protected checkRead(value: string, readAtMs: number): void {
+    const problem = this.store.ledger.problemOf(this.key, value, readAtMs);
+    if (problem !== null) this.fleet.fail("rightCluster", `${this.name} reads that ${problem}`);
+  }
+
+  protected abstract whyNot(): string;
+}

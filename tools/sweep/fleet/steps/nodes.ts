@@ -1,0 +1,128 @@
+// The steps that restart, move and damage nodes without changing who the members are.
+
+import { chance, LOST_PARTS, lostPaths, pick, shuffled } from "../../index.js";
+import type { Fleet } from "../fleet.js";
+import { directoryOf, nameOf, type Service, type Site } from "../inventory.js";
+import { membersProblem } from "../verdict.js";
+import { readFiles, writeFiles } from "./files.js";
+import { joinGroup } from "./founding.js";
+import { isHome, itself, wholeStore, type Step, type StepContext } from "./step.js";
+
+/** Restarts the nodes of a held cluster one by one without the hold, as the manual's upgrade does. */
+export const upgrade: Step = {
+  fits: ({ isHeld }) => isHeld,
+  claims: itself,
+  async run(site, { fleet }) {
+    site.isHeld = false;
+    for (const member of site.members) {
+      // A cluster of one or two voters cannot spare any, and pauses for the restart.
+      if (site.voters.length > 2) {
+        await fleet.command(site, `status --can-stop ${member.address.id}`, (client) =>
+          fleet.until("commandsFinish", async () => {
+            const { canStop, reasons } = await client.canStop(member.address.id);
+            return canStop ? null : `${nameOf(member)} cannot stop: ${reasons.join("; ")}`;
+          }),
+        );
+      }
+      const { maxClusterVersion: _, ...settings } = member.settings;
+      member.settings = settings;
+      fleet.pool.start(member);
+    }
+    await fleet.until("convergence", () => {
+      const nameless = site.members.find((member) => !fleet.pool.machineOf(member).node?.status().clusterIdentity);
+      return nameless === undefined ? null : `${nameOf(nameless)} has no identity after the upgrade`;
+    });
+  },
+};
+
+/** Moves one node with its data to another machine, or all nodes at once, which may take over each other's addresses. */
+export const readdress: Step = {
+  fits: (_, { pool }) => pool.free.length > 0,
+  claims: wholeStore,
+  async run(site, context) {
+    const { fleet, programs, random } = context;
+    const { pool } = fleet;
+    const isAll = site.members.length === 1 || chance(random, 0.4);
+    const moving = isAll ? [...site.members] : [pick(random, site.members)];
+    const spare = pool.take(random);
+    const machines = [spare, ...moving.map((member) => pool.machineOf(member))];
+    // Running programs would know no address any more, so they get new ones.
+    const restartsPrograms = isAll && isHome(site);
+    if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
+    if (spare.wasUsed) site.store.features.add("reusedMachine");
+    for (const member of moving) pool.stop(member, false);
+    const copies = await Promise.all(
+      moving.map((member) => readFiles(member.machine.disk.mount(), directoryOf(member))),
+    );
+    for (const [i, member] of moving.entries()) {
+      const machine = machines[i] as (typeof machines)[number];
+      fleet.note(`move ${nameOf(member)} with its data to ${machine.host.name}`);
+      member.machine.disk.lose(directoryOf(member));
+      site.former.push(member.address);
+      member.machine = machine;
+      member.address = { ...member.address, host: machine.host.name };
+    }
+    await Promise.all(moving.map((member, i) => writeFiles(fleet, pool.machineOf(member), copies[i] ?? new Map())));
+    for (const member of moving) {
+      // A node with `join` needs another one in `nodes`.
+      const join = member.settings.join === true && site.members.length > 1;
+      member.settings = { ...member.settings, nodes: site.nodes, join };
+      pool.start(member);
+    }
+    pool.free.push(machines.at(-1) as (typeof machines)[number]);
+    await fleet.until("membersReached", () => membersProblem(fleet, site));
+    if (isAll && site.isGroup) await joinGroup(fleet, site);
+    if (restartsPrograms) await programs.start(site.store);
+  },
+};
+
+/** Removes some of a member's files. The node must say how to recover, and the operator does as it says. */
+export const loseData: Step = {
+  fits: ({ voters }) => voters.length > 2,
+  claims: itself,
+  async run(site, { fleet, random }) {
+    const { pool } = fleet;
+    // An earlier fault may have left another member behind, and the manual asks for a majority with its data.
+    await fleet.until("membersReached", () => membersProblem(fleet, site));
+    const member = pick(random, site.members);
+    const machine = pool.machineOf(member);
+    const part = pick(random, LOST_PARTS);
+    const everything = directoryOf(member);
+    const paths = {
+      everything,
+      directory: `${everything}/${pick(random, ["kv", "users"])}`,
+      identity: `${everything}/node.json`,
+    };
+    machine.stop(false);
+    for (const path of lostPaths(machine.disk, paths, part)) {
+      fleet.note(`${nameOf(member)} loses ${path}`);
+      machine.disk.lose(path);
+      member.hasLostData = true;
+    }
+    // An empty node needs the address of a present member. With `join` it would wait for a command, unless it may replace itself.
+    member.settings = { ...member.settings, nodes: site.nodes, replaceLostData: member.settings.join === true };
+    pool.start(member);
+    await fleet.until("membersReached", () => membersProblem(fleet, site));
+    member.hasLostData = false;
+  },
+};
+
+const oldNodesOf = ({ store }: Site, { pool }: Fleet): Service[] =>
+  pool.free.flatMap(({ retired, service }) => retired.filter((old) => old.site.store === store && old !== service));
+
+/** Starts retired nodes again with their old data: removed members, groups that have left, and the nodes from before a restore. */
+export const oldNode: Step = {
+  fits: (site, fleet) => isHome(site) && oldNodesOf(site, fleet).length > 0,
+  claims: wholeStore,
+  async run(site, context: StepContext) {
+    const { fleet, programs, random } = context;
+    const all = oldNodesOf(site, fleet);
+    for (const i of shuffled(random, all.length).slice(0, pick(random, [1, all.length]))) {
+      const old = all[i] as Service;
+      fleet.note(`the retired ${nameOf(old)} comes back`);
+      fleet.pool.start(old);
+    }
+    await fleet.clock.sleep(2 * fleet.plan.electionTimeout);
+    await programs.served(site.store);
+  },
+};

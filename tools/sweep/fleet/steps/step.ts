@@ -1,0 +1,30 @@
+import type { Random } from "../../../../runtime/index.js";
+import type { StepFaults } from "../faults.js";
+import type { Fleet } from "../fleet.js";
+import type { Site } from "../inventory.js";
+import type { Programs } from "../programs/programs.js";
+
+/** What a step works with. */
+export interface StepContext {
+  readonly fleet: Fleet;
+  readonly programs: Programs;
+  readonly faults: StepFaults;
+  /** The step's own random numbers. */
+  readonly random: Random;
+  /** The clusters that the step's faults hit. A step adds those that it makes or changes, beside the one that it runs on. */
+  readonly involved: Site[];
+}
+
+/** One thing that the manual lets an operator do. */
+export interface Step {
+  /** Whether the step is possible on a cluster now. */
+  fits(site: Site, fleet: Fleet): boolean;
+  /** Returns the things that no other step may change meanwhile. */
+  claims(site: Site, fleet: Fleet): readonly object[];
+  /** Takes the machines that it needs before it first waits, because other steps may run at the same time. */
+  run(site: Site, context: StepContext): Promise<void>;
+}
+
+export const isHome = (site: Site): boolean => site === site.store.home;
+export const itself = (site: Site): object[] => [site];
+export const wholeStore = ({ store }: Site): object[] => store.whole;

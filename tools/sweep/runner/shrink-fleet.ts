@@ -1,0 +1,60 @@
+import type { FleetPlan } from "../fleet/index.js";
+import type { Outcome } from "../index.js";
+import { ddmin } from "./ddmin.js";
+
+/** Removing a part changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
+const SEEDS = 2;
+
+export interface ShrunkFleet {
+  readonly plan: FleetPlan;
+  readonly outcome: Outcome;
+  readonly runs: number;
+}
+
+/**
+ * Removes steps, faults and stores from a failing plan, as long as it violates the same invariant.
+ * @returns null if the plan violates none.
+ */
+export async function shrinkFleet(
+  before: FleetPlan,
+  run: (plan: FleetPlan) => Promise<Outcome>,
+  onSmaller: (plan: FleetPlan, runs: number) => void = () => {},
+): Promise<ShrunkFleet | null> {
+  let plan = before;
+  let outcome = await run(plan);
+  let runs = 1;
+  const rule = outcome.violation?.rule;
+  if (rule === undefined) return null;
+  const adopt = async (smaller: FleetPlan): Promise<boolean> => {
+    for (let i = 0; i < SEEDS; i++) {
+      const candidate = { ...smaller, seed: smaller.seed + i };
+      const result = await run(candidate);
+      runs++;
+      if (result.violation?.rule !== rule) continue;
+      plan = candidate;
+      outcome = result;
+      onSmaller(plan, runs);
+      return true;
+    }
+    return false;
+  };
+  const reduce = <T>(parts: readonly T[], build: (parts: readonly T[]) => FleetPlan): Promise<void> =>
+    ddmin(
+      parts,
+      (left) => adopt(build(left)),
+      () => false,
+    );
+  for (let last: FleetPlan | null = null; last !== plan;) {
+    last = plan;
+    await reduce(plan.steps, (steps) => ({ ...plan, steps }));
+    await reduce(
+      plan.steps.flatMap(({ faults }) => faults),
+      (kept) => ({
+        ...plan,
+        steps: plan.steps.map((step) => ({ ...step, faults: step.faults.filter((fault) => kept.includes(fault)) })),
+      }),
+    );
+    await reduce(plan.stores, (stores) => ({ ...plan, stores }));
+  }
+  return { plan, outcome, runs };
+}
