@@ -223,10 +223,13 @@ export class Assembly implements NodeParts {
       if (hasPort) startMovers(this, () => this.#node.users());
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (hasPort) {
-        Promise.all([joining.join(this.shutdown), this.system.name(this.shutdown)]).catch((error: unknown) => {
-          if (error instanceof RemovedError) return this.#onRemoved(error);
-          for (const group of this.groups.values()) group.fail(error as Error);
-        });
+        const { shutdown, system } = this;
+        Promise.all([joining.join(shutdown), system.name(shutdown), system.logRestoredMembers(shutdown)]).catch(
+          (error: unknown) => {
+            if (error instanceof RemovedError) return this.#onRemoved(error);
+            for (const group of this.groups.values()) group.fail(error as Error);
+          },
+        );
       }
     } catch (error) {
       await this.etcd?.close(0);

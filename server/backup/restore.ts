@@ -6,10 +6,12 @@ import {
   boolean,
   checkOptions,
   integer,
+  InvalidArgumentError,
   mustBe,
   nonEmpty,
   readText,
   realRuntime,
+  refusal,
   TimeoutError,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
@@ -126,6 +128,8 @@ const MAX_SKEW_MS = 60_000;
  * DirectoryLockedError; DiskFullError; DiskFailedError; AbortError; TimeoutError
  */
 export async function restore(backup: BackupBytes, options: RestoreOptions): Promise<RestoreReport> {
+  // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
+  (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
   const { above, skipMissedJobs, trial, ...chosen } = configured(() => resolveOptions(options));
   const { runtime = realRuntime(), disk = nodeDisk, signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
@@ -134,9 +138,9 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     if (signal?.aborted) throw new AbortError("restore was aborted", false, signal.reason);
     if (clock.now() >= deadline) throw new TimeoutError(`restore did not finish within ${timeoutMs} ms`, false);
   };
+  const refused = signal && refusal("restore", { signal });
+  if (refused instanceof InvalidArgumentError) throw refused;
   checkCancelled();
-  // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
-  (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
   await checkEmpty([{ dataDir: chosen.dataDir, ids: idsOf(chosen.nodes) }], disk);
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
   const file = await withDeadline(clock, "restore", limits, readBackup(backup)).catch((error: unknown) => {

@@ -2,7 +2,7 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../../consensus/index.js";
-import { poll, withDeadline } from "../../runtime/index.js";
+import { KvraftError, poll, withDeadline } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText } from "../config/address-text.js";
@@ -132,6 +132,49 @@ export class System {
       logger,
       signal,
     });
+  }
+
+  /**
+   * Makes a restored cluster log the addresses of its nodes, as its first change of members. Until then they are only in node.json,
+   * where a node that joins later does not see them. Resolves once any target is stored, or `signal` is aborted.
+   */
+  async logRestoredMembers(signal: AbortSignal): Promise<void> {
+    const { groups, identity, runtime } = this.#parts;
+    const group = groups.get(USERS_GROUP);
+    if (group === undefined || identity.restoredNodes.length === 0) return;
+    const attempt = async (): Promise<boolean> => {
+      const mayLog = group.raft.getState().isLeader && group.service.versions.cluster >= MEMBERS_VERSION;
+      if (this.desired() === null && mayLog) await this.#logFounders(group, signal);
+      return this.desired() !== null;
+    };
+    const retryLater = (error: unknown): false => {
+      if (!(error instanceof KvraftError)) throw error;
+      return false;
+    };
+    await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(retryLater)).catch(
+      (error: unknown) => {
+        if (!signal.aborted) throw error;
+      },
+    );
+  }
+
+  async #logFounders(group: Group, signal: AbortSignal): Promise<void> {
+    const { clients, id, identity, logger, peers, transport } = this.#parts;
+    const client = clients.clientOf(group);
+    const limits = { ...LOG_DEADLINE, signal };
+    if ((await client.read(() => this.desired(), limits)) !== null) return;
+    const founders = peers.complete(group.raft.members().committed, transport.advertised);
+    // The settings may be those of the old cluster, so their address counts only if the node answers there.
+    const members = founders.members.map((member) => {
+      const given = identity.restoredNodes.find((node) => node.id === member.id)?.address;
+      return member.id === id || peers.isConnected(member.id)
+        ? member
+        : { ...member, address: given ?? member.address };
+    });
+    await this.starts.seal({ generation: 0, members });
+    if (await client.submit(setTarget({ generation: 1, members, removed: [] }), limits)) {
+      logger.info({ members: members.map(({ address }) => address) }, "the restored cluster has logged its addresses");
+    }
   }
 
   stop(): void {

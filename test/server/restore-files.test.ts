@@ -85,6 +85,7 @@ test(
       [[whole], { above: 2 ** 53 - 1 }, { code: "CONFIG" }],
       [[whole], { nodes: "1=a:1,1=b:1" }, { code: "CONFIG" }],
       [[whole], { signal: AbortSignal.abort() }, { code: "ABORTED" }],
+      [[Buffer.from("junk")], { signal: 1 as never }, { code: "INVALID_ARGUMENT" }],
     ];
     for (const [bytes, options, error] of cases) {
       await expect(restore(bytes, { ...TWO, runtime, disk, ...options })).rejects.toMatchObject(error);

@@ -57,6 +57,31 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
     }),
   );
 
+  test(
+    "a restored cluster logs its addresses, and nodes that know only their own survive failures and changes",
+    story(async (pool) => {
+      await pool.found(1);
+      await pool.connect(1).clerk.put("k", "v");
+      const backup = await pool.backup(1);
+      pool.net.crash(1);
+      await pool.restore(backup, [1, 2, 3], {}, (id) => pool.nodes(id));
+      const addresses = [1, 2, 3].map((id) => ({ address: pool.at(id) }));
+      const logged = (id: number) => pool.net.node(id).status().groups.kv!.members!;
+      await pool.net.until(() => [1, 2, 3].every((id) => logged(id).generation === 1));
+      expect(logged(3).members).toMatchObject(addresses);
+      const { clerk, members } = pool.connect(2);
+      expect(await members.list()).toMatchObject({ members: addresses, isChanging: false, failuresTolerated: 1 });
+      pool.net.crash(1);
+      await pool.join(4, 2);
+      await members.replace(1, pool.net.addressOf(4));
+      // The remaining majority is a restored node and one that was never told its address.
+      for (const id of [2, 3, 4]) pool.net.crash(id);
+      await pool.sleep(1);
+      await Promise.all([pool.net.start(3, { dataDir: "/restored", nodes: pool.nodes(3) }), pool.join(4, 2)]);
+      expect(await clerk.get("k", { timeoutMs: 10_000 })).toBe("v");
+    }),
+  );
+
   test.each([0, 700])(
     "a client and the shard map keep a group whose only node is replaced and switched off (%i)",
     (delayMs) =>
