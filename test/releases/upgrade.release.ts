@@ -1,8 +1,12 @@
+import { dirname, join } from "node:path";
+
 import { describe, expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
+import type { KvClient } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { until, within, type Release } from "../../tools/launcher/index.js";
+import { scratch } from "../harness/process/nodes.js";
 import { Build, current, FORMAT_2, LATEST, OTHER_PROTOCOL, RELEASE_0_2 } from "./build.js";
 import {
   awaitClusterVersion,
@@ -50,7 +54,34 @@ async function startUnderLoad(release: Release, engine: EngineName, hasSecret: b
       if (hasSecret) expect(await codeOf(user.clerk.get("forbidden", LIMIT))).toBe("NOT_PERMITTED");
     }
   }
-  return { cluster, admin, workload, replaceNode };
+  return { cluster, admin, user, workload, replaceNode };
+}
+
+/** Replaces the cluster with one node at the address of node 1: first a trial, and then a real restore. */
+async function expectToFollowRealRestoreOnly(cluster: MixedCluster, { clerk }: KvClient): Promise<void> {
+  const key = `${WORKLOAD_PREFIXES[0]}restored`;
+  const file = join(scratch(), "kv.backup");
+  await clerk.put(key, "saved", LIMIT);
+  expect(await current.run("backup", file, "--config", cluster.configOf(1))).toMatchObject({ exit: 0 });
+  await clerk.put(key, "later", LIMIT);
+  async function restore(...flags: readonly string[]): Promise<void> {
+    await cluster.kill(...cluster.runningIds);
+    cluster.wipe(1);
+    const place = ["--nodes", cluster.listOf(1), "--data-dir", dirname(cluster.dataOf(1))];
+    expect(await current.run("restore", file, ...place, ...flags)).toMatchObject({ exit: 0 });
+    await cluster.start(1);
+  }
+
+  await restore("--trial");
+  const tester = cluster.clientOf(current);
+  expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
+  // The old client dials at least once a second, so it meets the trial during this call.
+  expect(await codeOf(clerk.put(key, "astray", { timeoutMs: 2500 }))).toBe("TIMEOUT");
+  expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
+  await tester.close();
+
+  await restore();
+  expect(await clerk.get(key, LIMIT)).toBe("saved");
 }
 
 const { version } = readManifest(current.directory);
@@ -62,7 +93,7 @@ test.each([
 ] as const)(
   "a rolling upgrade from %s goes unnoticed by old clients (%s, %s)",
   async (_, engine, __, release, hasSecret) => {
-    const { cluster, admin, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
+    const { cluster, admin, user, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
     const sample = await writeSample(admin.clerk, "sample/");
     const view = await readSample(admin.clerk, sample);
     for (const id of cluster.ids) {
@@ -73,9 +104,14 @@ test.each([
     }
     await awaitClusterVersion(admin);
     expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ release: version })));
+    await until(WAIT_MS, "all nodes have the cluster's identity", async () =>
+      (await statuses(admin)).every(({ clusterIdentity }) => typeof clusterIdentity === "string"),
+    );
     await workload.progress();
     await useSample(admin.clerk, sample);
     await workload.finish();
+    // Clients of earlier releases do not tell restored clusters apart.
+    if (release === RELEASE_0_2) await expectToFollowRealRestoreOnly(cluster, user);
   },
 );
 
