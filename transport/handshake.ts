@@ -11,7 +11,7 @@ import { clip, describeValue } from "./text.js";
  */
 export const PROTOCOL_VERSION = 6;
 /** From this version on, the challenge has the identity of the cluster. Older callers could not decode it. */
-const IDENTITY_VERSION = 6;
+export const IDENTITY_VERSION = 6;
 export const MIN_PROTOCOL_VERSION = 4;
 const MAGIC = "kvraft";
 /** The prefix of the handshake bytes that both sides sign or HMAC. It is the same in every protocol version. */

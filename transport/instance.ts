@@ -27,6 +27,16 @@ export function isNamedRestore(id: InstanceId | undefined): boolean {
   return id?.endsWith(NAMED_RESTORE) === true;
 }
 
+/**
+ * Returns the error with which a trial restore refuses a client that knows no identities, or null for any other instance. Such a
+ * client sends its waiting calls before it looks at the instance, so the trial would answer calls that are meant for the real cluster.
+ */
+export function trialRefusal(id: InstanceId): RefusedError | null {
+  if (id?.startsWith("-") !== true) return null;
+  const what = "this node belongs to a trial restore, which this client cannot tell from the real cluster";
+  return new RefusedError("cluster", `${what}; to examine the trial, use a client of release 0.3.0 or later`);
+}
+
 /** Whether this is an `identityRefusal`, of either side. */
 export function isIdentityRefusal(error: unknown): boolean {
   return error instanceof RefusedError && error.detail === "OTHER_IDENTITY";

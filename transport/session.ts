@@ -16,9 +16,10 @@ import {
   makeNonce,
   secretMismatch,
   transcript,
+  IDENTITY_VERSION,
 } from "./handshake.js";
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
-import { identityRefusal, instanceRefusal, isNamedRestore } from "./instance.js";
+import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "./instance.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
 import { MAX_QUOTED_LENGTH } from "./logger.js";
 import { Requests, type RequestHost } from "./requests.js";
@@ -212,10 +213,12 @@ export class Session implements ChannelOwner {
     return isNode ? instanceRefusal(this.#host.endpoint.instanceId(), instanceId) : null;
   }
 
-  #identityRefusal({ role, onBehalfOf, clusterIdentity = null }: Hello): RefusedError | null {
+  #identityRefusal({ role, onBehalfOf, protocol = 0, clusterIdentity = null }: Hello): RefusedError | null {
     const { endpoint, advertised } = this.#host;
     const own = endpoint.clusterIdentity();
     if (own === clusterIdentity) return null;
+    const isOldClient = role === "client" && protocol < IDENTITY_VERSION;
+    if (isOldClient) return trialRefusal(endpoint.instanceId());
     // Only the client can tell whether such a restore is one of its cluster.
     if (role === "client" && onBehalfOf === undefined && isNamedRestore(endpoint.instanceId())) return null;
     return identityRefusal(own, clusterIdentity, hostAndPort(advertised.host, advertised.port));

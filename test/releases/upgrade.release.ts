@@ -58,7 +58,8 @@ async function startUnderLoad(release: Release, engine: EngineName, hasSecret: b
 }
 
 /** Replaces the cluster with one node at the address of node 1: first a trial, and then a real restore. */
-async function expectToFollowRealRestoreOnly(cluster: MixedCluster, { clerk }: KvClient): Promise<void> {
+async function expectToFollowRealRestoreOnly(cluster: MixedCluster, old: KvClient): Promise<void> {
+  const { clerk } = old;
   const key = `${WORKLOAD_PREFIXES[0]}restored`;
   const file = join(scratch(), "kv.backup");
   await clerk.put(key, "saved", LIMIT);
@@ -75,8 +76,10 @@ async function expectToFollowRealRestoreOnly(cluster: MixedCluster, { clerk }: K
   await restore("--trial");
   const tester = cluster.clientOf(current);
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
-  // The old client dials at least once a second, so it meets the trial during this call.
-  expect(await codeOf(clerk.put(key, "astray", { timeoutMs: 2500 }))).toBe("TIMEOUT");
+  // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old client.
+  const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
+  expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);
+  expect(old.whyNot()).toContain("belongs to a trial restore");
   expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
   await tester.close();
 
