@@ -1,3 +1,4 @@
+import { getOrMake } from "../../../runtime/index.js";
 import type { Coverage } from "../coverage/coverage.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Limits, Plan } from "./plan.js";
@@ -36,8 +37,8 @@ export class Budget implements ClusterObserver {
   readonly #coverage: Coverage;
   readonly #fail: (rule: Invariant, message: string) => void;
   readonly #invoked = new Map<number, Invoked>();
-  /** When each client's last transaction ended. The client's later calls on its keys wait for it. */
-  readonly #transactionEnds = new Map<number, number>();
+  /** For each client, when its last transaction on each key ended. The client's later calls on that key wait for it. */
+  readonly #transactionEnds = new Map<number, Map<string, number>>();
   #answers = 0;
   #firstAnswerMs = Infinity;
   /** The total time that calls waited before the first reply. */
@@ -90,8 +91,14 @@ export class Budget implements ClusterObserver {
     }
     this.#searchedMs += Math.max(0, this.#firstAnswerMs - invokedAtMs);
     // A transaction makes several calls, and starts over after a conflict.
-    if (operation.kind === "transaction") this.#transactionEnds.set(client, atMs);
-    const tookMs = atMs - Math.max(invokedAtMs, this.#firstAnswerMs, this.#transactionEnds.get(client) ?? 0);
+    const ends = getOrMake(this.#transactionEnds, client, () => new Map<string, number>());
+    const { kind, key, to = key } = operation;
+    if (kind === "transaction") ends.set(key, atMs).set(to, atMs);
+    const isRange = kind === "list" || kind === "deleteRange";
+    const waits = [...ends].flatMap(([other, endMs]) =>
+      other === key || (isRange && other.startsWith(key)) ? endMs : [],
+    );
+    const tookMs = atMs - Math.max(invokedAtMs, this.#firstAnswerMs, ...waits);
     this.#slowestMs = Math.max(this.#slowestMs, tookMs);
     if (end.f === "put" || end.f === "append") this.#writtenBytes += operation.bytes ?? operation.value.length;
     if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#onAnswer(atMs);
