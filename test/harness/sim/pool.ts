@@ -83,6 +83,20 @@ export class Pool {
     return collect(client.backup()).finally(() => client.close());
   }
 
+  /** Restores a backup as the one node `node`, which runs on `machine`. */
+  async restoreAs(backup: readonly Uint8Array[], node: NodeAddress, machine: number): Promise<void> {
+    const runtime = restoreRuntime(this.net.runtime);
+    const disk = new SimDisk(runtime).mount();
+    const settings = { dataDir: "/restored", nodes: [node] };
+    const report = await restore(backup, { ...settings, runtime, disk });
+    await copyToMachines(
+      this.net,
+      disk,
+      report.nodes.map(({ directory }) => ({ id: machine, directory })),
+    );
+    await this.net.start(machine, { ...settings, myid: node.id });
+  }
+
   /** Restores a backup to these machines, which must be off, and starts them with the `nodes` that `nodesOf` returns. */
   async restore(
     backup: readonly Uint8Array[],

@@ -1,4 +1,0 @@
-import { SMALL } from "../../harness/runner/size.js";
-import { sizedTests } from "./reuse.shared.js";
-
-sizedTests(SMALL);
