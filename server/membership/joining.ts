@@ -128,8 +128,12 @@ export class Joining {
   async #mayBeSucceeded(peer: NodeAddress): Promise<boolean> {
     const { config, peers } = this.#options;
     const standing = await peers.standingOf(peer);
-    // A peer of release 0.1.0 has no standing, and its members never change.
-    if (typeof standing === "string") return false;
+    if (typeof standing === "string") {
+      // A peer of release 0.1.0 has no standing, and its members never change. Any other is asked again in the next round.
+      const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
+      return reply?.ok !== true || (reply.status.maxClusterVersion ?? 1) >= MEMBERS_VERSION;
+    }
+    if (standing.isAdmitted && standing.lists.length === 0) return true;
     const { address = "" } = newestOf(standing.lists).members.find(({ id }) => id === config.myid) ?? {};
     return address !== "" && address !== addressText(config.address);
   }
