@@ -264,8 +264,9 @@ export const TABLE: Record<string, Row> = {
 
 /** Calls whose parameter looks like options, but to which the rule does not apply. */
 export const EXEMPT: readonly string[] = [
-  // Only a node calls it.
+  // Only a node calls these.
   "ShardController.readdress",
+  "ShardController.identify",
   // The parameter is data, or a runtime.
   "SortedList.add",
   "SortedList.replace",

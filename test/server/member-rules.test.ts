@@ -13,7 +13,13 @@ function targetOf(count: number, generation = 1): Target {
 
 const versions = { clusterVersion: 2, maxClusterVersion: 2 };
 const statusOf = (group: object = {}, node: object = {}): NodeStatus =>
-  ({ ...versions, persistent: true, groups: { own: { failure: null, ...group } }, ...node }) as unknown as NodeStatus;
+  ({
+    ...versions,
+    persistent: true,
+    peers: [],
+    groups: { own: { failure: null, ...group } },
+    ...node,
+  }) as unknown as NodeStatus;
 
 /** Plans a change that brings node 10. All nodes answer, and `status` is that of node 10. */
 function plan(target: Target, request: Partial<MemberRequest>, status = statusOf()): Promise<Target> {

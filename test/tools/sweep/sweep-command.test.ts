@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
-import { keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
+import { keepAsPage, keepResults, readPlan } from "../../../tools/cli/sweep/files.js";
 import { generatePlan, runPlan, type Plan } from "../../../tools/sweep/index.js";
 import { isWindows, UNCREATABLE } from "../../harness/platform.js";
 import { kvraft, type Outcome } from "../../harness/process/command-line.js";
@@ -70,7 +70,14 @@ describe("unwritable output paths are detected before the first run", () => {
   test("the page of each failure is named", async () => {
     const failure = { ...(await runPlan(generatePlan(5))), ok: false };
     const pages: [number, string][] = [];
-    const unwritten = await keepResults(folder, { engine: "raft" }, {}, [failure], (...page) => pages.push(page));
+    const unwritten = await keepResults(
+      folder,
+      { engine: "raft" },
+      {},
+      [failure],
+      keepAsPage({ engine: "raft" }),
+      (...page) => pages.push(page),
+    );
     expect([unwritten, pages]).toEqual([null, [[5, inFolder("seed-5.html")]]]);
     expect(readFileSync(inFolder("seed-5.html"), "utf8")).toContain("--replay 5");
   });
