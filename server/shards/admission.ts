@@ -66,7 +66,7 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     const users = await readUsers(context, client, state.store.id);
     if (report.member === null) checkUsers(given, users);
     const group = { ...given, servers: connection.currentServers() };
-    if (dryRun) return { group, isComplete: true };
+    if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
     await controller.admit(met, limits);
     const isIdentified =
       !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));

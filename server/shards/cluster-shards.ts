@@ -19,6 +19,7 @@ import { addressText } from "../config/address-text.js";
 import { resolveSeeds } from "../config/seeds.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { UnavailableError } from "../protocol/unavailable.js";
+import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
 import type { StoreRoutes } from "./store-routes.js";
@@ -117,20 +118,24 @@ export class ClusterShards<Client = unknown> {
     });
     let wasKnown: boolean | undefined;
     let admitted: ShardGroup | undefined;
-    const next = async ({ config }: ShardMapState, call: CallOptions): Promise<ShardConfig> => {
+    const next = async (state: ShardMapState, call: CallOptions): Promise<ShardConfig> => {
+      const { config } = state;
       const known = config.groups.find((each) => each.name === name);
       wasKnown ??= known !== undefined;
       if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
         throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
+      // Only the group's identity can show that another group's claim to one of its addresses is out of date.
+      const checked = sharesAddress(config, given) ? await this.#admit(given, true, call).catch(() => null) : null;
       const configWith = (joining: ShardGroup): ShardConfig => {
-        if (known === undefined) return joinGroups(config, [joining]);
+        const freed = withoutTakenOver(state, joining, checked?.clusterIdentity);
+        if (known === undefined) return joinGroups(freed, [joining]);
         if (textOf(known) === textOf(joining)) return config;
-        const groups = config.groups.map((each) => (each === known ? joining : each));
+        const groups = freed.groups.map((each) => (each === known ? joining : each));
         return { ...config, number: config.number + 1, groups };
       };
       // A configuration that is invalid must be refused before the group is enrolled.
       configWith(given);
-      return configWith((admitted ??= await this.#admit(given, others.dryRun === true, call)));
+      return configWith((admitted ??= (await this.#admit(given, others.dryRun === true, call)).group));
     };
     // A user that changed during the admission may have been copied too early, and its operator did not see the group in the map yet.
     return this.#change("shards.join", others, next, (call) => this.#admit(given, false, call));
@@ -288,13 +293,13 @@ export class ClusterShards<Client = unknown> {
     }
   }
 
-  async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<ShardGroup> {
+  async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<Admission> {
     const { admit, clock, group: mapGroup } = this.#access;
     for (let lost = 0; ;) {
       try {
         const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
-        const { group, isComplete } = await withDeadline(clock, "shards.join", call, reply);
-        if (isComplete) return group;
+        const admission = await withDeadline(clock, "shards.join", call, reply);
+        if (admission.isComplete) return admission;
       } catch (error) {
         // If the node that ran the checks has died or closed, another one repeats them. A verdict is a RequestRefusedError.
         const isClosing = error instanceof KvraftError && NODE_CLOSING.includes(error.code) && !call.signal?.aborted;

@@ -11,4 +11,6 @@ export interface Admission {
    * several requests, and a user may change while it is being copied.
    */
   readonly isComplete: boolean;
+  /** In a dry run, the identity of the cluster that has answered, if it has one. */
+  readonly clusterIdentity?: string;
 }

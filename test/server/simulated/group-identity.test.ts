@@ -109,3 +109,19 @@ test(
     expect(await recorded(client)).toEqual(before);
   }),
 );
+
+test(
+  "a group joins at an address that the map still lists for a group that has given the machine up",
+  restoreStory(async (nodes) => {
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2, 3])]);
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: SHARDS });
+    await client.shards.join("east", east);
+    await nodes.stop(2, 3);
+    await client.shards.join("west", await nodes.start([3], { dataDir: "/second" }), { wait: false });
+    expect((await client.shards.controller().query()).groups).toEqual([
+      { name: "east", servers: nodes.addresses([2]) },
+      { name: "west", servers: nodes.addresses([3]) },
+    ]);
+  }),
+);

@@ -1,0 +1,30 @@
+// No two groups of a configuration may share an address. But a group still lists a machine that it has given up until the map has
+// learned its new members, which never happens while the group is down. Another group may be using that machine by then.
+
+import { groupsOf, type ShardConfig, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+
+/** Whether `other` lists one of the addresses of `group`, for the same key/value group. */
+function overlaps(other: ShardGroup, { name, servers, group = DEFAULT_GROUP }: ShardGroup): boolean {
+  const isRival = other.name !== name && (other.group ?? DEFAULT_GROUP) === group;
+  return isRival && other.servers.some((address) => servers.includes(address));
+}
+
+export function sharesAddress({ groups }: ShardConfig, group: ShardGroup): boolean {
+  return groups.some((other) => overlaps(other, group));
+}
+
+/**
+ * Returns the newest configuration without the addresses that a joining group has taken over. A group loses an address only if its
+ * identity differs from the `identity` that has answered there, and never its last one.
+ */
+export function withoutTakenOver(state: ShardMapState, joining: ShardGroup, identity: string | undefined): ShardConfig {
+  const identified = groupsOf(state);
+  const groups = state.config.groups.map((other) => {
+    const identities = [identified.get(other.name)?.clusterIdentity, identity];
+    const isOtherCluster = !identities.includes(undefined) && new Set(identities).size > 1;
+    const servers = other.servers.filter((address) => !joining.servers.includes(address));
+    return isOtherCluster && overlaps(other, joining) && servers.length > 0 ? { ...other, servers } : other;
+  });
+  return { ...state.config, groups };
+}
