@@ -1,11 +1,14 @@
 // Follows members that return at another address. An address is only where to dial: the incarnation in a node's answer says which
 // member it is. A node calls such a member at its new address at once, because an election may depend on it, and then asks the
-// leader to log that address. Until the members have changed, no list has addresses, and each node finds the member anew after a restart.
+// leader to log that address.
+//
+// Until the members have changed, the log has no addresses, and `nodes` alone says where to call. It may name a proxy or a tunnel
+// for each peer, which a node must not bypass.
 
 import type { Member, MemberList } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
-import { addressText } from "../config/address-text.js";
+import { addressText, nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { Peers } from "../peers/peers.js";
 import type { Report } from "./reports.js";
@@ -27,13 +30,13 @@ export class Moves {
   /** Whether a member is not reached at its logged address, and this node has heard of another one. */
   isSuspected(lists: readonly MemberList[]): boolean {
     const peers = this.#peers;
-    const others = lists.flatMap(({ members }) => members).filter(({ id }) => id !== peers.myid);
-    return others.some((member) => {
+    const logged = lists
+      .flatMap(({ members }) => members)
+      .filter(({ id, address }) => id !== peers.myid && address !== "");
+    return logged.some((member) => {
       const used = peers.addressOf(member);
-      if (used === undefined) return false;
-      if (member.address !== "" && addressText(used) !== member.address) return true;
-      const isElsewhere = (node: NodeAddress): boolean =>
-        node.id === member.id && addressText(node) !== addressText(used);
+      if (used !== undefined && addressText(used) !== member.address) return true;
+      const isElsewhere = (node: NodeAddress): boolean => node.id === member.id && addressText(node) !== member.address;
       return !peers.isConnected(member.id) && peers.contacts().some(isElsewhere);
     });
   }
@@ -41,13 +44,13 @@ export class Moves {
   /** Takes the answers of all nodes of this cluster that could be reached. */
   follow(lists: readonly MemberList[], desired: MemberList | null, reports: readonly Report[]): void {
     for (const member of lists.flatMap(({ members }) => members)) {
-      const listed = this.#peers.listedAddressOf(member);
-      const known = this.#peers.complete({ generation: 0, members: [member] }).members[0]?.incarnation;
-      if (listed === undefined || known === "") continue;
-      const answers = reports.filter(({ node, incarnation }) => node.id === member.id && incarnation === known);
-      // If the listed address still answers as this incarnation, the other one is an alias or a cloned disk.
+      if (member.address === "" || member.incarnation === "") continue;
+      const answers = reports.filter(
+        ({ node, incarnation }) => node.id === member.id && incarnation === member.incarnation,
+      );
+      // If the logged address still answers as this incarnation, the other one is an alias or a cloned disk.
       const found =
-        answers.find(({ node }) => addressText(node) === addressText(listed)) ??
+        answers.find(({ node }) => addressText(node) === member.address) ??
         answers.find(({ node, address }) => addressText(node) === address);
       if (found === undefined) continue;
       this.#peers.redirect(member, found.node);
@@ -61,9 +64,8 @@ export class Moves {
   async followSelf(desired: MemberList | null, own: NodeAddress, incarnation: string): Promise<void> {
     const [member, ...others] = desired?.members ?? [];
     if (member?.incarnation !== incarnation || others.length > 0 || own.port === 0) return;
-    const listed = this.#peers.listedAddressOf(member);
-    if (listed === undefined || addressText(listed) === addressText(own)) return;
-    const answer = await this.#peers.standingOf(listed);
+    if (member.address === "" || member.address === addressText(own)) return;
+    const answer = await this.#peers.standingOf(nodeOf(member));
     if (typeof answer === "string" || answer.incarnation !== incarnation) this.#request(own);
   }
 

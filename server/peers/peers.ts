@@ -137,9 +137,9 @@ export class Peers {
 
   /** Calls `member` at `node` from now on, for as long as the lists have its present address. */
   redirect(member: Member, node: NodeAddress): void {
-    const listed = this.listedAddressOf(member);
-    if (listed === undefined || keyOf(this.#moved.get(keyOf(listed)) ?? listed) === keyOf(node)) return;
-    this.#moved.set(keyOf(listed), node);
+    const logged = nodeAt(member.id, member.address);
+    if (logged === undefined || keyOf(this.#moved.get(keyOf(logged)) ?? logged) === keyOf(node)) return;
+    this.#moved.set(keyOf(logged), node);
     this.#update();
   }
 
@@ -160,8 +160,7 @@ export class Peers {
     lists.sort((a, b) => a.generation - b.generation);
     const logged = lists.flatMap(({ members }) => members.flatMap(({ id, address }) => nodeAt(id, address) ?? []));
     this.#logged = logged;
-    const listed = lists.flatMap(({ members }) => members.flatMap((member) => this.listedAddressOf(member) ?? []));
-    for (const key of this.#moved.keys()) if (!listed.some((node) => keyOf(node) === key)) this.#moved.delete(key);
+    for (const key of this.#moved.keys()) if (!logged.some((node) => keyOf(node) === key)) this.#moved.delete(key);
     this.#updates++;
     const named = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
     const all = named.length > 0 ? named : configured;
@@ -177,15 +176,11 @@ export class Peers {
     this.#announce();
   }
 
-  /** Returns the address in a member's list. A bootstrapped list has none, so that of the configuration stands in for it. */
-  listedAddressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
-    return nodeAt(id, address) ?? this.#config.nodes.find((node) => node.id === id);
-  }
-
-  /** Returns the address at which this node calls a member. If no list or setting has one, it is the one that the member announces. */
-  addressOf(member: Pick<Member, "id" | "address">): NodeAddress | undefined {
-    const listed = this.listedAddressOf(member);
-    return listed === undefined ? this.#hints.get(member.id) : (this.#moved.get(keyOf(listed)) ?? listed);
+  /** Returns a member's address. A bootstrapped list has none, so it comes from the configuration, or else from the member. */
+  addressOf({ id, address }: Pick<Member, "id" | "address">): NodeAddress | undefined {
+    const logged = nodeAt(id, address);
+    if (logged !== undefined) return this.#moved.get(keyOf(logged)) ?? logged;
+    return this.#config.nodes.find((node) => node.id === id) ?? this.#hints.get(id);
   }
 
   get myid(): number {

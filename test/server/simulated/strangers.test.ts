@@ -11,18 +11,6 @@ const story = (tell: (pool: Pool) => Promise<void>) => () =>
 const LIMIT = { timeoutMs: 20_000 };
 
 test(
-  "a founder returns at a new address, although the members have never changed and its peers keep their settings",
-  story(async (pool) => {
-    await pool.found(1, 2);
-    const moved = { ...pool.net.addressOf(2), port: 7100 };
-    pool.net.crash(2);
-    await pool.net.start(2, { nodes: [pool.net.addressOf(1), moved] });
-    await pool.sleep(3000);
-    expect(pool.net.node(1).status().peers).toMatchObject([{ address: `${moved.host}:7100`, connection: "ready" }]);
-  }),
-);
-
-test(
   "the only member of a cluster logs its new address",
   story(async (pool) => {
     await pool.found(1);

@@ -35,6 +35,13 @@ export const upgrade: Step = {
   },
 };
 
+function hasLoggedAddresses({ pool }: Fleet, { members }: Site): boolean {
+  return members.every((member) => {
+    const listed = pool.machineOf(member).node?.status().groups["kv"]?.members?.members;
+    return listed?.every(({ address }) => address !== "") === true;
+  });
+}
+
 /** Moves one node with its data to another machine, or all nodes at once, which may take over each other's addresses. */
 export const readdress: Step = {
   fits: (_, { pool }) => pool.free.length > 0,
@@ -49,6 +56,8 @@ export const readdress: Step = {
     // Running programs would know no address any more, so they get new ones.
     const restartsPrograms = isAll && isHome(site);
     if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
+    // Until the members have changed, the other nodes call only the addresses in their settings.
+    const restarting = hasLoggedAddresses(fleet, site) ? moving : site.members;
     if (spare.wasUsed) site.store.features.add("reusedMachine");
     for (const member of moving) pool.stop(member, false);
     const copies = await Promise.all(
@@ -63,7 +72,7 @@ export const readdress: Step = {
       member.address = { ...member.address, host: machine.host.name };
     }
     await Promise.all(moving.map((member, i) => writeFiles(fleet, pool.machineOf(member), copies[i] ?? new Map())));
-    for (const member of moving) {
+    for (const member of restarting) {
       // A node with `join` needs another one in `nodes`.
       const join = member.settings.join === true && site.members.length > 1;
       member.settings = { ...member.settings, nodes: site.nodes, join };
