@@ -1,6 +1,6 @@
 import { pathToFileURL } from "node:url";
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { Exit } from "../../tools/cli/outside.js";
 import { TestNodes } from "../harness/process/nodes.js";
@@ -28,6 +28,8 @@ test("a removed node exits with the code for removal also if its close fails or 
     });
     await program.event(({ type }) => type === "ready");
     await members.add(own, { learner: true });
+    // A node that is removed before it has learned that it was added just keeps waiting.
+    await vi.waitFor(() => expect(program.errors).toContain("this node was added"), { timeout: 60_000 });
     await members.remove(id);
     expect(await program.ended, program.errors).toBe(Exit.removed);
     expect(program.errors).toContain(logged);
