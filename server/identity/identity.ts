@@ -23,7 +23,7 @@ const INCARNATION_BYTES = 12;
 /** From this cluster version on the members can change, so `nodes` may change too, and `replaceLostData` may stay set. */
 export const MEMBERS_VERSION = 2;
 
-/** What a node learns about its cluster when it becomes a member. */
+/** The cluster metadata that a node persists when it becomes a member. */
 interface Learned {
   readonly instanceId?: string | null;
   readonly clusterIdentity?: string | null | undefined;

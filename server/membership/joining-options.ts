@@ -34,7 +34,7 @@ export interface JoiningOptions {
   readonly admission: AdmissionFilter;
   readonly cluster: JoiningCluster;
   readonly measure: () => Promise<Capacity>;
-  /** What a command on this machine needs to be accepted by the cluster. */
+  /** The settings that a suggested command needs to connect to the cluster from this machine. */
   readonly clientFlags?: ClientFlags;
   readonly clock: Clock;
   readonly logger: Logger;

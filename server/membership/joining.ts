@@ -21,7 +21,7 @@ import { Staying } from "./staying.js";
 /** How often a node repeats its request to be replaced. */
 const CHECK_MS = 1000;
 
-/** What the admitted nodes of the intended cluster have answered in one round. */
+/** The replies of the intended cluster's admitted nodes in one polling round. */
 interface View {
   readonly reports: readonly Report[];
   /** The number of nodes that did not answer. */

@@ -6,7 +6,7 @@ import type { Member, MemberList } from "../../consensus/index.js";
 /** The service, in the reserved group "node", that only peers may call. Release 0.1.0 does not have it. */
 export const JOINING_SERVICE = "Joining";
 
-/** What a node can hold, in all its groups together. A figure is Infinity if there is no limit, or none is known. */
+/** A node's capacity, for all its groups together. A figure is Infinity if there is no limit, or none is known. */
 export interface Capacity {
   readonly stateBytes: number;
   readonly historyBytes: number;

@@ -125,6 +125,7 @@ export class ClusterShards<Client = unknown> {
       if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
         throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
       // Only the group's identity can show that another group's claim to one of its addresses is out of date.
+      // If the dry run fails, the claim stands, and `configWith` reports the shared address.
       const checked = sharesAddress(config, given) ? await this.#admit(given, true, call).catch(() => null) : null;
       const configWith = (joining: ShardGroup): ShardConfig => {
         const freed = withoutTakenOver(state, joining, checked?.clusterIdentity);

@@ -103,7 +103,7 @@ class PrefixTable extends Table {
  * The barriers of one kind of conflict, on keys and on prefixes.
  *
  * A prefix must also find the holders of the keys and prefixes under it. For each length of prefix that has been searched, every
- * holder therefore also holds a barrier on the first so many characters of its key. So a call waits at one barrier however many
+ * holder therefore also holds a barrier on its key's prefix of that length. So a call waits at one barrier however many
  * calls it overlaps, and a client that uses no prefixes pays nothing.
  */
 export class Barriers {

@@ -8,7 +8,7 @@ import { Program, PROGRAM } from "../harness/process/processes.js";
 
 const NODE_MODULE = new URL("../../server/node.js", pathToFileURL(PROGRAM)).href;
 
-/** What `close` does on a disk that hangs, and what the process then logs. A pending write would keep the process alive too. */
+/** Bodies of `close` that imitate a hung disk, each with the expected log message. A pending write would keep the process alive too. */
 const CLOSES = [
   ["throw new Error('the disk did not finish')", "closing has failed"],
   ["await new Promise(() => setInterval(() => {}, 1000))", "graceful shutdown timed out"],

@@ -65,6 +65,12 @@ describe("the plan of a fleet", () => {
     );
   });
 
+  test("is refused if it has a fault that a fleet cannot inject", () => {
+    const plan = generateFleetPlan(1);
+    const steps = [{ ...plan.steps[0]!, faults: [{ kind: "stepDown", atMs: 0, forMs: 0 }] }];
+    expect(() => checkFleetPlan({ ...plan, steps })).toThrow("steps[0].faults[0].kind");
+  });
+
   test("shrinks to the step that its failure needs", async () => {
     const before = generateFleetPlan(1);
     const { choices } = before.steps[2]!;

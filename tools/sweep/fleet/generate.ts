@@ -1,24 +1,12 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
-import {
-  FAULT_KINDS,
-  chance,
-  generateDisk,
-  generateFaults,
-  generateNetwork,
-  pick,
-  type EngineName,
-  type Fault,
-} from "../index.js";
+import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
 import { SHARD_STEPS, STEP_KINDS, STEP_WEIGHTS, type StepKind } from "./features.js";
-import { FAULT_SERVERS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
+import { FAULT_SERVERS, FLEET_FAULTS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
 import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
 
 /** A step's faults begin within this time, which is about as long as a member change takes. */
 const FAULT_WINDOW_MS = 1000;
 const FIRST_FAULT_MS = 100;
-
-/** Lost files are a step here, and the other two kinds need hooks into the engine. */
-export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
 
 /** Generates the plan of a seed. Both engines get the same plan. */
 export function generateFleetPlan(seed: number, engine: EngineName = "raft"): FleetPlan {

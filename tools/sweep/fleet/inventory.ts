@@ -1,4 +1,4 @@
-// What the operator has set up: stores, their clusters, and the nodes of those.
+// The operator's inventory: the stores, their clusters, and each cluster's nodes.
 
 import type { NodeAddress } from "../../../server/internal.js";
 import type { Machine } from "../../../sim/internal.js";

@@ -1,9 +1,12 @@
 import { allOf, boolean, integer, InvalidArgumentError, listOf, oneOf } from "../../../runtime/index.js";
-import { diskPlan, ENGINE_NAMES, fault, ms, networkPlan, type Of } from "../index.js";
+import { diskPlan, ENGINE_NAMES, fault, FAULT_KINDS, ms, networkPlan, type Of } from "../index.js";
 import { STEP_KINDS } from "./features.js";
 
 /** The servers in a step's faults are numbered below this. The run maps them to the machines that the step concerns. */
 export const FAULT_SERVERS = 4;
+
+/** Lost files are a step here, and the other two kinds need hooks into the engine. */
+export const FLEET_FAULTS = FAULT_KINDS.filter((kind) => !["lost", "hook", "stepDown"].includes(kind));
 
 const cluster = allOf({
   size: integer(1, 5),
@@ -75,6 +78,9 @@ export function checkFleetPlan(value: unknown): FleetPlan {
     if (shards > 0 && programs.some(({ api }) => api === "etcd")) {
       throw new InvalidArgumentError(`stores[${i}] is sharded, so its programs cannot use etcd's API`);
     }
+  }
+  for (const [i, { faults }] of plan.steps.entries()) {
+    for (const [j, { kind }] of faults.entries()) oneOf(FLEET_FAULTS)(kind, `steps[${i}].faults[${j}].kind`);
   }
   return plan;
 }

@@ -4,7 +4,7 @@ import type { Fleet } from "../fleet.js";
 import type { Site } from "../inventory.js";
 import type { Programs } from "../programs/programs.js";
 
-/** What a step works with. */
+/** The context that the operator passes to a step. */
 export interface StepContext {
   readonly fleet: Fleet;
   readonly programs: Programs;
