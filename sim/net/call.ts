@@ -88,7 +88,8 @@ export class LinkCall implements Handled {
     if (diversion?.drop) return this.drop(message, "intervention", delivery);
     if (link.isCut) return this.drop(message, "cut", delivery);
     if (delivery.isLost) return this.drop(message, "loss", delivery);
-    const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0);
+    const heldMs = message.leg === "request" ? link.to.heldMs(this.method) : 0;
+    const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0) + heldMs;
     this.carry(message, link, () => clock.setTimeout(() => this.arrive(message), delayMs));
     const duplicateMs = diversion?.duplicateMs ?? delivery.duplicateMs;
     // A caller accepts only one reply, so only requests are duplicated.

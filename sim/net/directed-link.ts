@@ -54,6 +54,11 @@ export class DirectedLink {
     onSent?.();
   }
 
+  /** Keeps all data that is sent from now on from arriving within `ms`. */
+  stall(ms: number): void {
+    this.#landsAtMs = Math.max(this.#landsAtMs, this.link.from.network.clock.now() + ms);
+  }
+
   /** Cancels all retransmissions. Data in flight still arrives. */
   forget(): void {
     this.#epoch++;

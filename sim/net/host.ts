@@ -127,6 +127,8 @@ export class Host {
   stack: Stack | null = null;
   /** Whether the host is powered off. It then does not even refuse connections. */
   isDark = false;
+  /** Until `untilMs`, requests to this host are held back if their method matches. Over TCP, that stalls their connection. */
+  hold: { readonly methods: RegExp; readonly untilMs: number } | null = null;
   readonly #links = new Map<string, Link>();
 
   constructor(name: string, network: Fabric) {
@@ -142,6 +144,13 @@ export class Host {
   /** @deprecated Use `boot`. */
   set life(boot: number) {
     this.boot = boot;
+  }
+
+  /** Returns how long `hold` delays a message to this host. `message` is the method of a request, or the bytes of a TCP segment. */
+  heldMs(message: string | Buffer): number {
+    const { hold } = this;
+    const leftMs = hold === null ? 0 : hold.untilMs - this.network.clock.now();
+    return leftMs > 0 && hold?.methods.test(message.toString("latin1")) === true ? leftMs : 0;
   }
 
   /** Starts passing requests to `server`. */

@@ -226,6 +226,8 @@ class TcpSocket extends EventEmitter implements Socket {
   #launch(segment: Buffer): void {
     if (this.#isDead) return;
     const other = this.#other as TcpSocket;
+    const heldMs = this.#way.link.to.heldMs(segment);
+    if (heldMs > 0) this.#way.stall(heldMs);
     this.#way.carry(
       () => other.#receive(segment),
       () => {

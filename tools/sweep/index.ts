@@ -6,6 +6,7 @@ export type { EngineName, Plan } from "./plan/plan.js";
 export { describeAction, isClusterAction } from "./cluster/actions.js";
 export type { Action, Intervention, ClusterAction, ClusterIntervention } from "./cluster/actions.js";
 export { describeFault, FAULT_KINDS, PASSING_FAULTS, type Fault, type FaultKind } from "./plan/faults.js";
+export { FOLLOWER_READ_FAULTS } from "./plan/faults.js";
 export { describeChange, type MemberChange } from "./plan/members.js";
 export { describeMembers } from "./invariants/members.js";
 export { HISTORY_NAMES, type Operation } from "./plan/load.js";

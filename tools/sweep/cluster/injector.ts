@@ -9,6 +9,9 @@ type DiskFault = FaultOf<"diskSlow" | "diskHung" | "diskFull" | "syncFails" | "w
 /** The faults that need no knowledge of the program that the machines run. */
 export type MachineFault = Exclude<Fault, FaultOf<"hook" | "lost" | "transfer" | "stepDown" | "snapshot">>;
 
+/** Matches the methods that carry entries or snapshots, on both engines. */
+const APPENDS = /\.(AppendEntries|InstallSnapshot|Accept|Learn)/;
+
 /** An injected fault: the function that heals it, and the machines that it affects. */
 export interface ActiveFault {
   readonly servers: readonly number[];
@@ -58,6 +61,8 @@ export class Injector {
         return isolateLeader(fault, targets);
       case "flap":
         return this.#flap(linksOf(fault.links, targets), fault.periodMs);
+      case "appendsHeld":
+        return holdAppends(machineOf(fault.server), this.#clock.now() + fault.forMs);
       case "crash":
         return crash(fault.servers.map(machineOf), (machine) => machine.crash(fault.power));
       case "crashLeader":
@@ -140,6 +145,14 @@ export function crash<M extends Machine>(machines: readonly M[], stop: (machine:
     for (const [i, machine] of struck.entries()) if (machine.boot === boots[i]) machine.start();
   };
   return { servers: struck.map(({ number }) => number), end };
+}
+
+function holdAppends({ host, number }: Machine, untilMs: number): ActiveFault {
+  const hold = (host.hold = { methods: APPENDS, untilMs });
+  const end = (): void => {
+    if (host.hold === hold) host.hold = null;
+  };
+  return { servers: [number], end };
 }
 
 function pause(machines: readonly Machine[]): ActiveFault {

@@ -12,7 +12,7 @@ const ignore = (): void => {};
 
 const KINDS_OF_FEATURES: readonly (readonly [Feature, readonly FaultKind[]])[] = [
   ["crash", ["crash", "crashLeader"]],
-  ["network", ["loss", "partition", "cut", "isolateLeader", "flap"]],
+  ["network", ["loss", "partition", "cut", "isolateLeader", "flap", "appendsHeld"]],
   ["disk", ["diskHung", "diskFull", "syncFails", "writeFails"]],
 ];
 

@@ -1,5 +1,6 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
+import { FOLLOWER_READ_FAULTS } from "../index.js";
 import { SHARD_STEPS, STEP_KINDS, STEP_WEIGHTS, type StepKind } from "./features.js";
 import { FAULT_SERVERS, FLEET_FAULTS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
 import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
@@ -62,6 +63,7 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
   const kinds = STEP_KINDS.filter((kind) => isPossible(kind) && (kind === "replace" || chance(random, 0.6)));
   const weighted = kinds.flatMap((kind) => Array.from({ length: STEP_WEIGHTS[kind] }, () => kind));
   const faultRate = pick(random, [0, 0.4, 0.4, 0.8]);
+  const hasEtcd = stores.some(({ programs }) => programs.some(({ api }) => api === "etcd"));
   return Array.from({ length: random.int(4, 7) }, (_, i) => {
     const own = forkRandom(random, `step ${i}`);
     return {
@@ -69,13 +71,13 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
       choices: own.int(0, 1e6),
       pauseMs: pick(own, [0, 0, 50, own.int(0, 1500)]),
       overlaps: chance(own, 0.3),
-      faults: chance(own, faultRate) ? generateStepFaults(own) : [],
+      faults: chance(own, faultRate) ? generateStepFaults(own, hasEtcd) : [],
     };
   });
 }
 
-/** Picks up to three of the faults that an ordinary plan would have. */
-function generateStepFaults(random: Random): Fault[] {
+/** Picks up to three of the faults that an ordinary plan would have, and for etcd's clients those that make followers stale. */
+function generateStepFaults(random: Random, hasEtcd: boolean): Fault[] {
   const context = {
     servers: FAULT_SERVERS,
     chaosMs: FAULT_WINDOW_MS + 2 * FIRST_FAULT_MS,
@@ -85,5 +87,6 @@ function generateStepFaults(random: Random): Fault[] {
   const all = generateFaults(random, context).filter(({ kind }) => FLEET_FAULTS.includes(kind));
   const count = Math.min(all.length, random.int(1, 3));
   const picked = Array.from({ length: count }, () => all.splice(random.int(0, all.length - 1), 1)).flat();
+  if (hasEtcd) picked.push(...generateFaults(random, context, FOLLOWER_READ_FAULTS));
   return picked.map((fault) => ({ ...fault, atMs: fault.atMs - FIRST_FAULT_MS })).sort((a, b) => a.atMs - b.atMs);
 }

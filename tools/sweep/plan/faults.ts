@@ -244,6 +244,13 @@ export const FAULTS = {
     (r, context) => ({ links: generateLinks(r, context), periodMs: r.int(10, 300) }),
     (fault) => `flapping ${arrows(fault.links)}`,
   ),
+  /** A follower gets no entries, while heartbeats and its own ReadIndex calls pass. So it can confirm a read that it cannot serve yet. */
+  appendsHeld: declare(
+    { server },
+    { most: 3, forMs: [300, 1500] },
+    ofOne,
+    (fault) => `appends to S${fault.server} are held`,
+  ),
 
   // Processes. `power`: the machine loses its power, and all that was not synced is in danger.
   crash: declare(
@@ -364,8 +371,11 @@ export const FAULTS = {
 
 export type FaultKind = keyof typeof FAULTS;
 export const FAULT_KINDS = Object.keys(FAULTS) as readonly FaultKind[];
-/** The fault kinds from which every server recovers. */
-export const PASSING_FAULTS = FAULT_KINDS.filter((kind) => kind !== "lost");
+/** The fault kinds that matter only if followers serve reads, as they do for etcd's API. */
+export const FOLLOWER_READ_FAULTS: readonly FaultKind[] = ["appendsHeld"];
+const GENERAL_FAULTS = FAULT_KINDS.filter((kind) => !FOLLOWER_READ_FAULTS.includes(kind));
+/** The fault kinds that suit any load, and from which every server recovers. */
+export const PASSING_FAULTS = GENERAL_FAULTS.filter((kind) => kind !== "lost");
 
 type FieldsOf = { readonly [K in FaultKind]: (typeof FAULTS)[K]["fields"] };
 export const fault = kinds(
@@ -389,10 +399,14 @@ export function describeFault(one: Fault, struck: readonly number[]): string {
 /** Each fault class is disabled in about half of the seeds (swarm testing). */
 const CLASS_RATE = 0.5;
 
-/** Generates faults in time order. Each kind has its own random stream. */
-export function generateFaults(random: Random, context: FaultContext): Fault[] {
+/** Generates faults of these kinds in time order. Each kind has its own random stream. */
+export function generateFaults(
+  random: Random,
+  context: FaultContext,
+  among: readonly FaultKind[] = GENERAL_FAULTS,
+): Fault[] {
   const faults: Fault[] = [];
-  for (const kind of FAULT_KINDS) {
+  for (const kind of among) {
     // A server that has lost files stays down, so there must be one to spare.
     if (kind === "lost" && context.spare.length === 0) continue;
     const { most, forMs, isChained } = FAULTS[kind];

@@ -1,4 +1,5 @@
 import { forkRandom, type Random } from "../../../runtime/index.js";
+import { FOLLOWER_READ_FAULTS, generateFaults } from "./faults.js";
 import { chance, pick } from "./random.js";
 import {
   MIN_LEADER_MS,
@@ -142,6 +143,8 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
   }));
   const watches = Array.from({ length: random.int(2, 5) }, timed);
   const keepsAll = chance(random, 0.7);
+  const context = { servers: plan.servers, chaosMs, leaseReads: false, spare: [] };
+  const held = generateFaults(random, context, FOLLOWER_READ_FAULTS);
   const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
   return {
     ...plan,
@@ -152,7 +155,7 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
       // Reads and watches must wait while a snapshot is being restored.
       ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
     },
-    faults: ordinary.faults,
+    faults: [...ordinary.faults, ...held].sort((a, b) => a.atMs - b.atMs),
     // In some runs an etcd command is the first to reach the empty store.
     ...(chance(random, 0.3) && { clients: [] }),
     ...(keepsAll && { watchers: [watcher] }),

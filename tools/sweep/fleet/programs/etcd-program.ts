@@ -61,6 +61,8 @@ export class EtcdProgram extends Program {
       const success = [{ requestPut: put, requestRange: null, requestDeleteRange: null, requestTxn: null }];
       return (await this.#call("txn", { compare: [compare], success, failure: [] }))?.succeeded === true;
     });
+    // Only another node can have missed that write.
+    this.#endpoint = undefined;
   }
 
   /** Resolves to null if the call may be repeated. The next one then goes to another endpoint. @throws any other error */
