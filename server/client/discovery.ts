@@ -28,6 +28,8 @@ const MAX_RECHECK_MS = 30_000;
 const CHOICE_MS = 500;
 
 const isOwn = ({ isTrusted, isRetired, objection }: Link): boolean => isTrusted && !isRetired && objection === null;
+const refusalReasonOf = (end: TcpEnd): RefusedError["reason"] | undefined =>
+  (end.state().error as Partial<RefusedError> | null)?.reason;
 
 /** The members of a cluster as a client knows them, and its links to them. */
 export class Discovery {
@@ -113,8 +115,11 @@ export class Discovery {
     const ends = this.trustedEnds;
     const refusal = refusalOf(ends);
     if (refusal === null || !this.home.isKnown) return refusal;
-    const reasons = ends.map((end) => (end.state().error as Partial<RefusedError> | null)?.reason);
-    if (reasons.every((reason) => reason === "cluster")) return refusal;
+    const reasons = ends.map(refusalReasonOf);
+    if (reasons.every((reason) => reason === "cluster")) {
+      // A new member may not have accepted the client yet, for example because it lacks the users.
+      return [...this.#learned.values()].every(({ end }) => refusalReasonOf(end) === "cluster") ? refusal : null;
+    }
     const refusing = ends.filter((_, i) => ![undefined, "busy", "cluster", "node"].includes(reasons[i]));
     return 2 * refusing.length > ends.length ? refusalOf(refusing) : null;
   }
