@@ -74,8 +74,6 @@ export abstract class ServerState<
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
   nextBatchAt = Infinity;
-  /** Requests with a `seq` up to this one were sent before this server became leader. */
-  seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
   readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
@@ -258,7 +256,6 @@ export abstract class ServerState<
     this.setRole("leader", this.me);
     this.voteRetryAt = Infinity;
     this.leaseForfeited = false;
-    this.seqBeforeLeading = this.nextSeq();
     this.resetProgress();
   }
 
@@ -292,9 +289,8 @@ export abstract class ServerState<
     }
     // Sequence numbers restart with the process, so only the term identifies a reply from before a restart.
     if (!this.isLeader() || term < this.term) return undefined;
-    // A reply carries the follower's term, so the term alone cannot show that the request predates this leadership.
-    if (seq <= this.seqBeforeLeading) return undefined;
     const progress = this.progressOf(from);
+    // A reply carries the follower's term, so the term alone cannot show that the request predates this leadership.
     // A server that was removed and added again may have lost what it acknowledged before.
     if (progress === undefined || seq <= progress.seqBeforeTracking) return undefined;
     progress.hasReplied = true;

@@ -170,7 +170,7 @@ const phase2: readonly Mutant[] = [
     bug: "votes in an earlier ballot of the same proposer count in this one",
     edits: [
       [STATE, "if (!this.isLeader() || term < this.term) return undefined;", "if (!this.isLeader()) return undefined;"],
-      [STATE, "    if (seq <= this.seqBeforeLeading) return undefined;\n", ""],
+      [STATE, " || seq <= progress.seqBeforeTracking", ""],
     ],
     scripts: proposer,
     note: "the same proposer must lead twice, and a reply must be delayed from the first leadership to the second",

@@ -195,8 +195,8 @@ export const logMutants: readonly Mutant[] = [
     edits: [
       [
         STATE,
-        "  seqBeforeLeading = 0;",
-        "  seqBeforeLeading = 0;\n  readonly formerMatch = new Map<number, number>();",
+        "  nextBatchAt = Infinity;\n  readonly reads",
+        "  nextBatchAt = Infinity;\n  readonly formerMatch = new Map<number, number>();\n  readonly reads",
       ],
       [
         STATE,
@@ -222,7 +222,7 @@ export const logMutants: readonly Mutant[] = [
     bug: "replies from an earlier term count as replies of the current one",
     edits: [
       [STATE, "if (!this.isLeader() || term < this.term) return undefined;", "if (!this.isLeader()) return undefined;"],
-      [STATE, "    if (seq <= this.seqBeforeLeading) return undefined;\n", ""],
+      [STATE, " || seq <= progress.seqBeforeTracking", ""],
     ],
     scripts: [...commits, ...replication],
     note: "needs a reply that is delayed until the same server leads again, from a follower that was truncated since",
