@@ -30,6 +30,14 @@ const simulated: TestUserConfig = {
   expect: { poll: { timeout: 20_000 } },
 };
 
+const soak: TestUserConfig = { ...simulated, include: [`${stem}.soak.test.ts`], globalSetup: compile };
+
+/** The soak files that never wait for real time, so that they tolerate a busy machine. */
+const VIRTUAL_SOAK = [
+  "test/*.soak.test.ts",
+  "test/{kvraft,labrpc,paxos,properties,raft,server/simulated,service,shards,sim,storage,stories,tools/sweep}/**/*.soak.test.ts",
+];
+
 /** The tiers. `vitest --mode NAME` selects one, and the default mode is "test". */
 const TIERS: Readonly<Record<string, TestUserConfig>> = {
   // This is a part of the next tier. Its files start no process, open no socket and write no file, so they run on every platform.
@@ -40,7 +48,10 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
     exclude: [...configDefaults.exclude, "**/*.soak.test.ts"],
     globalSetup: compile,
   },
-  soak: { ...simulated, include: [`${stem}.soak.test.ts`], globalSetup: compile },
+  soak,
+  // CI runs these two halves of the soak tier side by side, the first at a low priority.
+  "soak-simulated": { ...soak, include: VIRTUAL_SOAK, testTimeout: 600_000, hookTimeout: 600_000 },
+  "soak-real": { ...soak, exclude: [...configDefaults.exclude, ...VIRTUAL_SOAK] },
   // These need Chromium, which paints on all cores.
   browser: {
     include: ["test/**/*.browser.ts"],

@@ -55,22 +55,29 @@ tests_that() { # OUTCOME LOG
   echo "${count:-0}"
 }
 
+# The process ids of the steps that run in the background, the latest last.
+besides=()
+
 # Runs steps in the background, to use a core that would be idle. Their output is printed when they are awaited.
 beside() { # COMMAND...
-  rm -f "$scratch/beside.count"
+  local files=$scratch/beside.${#besides[@]}
+  rm -f "$files.count"
   (
     passed=0 failed=0
     "$@"
-    echo "$passed $failed" >"$scratch/beside.count"
-  ) >"$scratch/beside.log" 2>&1 &
-  beside=$!
+    echo "$passed $failed" >"$files.count"
+  ) >"$files.log" 2>&1 &
+  besides+=($!)
 }
 
+# Waits for the steps that were put in the background last.
 await_beside() {
-  local good bad
-  wait "$beside"
-  cat "$scratch/beside.log"
-  read -r good bad <"$scratch/beside.count" || { verdict "the steps beside others" 1 0; return; }
+  local good bad files
+  wait "${besides[-1]}"
+  unset 'besides[-1]'
+  files=$scratch/beside.${#besides[@]}
+  cat "$files.log"
+  read -r good bad <"$files.count" || { verdict "the steps beside others" 1 0; return; }
   passed=$((passed + good))
   failed=$((failed + bad))
 }

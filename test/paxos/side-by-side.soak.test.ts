@@ -18,4 +18,4 @@ test("the table of both engines is what the simulator measures", async () => {
   const document = readFileSync(DOCUMENT, "utf8");
   const printed = /<!-- engines -->(.*)<!-- \/engines -->/s.exec(document)?.[1] ?? "";
   expect(cells(printed)).toEqual(cells(await engineTable()));
-}, 60_000);
+});

@@ -45,5 +45,6 @@ describe("each kind of step can fail", () => {
   test("a step in the background, or one that ends its shell", () => {
     expect(count("beside step name false; await_beside")).toBe("0/1");
     expect(count("beside exit 0; await_beside")).toBe("0/1");
+    expect(count("beside step one false; beside step other true; await_beside; await_beside")).toBe("1/1");
   });
 });

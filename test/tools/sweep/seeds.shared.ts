@@ -8,7 +8,7 @@ export function sizedTests(size: Size): void {
   describe("sweep seeds", () => {
     test.each(ENGINE_NAMES)(
       "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
-      { timeout: 300_000 },
+      { timeout: 600_000 },
       async (engine) => {
         const reached = new Set<string>();
         for (const seed of size.seeds(120)) {

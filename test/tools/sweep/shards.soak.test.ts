@@ -8,17 +8,13 @@ import { append, expectViolation, moving, plantInCopy } from "./shards.shared.js
 describe("the sharded sweep", () => {
   afterEach(() => void vi.restoreAllMocks());
 
-  test.each(ENGINE_NAMES)(
-    "%s: generated seeds pass, and give the same run twice",
-    { timeout: 120_000 },
-    async (engine) => {
-      for (const seed of engine === "raft" ? [2] : [3]) {
-        const plan = checkPlan(JSON.parse(JSON.stringify(generateShardedPlan(seed, engine))));
-        const { violation } = await checkPlanRun(plan, { checkDeterminism: engine === "paxos" });
-        expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
-      }
-    },
-  );
+  test.each(ENGINE_NAMES)("%s: generated seeds pass, and give the same run twice", async (engine) => {
+    for (const seed of engine === "raft" ? [2] : [3]) {
+      const plan = checkPlan(JSON.parse(JSON.stringify(generateShardedPlan(seed, engine))));
+      const { violation } = await checkPlanRun(plan, { checkDeterminism: engine === "paxos" });
+      expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
+    }
+  });
 
   test("finds a write that a move loses, and shrinks the plan", async () => {
     plantInCopy(({ keyspace }) => keyspace.delete(keyspace.items.get("f/k")!));
