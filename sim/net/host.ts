@@ -147,10 +147,12 @@ export class Host {
   }
 
   /** Returns how long `hold` delays a message to this host. `message` is the method of a request, or the bytes of a TCP segment. */
-  heldMs(message: string | Buffer): number {
-    const { hold } = this;
-    const leftMs = hold === null ? 0 : hold.untilMs - this.network.clock.now();
-    return leftMs > 0 && hold?.methods.test(message.toString("latin1")) === true ? leftMs : 0;
+  heldMs(message: string | Uint8Array): number {
+    if (this.hold === null) return 0;
+    const leftMs = this.hold.untilMs - this.network.clock.now();
+    if (leftMs <= 0) return 0;
+    const text = typeof message === "string" ? message : new TextDecoder().decode(message);
+    return this.hold.methods.test(text) ? leftMs : 0;
   }
 
   /** Starts passing requests to `server`. */
