@@ -12,7 +12,8 @@ describe("the stages", () => {
   const stages = /^STAGES=\((.*)\)$/m.exec(script)[1].split(" ");
 
   test("all run without an argument, types and lint first", () => {
-    const body = /^all_stages\(\) \{$([^]*?)^\}$/m.exec(script)[1];
+    const bodyOf = (name: string) => new RegExp(`^${name}\\(\\) \\{$([^]*?)^\\}$`, "m").exec(script)[1];
+    const body = bodyOf("all_stages").replace("beside simulations", bodyOf("simulations"));
     const called = [...body.matchAll(/\bstage_(\w+)/g)].map(([, name]) => name);
     expect(called[0]).toBe("check");
     expect(called.toSorted()).toEqual(stages.toSorted());

@@ -11,7 +11,10 @@ describe("sweep engine", () => {
     for (const { faults } of plans) {
       for (const kind of new Set(faults.map((fault) => fault.kind))) kinds.set(kind, (kinds.get(kind) ?? 0) + 1);
     }
-    expect(kinds.size).toBe(25);
+    expect(kinds.size).toBe(26);
+    // Only plans with etcd's clients read from followers.
+    expect(kinds.get("appendsHeld")).toBeGreaterThan(5);
+    kinds.delete("appendsHeld");
     // Only where the cluster can spare a server.
     expect(kinds.get("lost")).toBeGreaterThan(50);
     kinds.delete("lost");
