@@ -58,8 +58,8 @@ export class Channel {
   #pingedAtMs = 0;
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
-  /** Whether a whole ping interval has passed without data, and without a stall of this process. This is known seconds before the idle timeout. */
-  isSilent = false;
+  /** The ping intervals in a row that have passed without data, and without a stall of this process. */
+  missedPings = 0;
   readonly #slowFrames = new SlowFrameDetector();
   /** The memory charged for an incomplete incoming frame. `#queue` is the charge for outgoing bytes not yet sent. */
   #frame = new Held(UNCOUNTED);
@@ -127,7 +127,8 @@ export class Channel {
     this.#watch = this.#clock.setTimeout(() => {
       const nowMs = this.#clock.now();
       if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
-      this.isSilent = !this.#received && nowMs - dueMs <= intervalMs;
+      const isSilent = !this.#received && nowMs - dueMs <= intervalMs;
+      this.missedPings = isSilent ? this.missedPings + 1 : 0;
       if (this.#received) this.#receivedAtMs = nowMs;
       if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
       this.#received = this.#drained = false;
@@ -202,7 +203,7 @@ export class Channel {
   readonly #onData = (chunk: Uint8Array): void => {
     if (this.#isClosed) return;
     this.#received = true;
-    this.isSilent = false;
+    this.missedPings = 0;
     try {
       this.#decoder.push(asBuffer(chunk), this.#onFrame);
     } catch (error) {

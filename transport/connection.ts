@@ -102,7 +102,11 @@ export class Connection implements DialOwner {
 
   /** Whether the connection is ready and the server answers its pings. */
   get isResponsive(): boolean {
-    return this.#channel?.isSilent === false;
+    return this.#channel?.missedPings === 0;
+  }
+
+  get missedPings(): number {
+    return this.#channel?.missedPings ?? 0;
   }
 
   get inFlight(): number {

@@ -6,8 +6,11 @@
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "../membership/group-views.js";
-import { allGroups, notReady, withGroups, type GroupStatus } from "../protocol/status.js";
+import { allGroups, notReady, withGroups, type GroupStatus, type PeerStatus } from "../protocol/status.js";
 import type { Sample } from "./rates.js";
+
+/** A link that misses more pings in a row counts as cut. A busy peer may miss this many. */
+const MAX_MISSED_PINGS = 2;
 
 export interface NodeHealth {
   readonly id: number;
@@ -72,7 +75,9 @@ const votes = (view: GroupView, id: number): boolean => memberOf(view, id)?.isVo
 
 /** Whether a node has a working connection to node `id`. */
 export function reaches({ status }: Sample, id: number): boolean {
-  return status?.peers.some((peer) => peer.id === id && peer.connection === "ready") === true;
+  const works = ({ connection, missedPings = 0 }: PeerStatus): boolean =>
+    connection === "ready" && missedPings <= MAX_MISSED_PINGS;
+  return status?.peers.some((peer) => peer.id === id && works(peer)) === true;
 }
 
 /** A deposed leader may not know it yet, so it counts only while no voter has a later term. */

@@ -353,9 +353,9 @@ export class Peers {
 
   status(): PeerStatus[] {
     return this.#peers.map(({ id, host, port, end }) => {
-      const { status, error, inFlight, queuedBytes } = end.state();
+      const { status, missedPings = 0, error, inFlight, queuedBytes } = end.state();
       const address = addressText({ host, port });
-      return { id, address, connection: status, error: error?.message ?? null, inFlight, queuedBytes };
+      return { id, address, connection: status, missedPings, error: error?.message ?? null, inFlight, queuedBytes };
     });
   }
 

@@ -101,6 +101,8 @@ export interface PeerStatus {
   readonly id: number;
   readonly address: string;
   readonly connection: EndState["status"];
+  /** The pings in a row that the peer has not answered. Release 0.2.0 does not report them. */
+  readonly missedPings?: number;
   /** The reason why the peer is not connected, or null. */
   readonly error: string | null;
   readonly inFlight: number;

@@ -94,6 +94,16 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
     unready: [],
     stoppable: [2, 3],
   },
+  "a link has been silent for less than the idle timeout": {
+    nodes: 3,
+    arrange: (pool) => {
+      pool.cut(2, 3);
+      return pool.sleep(4100);
+    },
+    spare: 0,
+    unready: [],
+    stoppable: [2, 3],
+  },
   "a link between followers is cut in one direction": {
     nodes: 3,
     arrange: (pool) => {

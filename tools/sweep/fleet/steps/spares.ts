@@ -16,7 +16,7 @@ const HANDICAPS: readonly Fault[] = [
   { kind: "crash", servers: [0], power: true, ...LASTING },
 ];
 
-/** A node notices a silent peer after two pings. */
+/** The manual promises that a silent link counts as cut within this time. */
 const NOTICE_MS = 5000;
 
 /** Asks a cluster how many voters may fail, kills that many, and expects it to serve. */
