@@ -46,11 +46,14 @@ export class GroupConnection {
     this.discovery.onRestored(() => this.onRestored());
   }
 
-  /** Returns the endpoints of the group's servers. Closing them closes this connection. */
-  ends(): GroupEnds {
+  /**
+   * Returns the endpoints of the group's servers. Closing them closes this connection. If the group `hasJoined` its store, its
+   * addresses and cluster id were right once, so another cluster there is a reused machine and no mistake of the caller.
+   */
+  ends(hasJoined = false): GroupEnds {
     const advice = this.group.clusterIdentity === undefined ? undefined : STRANGER_ADVICE;
     const router = new Router(this.discovery, this.#options.runtime.clock, advice);
-    const servers = router.servers(this.group.group ?? DEFAULT_GROUP, this.#fatalError);
+    const servers = router.servers(this.group.group ?? DEFAULT_GROUP, () => this.#fatalError(hasJoined));
     const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);
     const onDisconnected = (listener: () => void): void => {
       let wasConnected = false;
@@ -134,18 +137,18 @@ export class GroupConnection {
     return (this.#closing ??= this.discovery.close());
   }
 
-  readonly #fatalError = (): Error | null => {
+  #fatalError(hasJoined: boolean): Error | null {
     if (this.#owner.isClosed()) return new StoppedError("the client was closed before this call completed");
     if (this.#closing !== undefined) return null;
     // A stranger at the address of a known cluster counts as a dead node: the map may be about to get the new addresses.
     const found = this.discovery.refusal();
-    const isKnown = this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
+    const isKnown = hasJoined || this.group.clusterIdentity !== undefined || this.discovery.home.isKnown;
     const refusal = isKnown && found?.reason === "cluster" ? null : found;
     const nowMs = this.#options.runtime.clock.now();
     this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
     if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;
     return refusalBy(this.group, refusal);
-  };
+  }
 }
 
 /** Adds the group and the remedy to the refusal of a connection. */

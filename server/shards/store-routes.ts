@@ -44,7 +44,7 @@ export class StoreRoutes {
 
   /** Creates the router of some clerks. `onRestored` gets a test for the keys whose leases a restored group has lost. */
   router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
-    return makeRouter({ ...this.#shardOptions(), onRestored });
+    return makeRouter({ ...this.#shardOptions(), onRestored, endsOf: (group) => this.open(group).ends(true) });
   }
 
   /** Makes the group the holder of a shard map. @throws GroupInUseError, VersionError */

@@ -125,3 +125,22 @@ test(
     ]);
   }),
 );
+
+test(
+  "a new client waits for a group without an identity while another cluster has its address",
+  restoreStory(async (nodes) => {
+    const held = { maxClusterVersion: 2 };
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2], held)]);
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: SHARDS });
+    await client.shards.join("east", east);
+    await client.clerk.put("key", "kept");
+    await nodes.stop(2);
+    await nodes.start([2], { dataDir: "/second", clusterId: "stranger" });
+    const read = nodes.connect([1]).clerk.get("key").catch(String);
+    await nodes.sleep(3000);
+    await nodes.stop(2);
+    await nodes.start([2], held);
+    expect(await read).toBe("kept");
+  }),
+);
