@@ -24,6 +24,8 @@ export interface LeaderView {
   readonly caughtUpIndex: number;
   /** Whether a learner that has caught up in this group may get its vote. By default it may. */
   readonly mayPromote?: ((id: number) => boolean) | undefined;
+  /** Whether the unwanted voters that are alive may be removed now. By default they may. */
+  readonly mayRemove?: (() => boolean) | undefined;
 }
 
 export type MemberStep =
@@ -34,7 +36,7 @@ export type MemberStep =
   /**
    * - stale: the group has seen a newer generation than the desired one.
    * - majority: the present or the next voters have no living majority that stores the last change.
-   * - learner: a future voter has not caught up.
+   * - learner: a future voter has not caught up, or `mayPromote` or `mayRemove` holds the step back.
    */
   | { readonly type: "wait"; readonly reason: "stale" | "majority" | "learner" };
 
@@ -83,6 +85,7 @@ export function nextStep(members: MemberList, desired: DesiredMembers, view: Lea
 
   // Only the generation is left to record.
   if (unwanted.length === 0) return change(present);
+  if (view.mayRemove?.() === false) return { type: "wait", reason: "learner" };
   const removable = unwanted.filter((member) => hasLivingMajority(without(member, present, desired), view));
   const follower = removable.find(({ id }) => id !== view.leader);
   if (follower !== undefined) return change(without(follower, present, desired));

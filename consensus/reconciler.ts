@@ -21,6 +21,8 @@ export interface ReconcilerOptions {
   readonly electionTimeoutMs?: number;
   /** Is asked repeatedly whether a learner that has caught up may get its vote. By default it may. */
   readonly mayPromote?: (id: number) => boolean;
+  /** Is asked repeatedly whether the unwanted voters that are alive may be removed. By default they may. */
+  readonly mayRemove?: () => boolean;
   /** Called before each change and each leadership transfer. */
   readonly onStep?: (step: MemberStep) => void;
   /** Called if a step fails for another reason than a change of leader. The step is retried after an election timeout. */
@@ -50,6 +52,7 @@ export class Reconciler {
       "desired",
       "electionTimeoutMs",
       "mayPromote",
+      "mayRemove",
       "onStep",
       "onError",
     ]);
@@ -134,7 +137,7 @@ export class Reconciler {
     while (now - (samples.at(1)?.at ?? now) >= this.#timeoutMs) samples.shift();
     this.#lastChangeIndex ??= commitIndex;
     const caughtUpIndex = samples[0]?.index ?? commitIndex;
-    const { mayPromote } = this.#options;
-    return { leader: id, followers, lastChangeIndex: this.#lastChangeIndex, caughtUpIndex, mayPromote };
+    const { mayPromote, mayRemove } = this.#options;
+    return { leader: id, followers, lastChangeIndex: this.#lastChangeIndex, caughtUpIndex, mayPromote, mayRemove };
   }
 }

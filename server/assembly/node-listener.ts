@@ -1,9 +1,10 @@
 import { Server } from "../../labrpc/internal.js";
-import { listen, type TransportServer } from "../../transport/index.js";
+import { listen, type TransportServer, type Users } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import type { Announcements } from "../membership/announcements.js";
 import type { Joining } from "../membership/joining.js";
 import { makePeerService } from "../protocol/admin.js";
+import type { Followers } from "../protocol/followers.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { makeMembersService } from "../protocol/members.js";
 import type { NodeParts } from "./node-parts.js";
@@ -54,8 +55,20 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     allowUnauthenticated,
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
-    users: parts.users ?? undefined,
+    users: parts.users === null ? undefined : observed(parts.users, observer),
     server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
     roundTripMs: () => parts.peers.roundTripMs(),
   });
+}
+
+/** Tells `followers` of each login that is refused because this node has not caught up with the users. */
+function observed(users: Required<Users>, followers: Followers): Users {
+  return {
+    find: (name) => users.find(name),
+    isCurrent: () => {
+      if (users.isCurrent()) return true;
+      followers.onTurnedAway();
+      return false;
+    },
+  };
 }

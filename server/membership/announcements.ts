@@ -5,7 +5,10 @@
 //   hangs must not block the cluster, so the wait for clients is limited.
 // - The map's leader stores a group's new addresses, and then has the system group log a receipt. The wait for that has no limit,
 //   because a group whose addresses the map has missed cannot be found again.
+// - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a client knows.
+//   This wait is limited for the map as well, so that a machine can be retired while the map is down.
 
+import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
@@ -18,7 +21,7 @@ import { Followers } from "../protocol/followers.js";
 import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
 import { setReceipt, type SystemState } from "./system-state.js";
 
-/** The longest time that a promotion waits for connected clients. */
+/** The longest time that a step waits for connected clients. */
 const CLIENTS_MS = 10_000;
 /** The answers of the nodes count for this long, which covers several polls of a reconciler. */
 const VALID_MS = 1000;
@@ -35,7 +38,14 @@ interface Unaware {
   readonly clients: boolean;
 }
 
-/** The state of the question for one learner. */
+/** The addresses that must be known before a step. */
+interface Question {
+  readonly addresses: readonly string[];
+  /** The longest time to wait for the shard map. */
+  readonly mapTimeoutMs: number;
+}
+
+/** The state of the question for one step. */
 interface Inquiry {
   readonly beganAtMs: number;
   askedAtMs: number;
@@ -48,7 +58,7 @@ export class Announcements {
   readonly service: Service;
   readonly #parts: AnnouncementParts;
   readonly #state: SystemState;
-  /** The inquiries by the learner's id and address. */
+  /** The inquiries by the learner's id and address, or by the generation of a removal. */
   readonly #inquiries = new Map<string, Inquiry>();
 
   constructor(parts: AnnouncementParts, state: SystemState) {
@@ -57,7 +67,7 @@ export class Announcements {
     const connected = (): string[] => parts.transport.connections().map(({ remoteAddress }) => remoteAddress);
     this.followers = new Followers(parts.runtime.clock, connected);
     this.service = makeService(ANNOUNCEMENTS_SERVICE, {
-      Unaware: (address: unknown): Unaware => this.#unaware(String(address)),
+      Unaware: (addresses: unknown): Unaware => this.#unaware([addresses].flat().map(String)),
       Receipt: async (receipt: unknown, caller): Promise<{ isLogged: boolean }> => {
         if (!isReceipt(receipt)) throw new InvalidArgumentError("malformed request: expected a shard map's receipt");
         try {
@@ -71,11 +81,21 @@ export class Announcements {
     });
   }
 
-  /** Whether a learner may be promoted. It answers from the last inquiry, and begins another if that does not allow it. */
+  /** Whether a learner may be promoted. */
   allows(id: number, address: string): boolean {
+    return this.#inquire(`${id}=${address}`, { addresses: [address], mapTimeoutMs: Infinity });
+  }
+
+  /** Whether the living voters that `desired` lacks may be removed. */
+  allowsRemoval(desired: DesiredMembers | null): boolean {
+    const addresses = desired?.members.flatMap(({ address, isVoter }) => (isVoter && address !== "" ? address : []));
+    return this.#inquire(`removal ${desired?.generation}`, { addresses: addresses ?? [], mapTimeoutMs: CLIENTS_MS });
+  }
+
+  /** Answers from the last inquiry, and begins another if that does not allow the step. */
+  #inquire(key: string, question: Question): boolean {
     const nowMs = this.#parts.runtime.clock.now();
-    for (const [key, { askedAtMs }] of this.#inquiries) if (nowMs - askedAtMs > CLIENTS_MS) this.#inquiries.delete(key);
-    const key = `${id}=${address}`;
+    for (const [old, { askedAtMs }] of this.#inquiries) if (nowMs - askedAtMs > CLIENTS_MS) this.#inquiries.delete(old);
     const inquiry = this.#inquiries.get(key) ?? {
       beganAtMs: nowMs,
       askedAtMs: 0,
@@ -85,7 +105,7 @@ export class Announcements {
     this.#inquiries.set(key, inquiry);
     inquiry.askedAtMs = nowMs;
     if (nowMs - inquiry.allowedAtMs < VALID_MS) return true;
-    if (!inquiry.isAsking) void this.#ask(address, inquiry);
+    if (!inquiry.isAsking) void this.#ask(question, inquiry);
     return false;
   }
 
@@ -107,25 +127,33 @@ export class Announcements {
     return (this.#system?.service.versions.cluster ?? 0) >= CLUSTER_VERSION_3;
   }
 
-  async #ask(address: string, inquiry: Inquiry): Promise<void> {
+  async #ask({ addresses, mapTimeoutMs }: Question, inquiry: Inquiry): Promise<void> {
     const { peers, runtime } = this.#parts;
     inquiry.isAsking = true;
     const asked = peers.ids.filter((id) => peers.isConnected(id));
     const replies = await Promise.all(
-      asked.map((id) => peers.call<Unaware>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, address)),
+      asked.map((id) => peers.call<Unaware>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
     );
     inquiry.isAsking = false;
     // A node of release 0.2.0 never answers. Any other may have clients.
     const silent: Unaware = { map: false, clients: this.#isVersion3 };
-    const answers = [this.#unaware(address), ...replies.map((reply) => reply ?? silent)];
+    const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];
     const nowMs = runtime.clock.now();
-    const mayWait = nowMs - inquiry.beganAtMs < CLIENTS_MS;
-    if (!answers.some(({ map, clients }) => map || (clients && mayWait))) inquiry.allowedAtMs = nowMs;
+    const waitedMs = nowMs - inquiry.beganAtMs;
+    const mustWait = ({ map, clients }: Unaware): boolean =>
+      (map && waitedMs < mapTimeoutMs) || (clients && waitedMs < CLIENTS_MS);
+    if (!answers.some(mustWait)) inquiry.allowedAtMs = nowMs;
   }
 
-  #unaware(address: string): Unaware {
-    const member = this.#parts.peers.membership().members.find((each) => addressText(each) === address);
-    return { map: this.#mapLacks(address), clients: this.followers.someLack(member) };
+  #unaware(addresses: readonly string[]): Unaware {
+    const { members } = this.#parts.peers.membership();
+    const clientsLack = (address: string): boolean =>
+      this.followers.someLack(members.find((each) => addressText(each) === address));
+    const isLeaving = this.#state.target?.members.every(({ id }) => id !== this.#parts.id) === true;
+    return {
+      map: addresses.some((address) => this.#mapLacks(address)),
+      clients: addresses.some(clientsLack) || (isLeaving && this.followers.mayReconnect),
+    };
   }
 
   #mapLacks(address: string): boolean {

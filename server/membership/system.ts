@@ -100,12 +100,13 @@ export class System {
       // Both are asked each time, so that their inquiries overlap.
       return [promotions.allows(id), this.announcements.allows(id, address)].every(Boolean);
     };
+    const mayRemove = (): boolean => this.announcements.allowsRemoval(this.#newest());
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
       // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
       const desired = (): DesiredMembers | null => this.#newest();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
       const onError = (err: Error): void => logger.warn({ group, err }, "a change of members failed; retrying");
-      return new Reconciler({ log, clock, desired, electionTimeoutMs, mayPromote, onStep, onError });
+      return new Reconciler({ log, clock, desired, electionTimeoutMs, mayPromote, mayRemove, onStep, onError });
     });
     this.starts.update();
     // Wake them from a timer, because the target changes while a log entry is being applied.

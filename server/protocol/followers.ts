@@ -4,6 +4,8 @@ import type { Member, PollObserver } from "./members.js";
 
 /** A client polls the nodes in turn. One that has not polled this node for this long follows the members elsewhere, or not at all. */
 const IDLE_MS = 15_000;
+/** A client that was turned away tries again within its longest backoff of one second, and then needs a few round trips. */
+const RECONNECT_MS = 1500;
 
 interface Follower {
   readonly polledAtMs: number;
@@ -19,11 +21,24 @@ export class Followers implements PollObserver {
   readonly #connected: () => readonly string[];
   /** The follower that has been idle for longest comes first. */
   readonly #followers = new Map<string, Follower>();
+  /** The last time at which a client may have failed to connect: this node's start, or a refused login. */
+  #turnedAwayAtMs: number;
 
   /** `connected` returns the remote addresses of the node's open connections. */
   constructor(clock: Clock, connected: () => readonly string[]) {
     this.#clock = clock;
     this.#connected = connected;
+    this.#turnedAwayAtMs = clock.now();
+  }
+
+  /** Whether clients may be waiting to reconnect. They would miss a change that is made now. */
+  get mayReconnect(): boolean {
+    return this.#clock.now() - this.#turnedAwayAtMs < RECONNECT_MS;
+  }
+
+  /** Notes that a client has been told to try again. */
+  onTurnedAway(): void {
+    this.#turnedAwayAtMs = this.#clock.now();
   }
 
   /**

@@ -78,6 +78,23 @@ export function sizedTests(size: Size): void {
       expect([await read(client), await read(pool.connect(4))]).toEqual(["kept", "kept"]);
     }));
 
+  test("a user's client that is about to reconnect learns of a moved node before the other one is removed", () =>
+    forSeeds(seeds, async (runtime) => {
+      const pool = new Pool(new NodeCluster(runtime, { nodes: 0, spares: 2 }));
+      await pool.found(1, 2);
+      const secret = await pool.connect(1).users.set("ada", { read: [""], write: [""] });
+      const clients = Array.from({ length: 4 }, () => pool.net.connect({ nodes: [pool.at(1)], secret }));
+      await Promise.all(clients.map(({ clerk }) => clerk.put("key", "kept")));
+      for (const id of [1, 2]) pool.net.crash(id);
+      await pool.sleep(3000);
+      const nodes = [pool.net.addressOf(1), { ...pool.net.addressOf(2), port: 9002 }];
+      await Promise.all([1, 2].map((id) => pool.net.start(id, { nodes })));
+      await pool.net.leader("users", [1, 2]);
+      await pool.connect(1).members.remove(1);
+      pool.net.crash(1, true);
+      expect(await Promise.all(clients.map(read))).toEqual(clients.map(() => "kept"));
+    }));
+
   test("a group that has left changes its members without the map", () =>
     withStore(seeds.slice(0, 1), [2], async (pool, client) => {
       await client.shards.join("home", [pool.at(1)]);
