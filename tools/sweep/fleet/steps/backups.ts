@@ -93,6 +93,9 @@ export const restore: Step = {
     for (const machine of pool.free) if (machine.service?.site.store === store) machine.stop(false);
     store.ledger.restore(taken.beganAtMs);
     store.restores++;
+    // A group that joined after the backup is no part of the restored store.
+    const isKept = ({ name }: Site): boolean => taken.sites.some((site) => site.isGroup && site.name === name);
+    store.shardMap.haveGroupsLeft ||= !store.groups.every(isKept);
     const machines = taken.sites.map((_, i) => [pool.take(random, i === 0 ? kept : undefined)]);
     for (const own of machines) {
       for (let more = pick(random, [0, 0, 1, 2, 2]); more > 0 && pool.free.length > 1; more--)
