@@ -46,6 +46,7 @@ export const INVARIANTS = {
   rightCluster: "every acknowledged write is in its client's cluster",
   noExit: "no node exits unless it was removed or lost data",
   spareVoters: "as many voters may fail as the cluster says",
+  votesWithData: "a new node votes only once it has every group",
   commandsFinish: "every accepted command finishes",
   commandsWork: "a command fails only for a reason",
   adviceIsSafe: "following an error's advice loses no data",

@@ -5,6 +5,8 @@ import { codeOf, type Fleet } from "./fleet.js";
 import { nameOf, textOf, type Service, type Site, type Store } from "./inventory.js";
 import { APP_USER } from "./programs/program.js";
 
+const JOINER_POLL_MS = 50;
+
 /** Returns a folder in each shard of a store. Their names begin with `prefix`. */
 export function foldersOf({ plan }: Store, prefix: string): string[] {
   const count = Math.max(1, plan.shards);
@@ -38,6 +40,22 @@ export function membersProblem(fleet: Fleet, site: Site): string | null {
     });
   };
   return site.members.flatMap(problemOf)[0] ?? null;
+}
+
+/** Checks that no group promotes a new node while another has sent it nothing. Resolves once the node has entries of all. */
+export async function watchJoiner(fleet: Fleet, joiner: Service): Promise<void> {
+  const { id } = joiner.address;
+  // An old member list would name the earlier node with this id as a voter.
+  if ([...joiner.site.nodes, ...joiner.site.former].some((node) => node.id === id)) return;
+  for (; joiner.site.joiners.has(joiner); await fleet.clock.sleep(JOINER_POLL_MS)) {
+    const groups = Object.entries(fleet.pool.machineOf(joiner).node?.status().groups ?? {});
+    const [empty] = groups.find(([, { lastIndex }]) => lastIndex === 0) ?? [];
+    if (groups.length > 0 && empty === undefined) return;
+    for (const [name, { members: list }] of groups) {
+      if (!list?.members.some((member) => member.id === id && member.isVoter)) continue;
+      fleet.fail("votesWithData", `${nameOf(joiner)} votes in group ${name}, and has nothing of group ${empty}`);
+    }
+  }
 }
 
 /** Describes a cluster whose users differ from the store's, as the operator has set them. */

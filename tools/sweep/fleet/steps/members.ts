@@ -5,6 +5,7 @@ import { chance, pick } from "../../index.js";
 import { codeOf, type Fleet } from "../fleet.js";
 import { directoryOf, nameOf, textOf, type Service, type Site } from "../inventory.js";
 import type { FleetMachine } from "../machine.js";
+import { watchJoiner } from "../verdict.js";
 import { itself, type Step, type StepContext } from "./step.js";
 
 /** Ids are few, so that clusters use each other's ids, and their own former ones. */
@@ -34,6 +35,7 @@ function startJoiner({ fleet, random }: StepContext, site: Site, id: number, mac
   site.joiners.add(joiner);
   fleet.note(`start ${nameOf(joiner)} with --join`);
   fleet.pool.start(joiner);
+  void watchJoiner(fleet, joiner);
   return joiner;
 }
 
