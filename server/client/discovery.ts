@@ -26,6 +26,8 @@ const REFRESH_MS = 250;
 const MAX_RECHECK_MS = 30_000;
 /** A client whose seeds have not all answered after this long chooses its cluster among those that have. */
 const CHOICE_MS = 500;
+/** It waits this long for seeds that tell it to try again, which covers an election and a reconnection. */
+const BUSY_CHOICE_MS = 4000;
 
 const isOwn = ({ isTrusted, isRetired, objection }: Link): boolean => isTrusted && !isRetired && objection === null;
 const refusalReasonOf = (end: TcpEnd): RefusedError["reason"] | undefined =>
@@ -42,7 +44,8 @@ export class Discovery {
   restores = 0;
   readonly home: Home;
   #isOverdue = false;
-  readonly #choiceTimer: TimerHandle;
+  #waitsForBusy = true;
+  #choiceTimer: TimerHandle;
   /** The seeds that have been listed as the address of a member. */
   readonly #advertised = new WeakSet<Link>();
   readonly #connected = new WeakSet<Link>();
@@ -82,10 +85,7 @@ export class Discovery {
     });
     this.seeds = seeds.map((seed) => new Link(seed, true, this.#options, this.#onLinkChange));
     this.links = this.seeds;
-    this.#choiceTimer = this.#clock.setTimeout(() => {
-      this.#isOverdue = true;
-      this.#update();
-    }, CHOICE_MS);
+    this.#choiceTimer = this.#clock.setTimeout(() => this.#onOverdue(), CHOICE_MS);
     this.#update();
   }
 
@@ -202,6 +202,18 @@ export class Discovery {
     await Promise.all(this.links.map(({ end }) => end.close()));
   }
 
+  #onOverdue(): void {
+    this.#isOverdue = true;
+    this.#waitsForBusy = !this.home.isKnown;
+    if (this.#waitsForBusy) {
+      this.#choiceTimer = this.#clock.setTimeout(() => {
+        this.#waitsForBusy = false;
+        this.#update();
+      }, BUSY_CHOICE_MS - CHOICE_MS);
+    }
+    this.#update();
+  }
+
   readonly #onLinkChange = (link: Link): void => {
     this.#review();
     if (link.end.isResponsive) this.#ask(link);
@@ -214,9 +226,9 @@ export class Discovery {
   /** Shuts out the links to other clusters, and takes the newest members that the remaining ones have listed. */
   #review(): void {
     const { seeds, links } = this;
-    if (
-      this.home.review({ seeds, links, scouts: this.#scouts.links, listed: this.#listed, isOverdue: this.#isOverdue })
-    ) {
+    const busy = this.#waitsForBusy ? seeds.filter(({ end }) => refusalReasonOf(end) === "busy") : [];
+    const survey = { seeds, links, busy, scouts: this.#scouts.links, listed: this.#listed, isOverdue: this.#isOverdue };
+    if (this.home.review(survey)) {
       // A restored cluster counts its generations anew.
       this.#listed = null;
       this.restores++;

@@ -28,6 +28,8 @@ export interface Survey {
   readonly listed: Membership | null;
   /** Whether the client has waited long enough for the seeds that have not answered. */
   readonly isOverdue: boolean;
+  /** The seeds whose nodes accept no login yet, for as long as the client waits for them. */
+  readonly busy: readonly Link[];
 }
 
 export class Home {
@@ -101,7 +103,7 @@ export class Home {
   }
 
   /** Takes the identity of the home, as soon as the links leave no doubt about it. */
-  #choose(trusted: readonly Link[], { seeds, listed, isOverdue }: Survey): void {
+  #choose(trusted: readonly Link[], { seeds, listed, isOverdue, busy }: Survey): void {
     const candidates = trusted.filter(({ instanceId }) => {
       return instanceId !== undefined && (this.#instance === undefined || instanceId === this.#instance);
     });
@@ -116,10 +118,12 @@ export class Home {
     if (leader === undefined || leader.identity === null) return;
     const isComplete = isOverdue || seeds.every(({ wasTried }) => wasTried);
     if (upgraded === undefined && 2 * first.length <= seeds.length && !first.some((link) => listsAll(link, seeds))) {
-      if (!isComplete) return;
+      const isListedByFirst = (seed: Link): boolean => first.some((link) => listsAll(link, [seed]));
+      const mayBeRivals = busy.filter((seed) => !isListedByFirst(seed));
+      if (!isComplete || second.length + mayBeRivals.length > first.length) return;
       const rival = second.length === first.length ? second[0]?.identity : undefined;
       // A node that shows no identity yet may be about to show the same one.
-      if (rival === null) return;
+      if (rival === null || (rival !== undefined && busy.length > 0)) return;
       if (rival !== undefined && rival !== leader.identity) {
         this.conflict = describeTie(camps);
         return;

@@ -84,3 +84,30 @@ test(
     expect(old.status().isRemoved).toBe(true);
   }),
 );
+
+test(
+  "a user's new client waits for the election of the cluster that has most of its addresses",
+  story(async (pool) => {
+    await pool.found(1, 2);
+    const operator = pool.connect(1);
+    const secret = await operator.users.set("app", { read: [""] });
+    await pool.restore(await pool.backup(1), [3], { trial: true });
+    await operator.clerk.put("k", "only in the real cluster");
+    await pool.sleep(1000);
+    for (const id of [1, 2]) pool.net.crash(id);
+    await Promise.all([1, 2].map((id) => pool.net.start(id, { nodes: pool.nodes(1, 2) })));
+    const { clerk } = pool.net.connect({ nodes: [3, 1, 2].map((id) => pool.at(id)), secret });
+    expect(await clerk.get("k", LIMIT)).toBe("only in the real cluster");
+  }),
+);
+
+test(
+  "a user's new client is served although most of its addresses have nodes that wait to be added",
+  story(async (pool) => {
+    await pool.found(1);
+    const secret = await pool.connect(1).users.set("app", { read: [""] });
+    for (const id of [2, 3]) await pool.join(id, 1);
+    const { clerk } = pool.net.connect({ nodes: [1, 2, 3].map((id) => pool.at(id)), secret });
+    expect(await clerk.get("k", { timeoutMs: 5000 })).toBe("");
+  }),
+);

@@ -28,6 +28,9 @@ export class Programs {
   async start(store: Store): Promise<void> {
     const fleet = this.#fleet;
     this.stop(store);
+    const hasOutdated =
+      store.home.former.length > 0 && store.plan.programs.some(({ addresses }) => addresses === "outdated");
+    if (hasOutdated) await this.#untilReachable(store);
     const programs = store.plan.programs.map((plan) =>
       plan.api === "etcd"
         ? new EtcdProgram(fleet, store, fleet.makeRandom())
@@ -36,6 +39,15 @@ export class Programs {
     this.#running.set(store, programs);
     this.#all.push(...programs);
     await this.served(store);
+  }
+
+  /** A new client counts only the addresses that answer, so the members can outnumber a stranger only while they are up. */
+  #untilReachable({ home }: Store): Promise<void> {
+    const fleet = this.#fleet;
+    const isUp = (): boolean => home.members.every((member) => fleet.pool.machineOf(member).node !== null);
+    return fleet.until("convergence", () =>
+      fleet.clock.now() >= fleet.calmAtMs && isUp() ? null : `a member of ${home.name} has not started`,
+    );
   }
 
   stop(store: Store): void {
