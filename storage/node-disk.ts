@@ -226,9 +226,11 @@ class NodeDisk implements Disk {
   }
 
   async freeBytes(directory: string): Promise<number> {
-    const { bavail, blocks, bsize } = await call<fs.StatsFs>((callback) => fs.statfs(directory, callback));
+    const { bavail, bfree, blocks, bsize } = await call<fs.StatsFs>((callback) => fs.statfs(directory, callback));
     // A file system without a fixed size, such as some that use FUSE, reports no blocks at all.
-    return blocks === 0 ? Infinity : bavail * bsize;
+    if (blocks === 0) return Infinity;
+    // Root goes on writing into the reserved blocks when all others are used.
+    return (bavail === 0 && process.geteuid?.() === 0 ? bfree : bavail) * bsize;
   }
 
   lock(directory: string): Promise<DiskLock> {

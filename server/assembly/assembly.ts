@@ -30,6 +30,7 @@ import type { JoiningCluster } from "../membership/joining-options.js";
 import { needsListing } from "../membership/member-state.js";
 import { System } from "../membership/system.js";
 import { SystemState } from "../membership/system-state.js";
+import { FreeSpace } from "../monitoring/free-space.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
 import { NodeMetrics } from "../monitoring/metrics.js";
 import type { Sample } from "../monitoring/rates.js";
@@ -79,6 +80,7 @@ export class Assembly implements NodeParts {
   /** The memory budget that all connections share, inbound and outbound. */
   readonly #memory: Memory;
   readonly #disk: Disk;
+  readonly freeSpace = new FreeSpace();
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
   readonly listed = new Map<string, Group>();
@@ -224,6 +226,7 @@ export class Assembly implements NodeParts {
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (hasPort) {
         const { shutdown, system } = this;
+        if (identity.isPersistent) this.freeSpace.watch(this.#disk, identity.directory, clock, shutdown);
         Promise.all([joining.join(shutdown), system.name(shutdown), system.logRestoredMembers(shutdown)]).catch(
           (error: unknown) => {
             if (error instanceof RemovedError) return this.#onRemoved(error);

@@ -5,6 +5,7 @@ import type { NodeBackups } from "../backup/node-backups.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { Group } from "../group/group.js";
 import type { Identity } from "../identity/identity.js";
+import type { FreeSpace } from "../monitoring/free-space.js";
 import type { HttpServer } from "../monitoring/http.js";
 import type { NodeMetrics } from "../monitoring/metrics.js";
 import type { Peers } from "../peers/peers.js";
@@ -31,6 +32,7 @@ export interface NodeParts {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly startedAt: number;
+  readonly freeSpace: FreeSpace;
   readonly isClosing: boolean;
   readonly identity: Identity;
   readonly peers: Peers;

@@ -17,6 +17,7 @@ export type StatusParts = Pick<
   | "config"
   | "runtime"
   | "startedAt"
+  | "freeSpace"
   | "isClosing"
   | "identity"
   | "peers"
@@ -70,6 +71,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
+    freeDiskBytes: parts.freeSpace.bytes ?? null,
     engine: parts.config.engine,
     memberState: state.name,
     foundsAlone: parts.config.nodes.length === 1,

@@ -151,6 +151,8 @@ export interface NodeStatus {
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;
+  /** The free space for the data directory, sampled every two seconds, or null if it is unknown. Release 0.2.0 omits it. */
+  readonly freeDiskBytes?: number | null;
   readonly engine: string;
   /** How far the node is on its way into or out of the cluster. Release 0.2.0 omits it. */
   readonly memberState?: MemberStateName;
@@ -199,7 +201,9 @@ export function notReady(status: NodeStatus): string[] {
   reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
   // A program does not know of an unlisted system group, so that group is named only if it is the sole problem.
   const hidden = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
-  return reasons.length === 0 && hidden !== null ? [hidden] : reasons;
+  if (reasons.length === 0 && hidden !== null) return [hidden];
+  // No write of an idle node has failed yet, but it may be unable to store its next vote.
+  return reasons.length === 0 && status.freeDiskBytes === 0 ? ["the disk is full"] : reasons;
 }
 
 function problemOf(name: string, { failure, leader, disk, isCaughtUp }: GroupStatus): string | null {

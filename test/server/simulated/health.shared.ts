@@ -54,6 +54,17 @@ export const SITUATIONS: Readonly<Record<string, Situation>> = {
     unready: [3],
     stoppable: [3],
   },
+  "the disk of an idle node is full": {
+    nodes: 3,
+    arrange: async (pool) => {
+      await pool.sleep(1000);
+      pool.net.machine(3).disk.faults.capacityBytes = 0;
+      await pool.sleep(2100);
+    },
+    spare: 0,
+    unready: [3],
+    stoppable: [3],
+  },
   "a disk hangs": {
     nodes: 3,
     arrange: async (pool, { clerk }) => {
