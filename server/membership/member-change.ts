@@ -73,6 +73,8 @@ export interface Survey {
   readonly stateBytes: number;
   /** The environment variables in which a node of this cluster can get its credentials. */
   readonly credentials?: readonly string[];
+  /** Returns the address at which the leader has found a member, which may not be logged yet. */
+  readonly locate?: (member: Member) => NodeAddress | undefined;
   /** Calls a node. Resolves to the reason if it does not answer, or if it is not the node of this cluster with that id. */
   readonly probe: (node: NodeAddress) => Promise<Probe | NoProbe>;
   /** Like `probe`, but retries for a few seconds, because the node may have been started just now. */
@@ -110,10 +112,31 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
     // A learner has the data already, so it only needs the vote.
     return withAdded(node, old.isVoter, { ...survey, target: { ...survey.target, members: others } });
   }
-  checkIsFree(node, others);
+  const rest = node.id === old.id ? await withVacated(node, others, survey) : others;
+  checkIsFree(node, rest);
   const next = await admit(node, old.isVoter, survey);
   const isSame = next.id === old.id && next.address === old.address && next.incarnation === old.incarnation;
-  return isSame ? members : [...others, next];
+  return isSame ? members : [...rest, next];
+}
+
+/**
+ * If the member that is logged at the address of `node` now answers elsewhere, returns `members` with its new address, and so on
+ * along the chain. Members that have swapped addresses must move in one change, because no two may share an address.
+ */
+async function withVacated(
+  node: NodeAddress,
+  members: readonly DesiredMember[],
+  survey: Survey,
+): Promise<readonly DesiredMember[]> {
+  const holder = members.find(({ address }) => address === addressText(node));
+  const found = holder && survey.locate?.(holder);
+  if (holder === undefined || found === undefined || addressText(found) === holder.address) return members;
+  const probe = await survey.probe(found);
+  if ("trouble" in probe || !isServer(holder, probe)) return members;
+  const others = members.filter((member) => member !== holder);
+  const rest = await withVacated(found, others, survey);
+  checkIsFree(found, rest);
+  return [...rest, { ...holder, address: addressText(found) }];
 }
 
 async function withAdded(node: NodeAddress, isVoter: boolean, survey: Survey): Promise<readonly DesiredMember[]> {

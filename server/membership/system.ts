@@ -209,6 +209,8 @@ export class System {
         own: nodeStatus(this.#parts),
         stateBytes: memoryCapacityOf(config, this.#parts.runtime).stateBytes,
         credentials: [...(config.secret === undefined ? [] : ["KVRAFT_SECRET"]), ...(config.tls ? TLS_VARIABLES : [])],
+        locate: (member) =>
+          member.id === this.#parts.id ? { ...transport.advertised, id: member.id } : peers.addressOf(member),
         probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),
         probeNew: (node) => this.#probeNew(node, before),
       });

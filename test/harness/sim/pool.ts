@@ -57,6 +57,20 @@ export class Pool {
     await this.net.start(id, { join: true, nodes: this.nodes(id, seed) });
   }
 
+  /** Stops these nodes, and moves the data of each to the machine of the next. Returns their new addresses, and starts none. */
+  async rotate(...ids: number[]): Promise<{ machine: number; node: NodeAddress }[]> {
+    for (const id of ids) this.net.crash(id);
+    const moves = ids.map((id, i) => {
+      const machine = ids[(i + 1) % ids.length]!;
+      return { machine, node: { ...this.net.addressOf(machine), id } };
+    });
+    for (const { machine, node } of moves) {
+      const disk = this.net.machine(node.id).disk.mount();
+      await copyToMachines(this.net, disk, [{ id: machine, directory: `/data/node-${node.id}` }]);
+    }
+    return moves;
+  }
+
   /** Returns a client that knows these addresses, and no ids. */
   connect(...ids: number[]): KvClient {
     return this.net.connect({ nodes: ids.map((id) => this.at(id)) });

@@ -28,6 +28,24 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
     }),
   );
 
+  test.each([2, 3])("%i members can take each other's addresses, which the cluster then logs", (count) =>
+    story(async (pool) => {
+      await pool.found(1, 2);
+      await pool.join(3, 1);
+      const { clerk, members } = pool.connect(1);
+      await members.add(pool.net.addressOf(3));
+      await clerk.put("k", "v");
+      const moves = await pool.rotate(...[1, 2, 3].slice(0, count));
+      const nodes = [...moves.map(({ node }) => node), ...pool.nodes(1, 2, 3).slice(count)];
+      await Promise.all(moves.map(({ machine, node }) => pool.net.start(machine, { myid: node.id, nodes })));
+      await pool.sleep(8000);
+      expect(await clerk.get("k")).toBe("v");
+      const addresses = nodes.map(({ host, port }) => ({ address: `${host}:${port}`, problem: null }));
+      expect(await members.list()).toMatchObject({ members: addresses, isChanging: false, failuresTolerated: 1 });
+      await expect(members.replace(1, { ...nodes[1]!, id: 1 })).rejects.toMatchObject({ code: "MEMBER_EXISTS" });
+    })(),
+  );
+
   test("the command that a refused member add suggests has the cluster's settings and credentials", () =>
     withNodes(
       async (net) => {
