@@ -16,15 +16,21 @@ export function sharesAddress({ groups }: ShardConfig, group: ShardGroup): boole
 
 /**
  * Returns the newest configuration without the addresses that a joining group has taken over. A group loses an address only if its
- * identity differs from the `identity` that has answered there, and never its last one.
+ * identity differs from the `identity` that has answered there. A group must keep an address, so it loses its last one only in
+ * exchange for one that the joining group gives up. Otherwise two groups that have swapped addresses would block each other's join.
+ * If the group is not at that address, it counts as down, as it did before.
  */
 export function withoutTakenOver(state: ShardMapState, joining: ShardGroup, identity: string | undefined): ShardConfig {
   const identified = groupsOf(state);
+  const before = state.config.groups.find(({ name, group }) => name === joining.name && group === joining.group);
+  const vacated = before?.servers.filter((address) => !joining.servers.includes(address)) ?? [];
   const groups = state.config.groups.map((other) => {
     const identities = [identified.get(other.name)?.clusterIdentity, identity];
     const isOtherCluster = !identities.includes(undefined) && new Set(identities).size > 1;
-    const servers = other.servers.filter((address) => !joining.servers.includes(address));
-    return isOtherCluster && overlaps(other, joining) && servers.length > 0 ? { ...other, servers } : other;
+    if (!isOtherCluster || !overlaps(other, joining)) return other;
+    const kept = other.servers.filter((address) => !joining.servers.includes(address));
+    const servers = kept.length > 0 ? kept : vacated.splice(0, 1);
+    return servers.length > 0 ? { ...other, servers } : other;
   });
   return { ...state.config, groups };
 }

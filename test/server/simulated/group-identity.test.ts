@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 
 import type { KvClient } from "../../../server/index.js";
+import { Pool } from "../../harness/sim/pool.js";
 import { collect } from "../../harness/sim/restores.js";
 import { restoreStory } from "../../harness/sim/sharded-backups.js";
 import { folderAt, SHARDS, type ShardedNodes } from "../../harness/sim/sharded-nodes.js";
@@ -142,5 +143,21 @@ test(
     await nodes.stop(2);
     await nodes.start([2], held);
     expect(await read).toBe("kept");
+  }),
+);
+
+test(
+  "two groups that have taken each other's addresses can repeat their joins",
+  restoreStory(async (nodes) => {
+    const client = await nodes.startStore();
+    const keys = [await folderAt(client, "east"), await folderAt(client, "west")];
+    for (const key of keys) await client.clerk.put(key, "kept");
+    for (const { machine, node } of await new Pool(nodes.machines).rotate(2, 3)) {
+      await nodes.start([machine], { myid: node.id, nodes: [node] });
+    }
+    await client.shards.join("east", nodes.addresses([3]));
+    await client.shards.join("west", nodes.addresses([2]));
+    for (const key of keys) expect(await client.clerk.get(key, { timeoutMs: 10_000 })).toBe("kept");
+    await expect(client.shards.join("east", nodes.addresses([2]))).rejects.toMatchObject({ code: "GROUP_IN_USE" });
   }),
 );
