@@ -55,6 +55,7 @@ export interface DialOwner {
 const TLS_CODE = /^ERR_(TLS|SSL)|^(CERT|SELF_SIGNED|UNABLE_TO|DEPTH_ZERO|INVALID_CA)|_CERT|CERT_/;
 
 function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error {
+  if (cause instanceof RefusedError) return cause;
   // If several addresses were tried, the AggregateError has an empty message.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
   if (TLS_CODE.test(cause.code ?? ""))

@@ -3,7 +3,7 @@ import { checkServerIdentity, type ConnectionOptions, type TlsOptions } from "no
 
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
 import { namesAnyNode } from "./auth-policy.js";
-import { UnsafeBindError } from "./errors.js";
+import { RefusedError, UnsafeBindError } from "./errors.js";
 import type { Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
 import type { InstanceId } from "./instance.js";
@@ -112,11 +112,16 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
   const { ca, cert, key } = tls;
   const options: ConnectionOptions = { ca, cert, key, rejectUnauthorized: true, minVersion: "TLSv1.2" };
   if (expectNodeId !== "") options.servername = expectNodeId;
-  else {
+  options.checkServerIdentity = (host, certificate) => {
+    const mismatch = checkServerIdentity(host, certificate);
+    if (mismatch === undefined || !namesAnyNode(new X509Certificate(certificate.raw))) return mismatch;
     // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
-    options.checkServerIdentity = (host, certificate) =>
-      namesAnyNode(new X509Certificate(certificate.raw)) ? undefined : checkServerIdentity(host, certificate);
-  }
+    if (expectNodeId === "") return undefined;
+    // The authority vouches for the certificate, so the caller treats this as it treats another node id without TLS.
+    const names = certificate.subjectaltname ?? String(certificate.subject.CN);
+    const what = `TLS: the called node's certificate names ${names}, not node "${expectNodeId}"`;
+    return new RefusedError("node", `${what}; check the address, and which certificate that node was given`);
+  };
   return options;
 }
 

@@ -30,6 +30,8 @@ const CHOICE_MS = 500;
 const BUSY_CHOICE_MS = 4000;
 
 const isOwn = ({ isTrusted, isRetired, objection }: Link): boolean => isTrusted && !isRetired && objection === null;
+const leadsHome = ({ isTrusted, isRemoved, isRetired, isUsable }: Link): boolean =>
+  isTrusted && !isRemoved && (isUsable || !isRetired);
 const refusalReasonOf = (end: TcpEnd): RefusedError["reason"] | undefined =>
   (end.state().error as Partial<RefusedError> | null)?.reason;
 
@@ -101,9 +103,7 @@ export class Discovery {
 
   /** The connections that are known to lead to this cluster. */
   get trustedEnds(): TcpEnd[] {
-    return this.links.flatMap(({ isTrusted, isRemoved, isRetired, isUsable, end }) =>
-      isTrusted && !isRemoved && (isUsable || !isRetired) ? [end] : [],
-    );
+    return this.links.filter(leadsHome).map(({ end }) => end);
   }
 
   /**
@@ -112,13 +112,14 @@ export class Discovery {
    * that an error.
    */
   refusal(): RefusedError | null {
-    const ends = this.trustedEnds;
+    const ends = this.links.filter(leadsHome).map((link) => this.#scouts.explain(link));
     const refusal = refusalOf(ends);
     if (refusal === null || !this.home.isKnown) return refusal;
     const reasons = ends.map(refusalReasonOf);
     if (reasons.every((reason) => reason === "cluster")) {
       // A new member may not have accepted the client yet, for example because it lacks the users.
-      return [...this.#learned.values()].every(({ end }) => refusalReasonOf(end) === "cluster") ? refusal : null;
+      const learned = Array.from(this.#learned.values(), (link) => this.#scouts.explain(link));
+      return learned.every((end) => refusalReasonOf(end) === "cluster") ? refusal : null;
     }
     const refusing = ends.filter((_, i) => ![undefined, "busy", "cluster", "node"].includes(reasons[i]));
     return 2 * refusing.length > ends.length ? refusalOf(refusing) : null;

@@ -2,7 +2,7 @@
 // all the same: members can swap addresses, and a restore may give them other ids. A scout is a second link to such an address. It
 // expects no id, and carries no request unless home.ts accepts what its handshake shows.
 
-import { RefusedError } from "../../transport/index.js";
+import { isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seeds.js";
 import type { Link } from "./link.js";
@@ -24,6 +24,15 @@ export class Scouts {
 
   get links(): Link[] {
     return [...this.#links.values()];
+  }
+
+  /**
+   * Returns the connection that best explains why `link` is refused. With TLS, a link that expects another id ends at the
+   * certificate, so only its scout learns that the node belongs to another cluster.
+   */
+  explain(link: Link): TcpEnd {
+    const scout = meetsOtherNode(link) ? this.#links.get(addressText(link.address)) : undefined;
+    return scout !== undefined && isIdentityRefusal(scout.end.state().error) ? scout.end : link.end;
   }
 
   /** Opens the scouts that these links need, and closes the others. */

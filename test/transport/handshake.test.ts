@@ -262,6 +262,16 @@ describe("with TLS", () => {
     await expect(end.ready({ timeoutMs: 2000 })).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
   });
 
+  test.each([
+    ["by the authority, as another node", () => authority, "node"],
+    ["by another authority, as untrusted", () => new Authority("another authority"), "auth"],
+  ])("refuses the certificate of an unexpected node id, signed %s", async (_, issuer, reason) => {
+    await using world = new World();
+    const { address } = await world.listen({ nodeId: "1", tls: issuer().issue("3") });
+    const end = world.connect(address.port, { tls: authority.issue("web"), expectNodeId: "1" });
+    await expect(end.ready({ timeoutMs: 2000 })).rejects.toMatchObject({ code: "REFUSED", reason });
+  });
+
   test("refuses another authority, no certificate and no TLS, and keeps serving", async () => {
     await using world = new World();
     const log = new LogBook();
