@@ -13,6 +13,7 @@ export { randomUserSecret, parseUserSecret, type Secret } from "./credentials.js
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
 export {
   ANY_INSTANCE,
+  calledIdentityIn,
   identityRefusal,
   isIdentityRefusal,
   isNamedRestore,

@@ -51,3 +51,8 @@ export function identityRefusal(called: string | null, caller: string | null, ad
   const what = `the node at ${address} belongs to cluster ${called}, the caller to cluster ${caller}`;
   return new RefusedError("cluster", `${what}; remove that address from the caller's nodes`, "OTHER_IDENTITY");
 }
+
+/** Returns the called node's identity from a text that includes the message of `identityRefusal`. The wire has no field for it. */
+export function calledIdentityIn(message: string): string | undefined {
+  return /(?<=belongs to cluster )\w+(?=, the caller)/.exec(message)?.[0];
+}

@@ -2,6 +2,7 @@
 
 import type { DesiredMember, Member } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
+import { calledIdentityIn } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
 import type { Capacity } from "../protocol/standing.js";
@@ -173,7 +174,8 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
   const anew = `if a cluster still has it as a member, remove it there first; then stop it, and start it on an empty data directory: ${startCommandOf(node, survey, true)}`;
   const probe = await survey.probeNew(node);
   if ("trouble" in probe && probe.isStranger) {
-    const what = `node ${id} at ${address} has the data of another cluster`;
+    const names = `${calledIdentityIn(probe.trouble) ?? "unknown"}, and this is ${survey.own.clusterIdentity}`;
+    const what = `node ${id} at ${address} has the data of another cluster (${names})`;
     throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${anew}`);
   }
   if ("trouble" in probe) {

@@ -107,10 +107,12 @@ describe.each(ENGINE_NAMES)("the identity of a cluster (%s)", (engine) => {
   test(
     "makes a change of members say that a node has the data of another cluster, also if it has the leader's id",
     story(async (pool) => {
-      await Promise.all([pool.found(1, 2), pool.found(3)]);
+      const [ours, theirs] = await Promise.all([pool.found(1, 2), pool.found(3)]);
       const { members } = pool.connect(1);
       const refusal = { code: "NODE_NOT_JOINING", message: expect.stringContaining("the data of another cluster") };
-      await expect(members.add(pool.net.addressOf(3))).rejects.toMatchObject(refusal);
+      const adding = members.add(pool.net.addressOf(3));
+      await expect(adding).rejects.toMatchObject(refusal);
+      await expect(adding).rejects.toThrow(`(${theirs}, and this is ${ours})`);
       const { id } = await pool.net.leader("users", [1, 2]);
       const twin = { ...pool.net.addressOf(4), id };
       await pool.net.start(4, { myid: id, nodes: [twin] });
