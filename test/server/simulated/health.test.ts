@@ -46,3 +46,27 @@ test(
     });
   }),
 );
+
+test(
+  "the status at a shard map says if the map has lost the shard group in its own cluster",
+  shardedStory(async (nodes) => {
+    const first = await nodes.start([1]);
+    const { shards } = nodes.connect([1]);
+    await shards.init({ count: 1 });
+    await shards.join("home", first);
+    const moved = { ...nodes.machines.addressOf(1), port: 7100 };
+    nodes.machines.crash(1);
+    await nodes.start([1], { nodes: [moved] });
+    await nodes.sleep(2000);
+    const client = nodes.machines.connect({ nodes: [moved] });
+    const { clock } = nodes.machines.runtime;
+    const context = { client, group: "kv", limits: { timeoutMs: 1000 } };
+    const report = async () => reportOnShardGroups(context, await checkReadiness(() => client.status(), clock), clock);
+    expect(await report()).toEqual({
+      isWell: false,
+      lines: [expect.stringMatching(/^shard group home: no node.*"kvraft shards join home \S+:7100"$/)],
+    });
+    await client.shards.join("home", `${moved.host}:7100`);
+    expect(await report()).toEqual({ isWell: true, lines: [] });
+  }),
+);

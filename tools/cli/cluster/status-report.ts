@@ -1,13 +1,13 @@
 // The verdict of `kvraft status`: the lines below its table, and its exit code.
 
-import { KvraftError, type Clock } from "../../../runtime/index.js";
+import { KvraftError, shell, type Clock } from "../../../runtime/index.js";
 import type { KvClient } from "../../../server/connect.js";
 import { loneFounderWarnings } from "../../../server/membership/lone-founders.js";
 import { overviewOf } from "../../../server/membership/member-overview.js";
 import type { Health } from "../../../server/monitoring/health.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { problemLines, verdictOf } from "../../../server/monitoring/verdict.js";
-import { NotShardedError } from "../../../shards/internal.js";
+import { NotShardedError, type ShardGroup } from "../../../shards/internal.js";
 import type { ClientContext } from "../options.js";
 
 export interface StatusReport {
@@ -31,7 +31,7 @@ export function reportOn(health: Health, name?: string): StatusReport {
   return { lines: [...lines, `${name ?? "health"}: ${verdictOf(overviewOf(health))}`], isWell };
 }
 
-/** If the cluster holds a shard map, reports on the clusters of the store's other groups, because its clients need them too. */
+/** If the cluster holds a shard map, reports on the store's groups at the map's addresses, because its clients need them too. */
 export async function reportOnShardGroups(
   { client, group, limits }: ClientContext,
   health: Health,
@@ -50,10 +50,29 @@ export async function reportOnShardGroups(
       await other.close();
     }
   };
+  // This cluster has its own report, but the map may still have the addresses from before a move.
+  const reportOnOwn = async (listed: ShardGroup): Promise<StatusReport> => {
+    const other = client.shards.connectTo(listed);
+    try {
+      await other.statusOfAll(limits.timeoutMs);
+      return { lines: [], isWell: true };
+    } catch (error) {
+      const servers = health.samples.map(({ address, status }) => status?.advertised ?? address).join(",");
+      const flags = listed.group === undefined ? [] : ["--group-name", listed.group];
+      const join = shell`kvraft shards join ${listed.name} ${servers} ${flags}`;
+      return failure(error, `shard group ${listed.name}`, `. If this cluster has moved, run "${join}"`);
+    } finally {
+      await other.close();
+    }
+  };
   try {
-    const others = (await client.shards.groups(limits)).groups.filter(({ name }) => !own.has(name));
+    const { groups } = await client.shards.groups(limits);
     const reports = await Promise.all(
-      others.map((each) => reportOnOther(client.shards.connectTo(each), `shard group ${each.name}`)),
+      groups.map((each) =>
+        own.has(each.name)
+          ? reportOnOwn(each)
+          : reportOnOther(client.shards.connectTo(each), `shard group ${each.name}`),
+      ),
     );
     return { lines: reports.flatMap(({ lines }) => lines), isWell: reports.every(({ isWell }) => isWell) };
   } catch (error) {
@@ -61,7 +80,7 @@ export async function reportOnShardGroups(
   }
 }
 
-function failure(error: unknown, name: string): StatusReport {
+function failure(error: unknown, name: string, advice = ""): StatusReport {
   if (!(error instanceof KvraftError)) throw error;
-  return { lines: [`${name}: ${error.message}`], isWell: false };
+  return { lines: [`${name}: ${error.message}${advice}`], isWell: false };
 }
