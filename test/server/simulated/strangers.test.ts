@@ -1,9 +1,12 @@
 // Nodes and clients that meet another node at an address that they know.
 
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { Peers } from "../../../server/peers/peers.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
+import { copyToMachines } from "../../harness/sim/restores.js";
 
 const story = (tell: (pool: Pool) => Promise<void>) => () =>
   withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 4 });
@@ -83,6 +86,51 @@ test(
     expect(pool.net.failures).toEqual([]);
     expect(old.status().isRemoved).toBe(true);
   }),
+);
+
+test(
+  "a waiting node can be added only to the cluster that it was told to join",
+  story(async (pool) => {
+    const [told, other] = await Promise.all([pool.found(1), pool.found(2)]);
+    await pool.join(3, 1);
+    await pool.sleep(1000);
+    await expect(pool.connect(2).members.add(pool.net.addressOf(3))).rejects.toThrow(
+      `was told to join cluster ${told}, and this is cluster ${other}`,
+    );
+    await pool.connect(1).members.add(pool.net.addressOf(3));
+    expect(await pool.named(3)).toBe(told);
+  }),
+);
+
+test(
+  "a clone of a member's disk does not get its place while the member answers",
+  story(async (pool) => {
+    await pool.found(1);
+    await pool.join(2, 1);
+    const { members } = pool.connect(1);
+    await members.add(pool.net.addressOf(2));
+    const { generation } = await members.list();
+    pool.net.crash(2);
+    await copyToMachines(pool.net, pool.net.machine(2).disk.mount(), [{ id: 3, directory: "/data/node-2" }]);
+    await pool.join(2, 1);
+    await pool.net.leader();
+    await pool.net.join(3, { myid: 2 }, [1]);
+    await pool.sleep(5000);
+    expect(await members.list()).toMatchObject({ generation, members: [{}, { address: pool.at(2), problem: null }] });
+  }),
+);
+
+test.each(ENGINE_NAMES)("idle followers take heartbeats as proof of membership, and ask no address (%s)", (engine) =>
+  withNodes(
+    async (net) => {
+      await net.startAll();
+      await net.runtime.clock.sleep(3000);
+      using asked = vi.spyOn(Peers.prototype, "standingOf");
+      await net.runtime.clock.sleep(3000);
+      expect(asked).not.toHaveBeenCalled();
+    },
+    { nodes: 2, settings: { engine } },
+  ),
 );
 
 test(
