@@ -52,13 +52,16 @@ export const readdress: Step = {
     const isAll = site.members.length === 1 || chance(random, 0.4);
     const moving = isAll ? [...site.members] : [pick(random, site.members)];
     const spare = pool.take(random);
-    const machines = [spare, ...moving.map((member) => pool.machineOf(member))];
+    const own = moving.map((member) => pool.machineOf(member));
+    // Each node takes the machine at its place in this list, and the last machine returns to the pool.
+    const isSwap = own.length > 1 && chance(random, 0.4);
+    const machines = isSwap ? [...own.slice(1), ...own.slice(0, 1), spare] : [spare, ...own];
     // Running programs would know no address any more, so they get new ones.
     const restartsPrograms = isAll && isHome(site);
     if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
     // Until the members have changed, the other nodes call only the addresses in their settings.
     const restarting = hasLoggedAddresses(fleet, site) ? moving : site.members;
-    if (spare.wasUsed) site.store.features.add("reusedMachine");
+    if (isSwap || spare.wasUsed) site.store.features.add("reusedMachine");
     for (const member of moving) pool.stop(member, false);
     const copies = await Promise.all(
       moving.map((member) => readFiles(member.machine.disk.mount(), directoryOf(member))),
