@@ -4,7 +4,8 @@
 // - Clients follow the members with a long poll, whose next request acknowledges the last reply; see followers.ts. A client that
 //   hangs must not block the cluster, so the wait for clients is limited.
 // - The map's leader stores a group's new addresses, and then has the system group log a receipt. The wait for that has no limit,
-//   because a group whose addresses the map has missed cannot be found again.
+//   because a group whose addresses the map has missed cannot be found again. A group without shards may have left while it was down,
+//   and then gets no receipt any more, so its wait is limited.
 // - The removal of a living voter waits too, because the others may have moved, and it may have the last address that a client knows.
 //   This wait is limited for the map as well, so that a machine can be retired while the map is down.
 
@@ -34,7 +35,9 @@ export type AnnouncementParts = Pick<
 
 /** One node's answer to the question of who has yet to learn of a member. */
 interface Unaware {
+  /** The map of a store of which this cluster has shards, and that of a store of which it has none. */
   readonly map: boolean;
+  readonly idleMap?: boolean;
   readonly clients: boolean;
 }
 
@@ -140,8 +143,8 @@ export class Announcements {
     const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];
     const nowMs = runtime.clock.now();
     const waitedMs = nowMs - inquiry.beganAtMs;
-    const mustWait = ({ map, clients }: Unaware): boolean =>
-      (map && waitedMs < mapTimeoutMs) || (clients && waitedMs < CLIENTS_MS);
+    const mustWait = ({ map, idleMap = false, clients }: Unaware): boolean =>
+      (map && waitedMs < mapTimeoutMs) || ((clients || idleMap) && waitedMs < CLIENTS_MS);
     if (!answers.some(mustWait)) inquiry.allowedAtMs = nowMs;
   }
 
@@ -152,15 +155,15 @@ export class Announcements {
     const isLeaving = this.#state.target?.members.every(({ id }) => id !== this.#parts.id) === true;
     return {
       map: addresses.some((address) => this.#mapLacks(address)),
+      idleMap: addresses.some((address) => this.#mapLacks(address, false)),
       clients: addresses.some(clientsLack) || (isLeaving && this.followers.mayReconnect),
     };
   }
 
-  #mapLacks(address: string): boolean {
+  #mapLacks(address: string, withShards = true): boolean {
     const { groups, peers } = this.#parts;
     return [...this.#state.receipts.values()].some(({ group, generation, servers }) => {
-      // The map stops following a group that has left.
-      if (servers === null || !hasShards(groups.get(group))) return false;
+      if (servers === null || hasShards(groups.get(group)) !== withShards) return false;
       // The map may have dropped an address since an older receipt.
       return !servers.includes(address) || generation < peers.membership().generation;
     });

@@ -66,7 +66,7 @@ export class AddressKeeper {
     const controller = this.#options.routes.controller();
     const limits = { signal, timeoutMs: CALL_TIMEOUT_MS };
     const state = await controller.state(limits);
-    this.#follow([...groupsOf(state).values()]);
+    this.#follow(state);
     const connections = [...this.#connections.values()];
     for (const connection of connections) {
       const isIdentified = connection.group.clusterIdentity !== undefined;
@@ -143,12 +143,25 @@ export class AddressKeeper {
       logger.info({ shardGroup: name, servers }, `the shard map has the new addresses of group ${name}`);
   }
 
-  #follow(groups: readonly ShardGroup[]): void {
+  /** Tells a group that has left that its changes of members need not wait for the map any more. */
+  async #release(connection: GroupConnection, state: ShardMapState): Promise<void> {
+    try {
+      if (connection.group.clusterIdentity !== undefined) await connection.sendReceipt(state, null, CALL_TIMEOUT_MS);
+    } catch (error) {
+      ignoreExpected(error);
+    } finally {
+      await connection.close();
+    }
+  }
+
+  #follow(state: ShardMapState): void {
+    const groups = [...groupsOf(state).values()];
     const wanted = new Set(groups.map((group) => JSON.stringify(group)));
     for (const [name, connection] of this.#connections) {
       if (wanted.has(JSON.stringify(connection.group))) continue;
       this.#connections.delete(name);
-      void connection.close();
+      const hasLeft = !groups.some((group) => group.name === name);
+      void (hasLeft ? this.#release(connection, state) : connection.close());
     }
     for (const group of groups) {
       if (this.#connections.has(group.name)) continue;

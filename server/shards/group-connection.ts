@@ -74,12 +74,12 @@ export class GroupConnection {
   }
 
   /**
-   * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Returns whether the
-   * cluster has logged that. @throws TimeoutError
+   * Tells the cluster that the map has these addresses of it, so that it may promote the members among them. Null says that the
+   * map no longer follows it. Returns whether the cluster has logged that. @throws TimeoutError
    */
   async sendReceipt(
     { store, revision }: ShardMapState,
-    stored: readonly string[],
+    stored: readonly string[] | null,
     timeoutMs: number,
   ): Promise<boolean> {
     const { listed } = this.discovery;
@@ -90,7 +90,7 @@ export class GroupConnection {
       group: this.group.group ?? DEFAULT_GROUP,
       revision,
       generation: listed.generation,
-      servers: this.usesAdvertised ? stored.filter((address) => members.includes(address)) : null,
+      servers: stored !== null && this.usesAdvertised ? stored.filter((address) => members.includes(address)) : null,
     };
     const reply = await this.#call<{ isLogged: boolean }>(`${ANNOUNCEMENTS_SERVICE}.Receipt`, receipt, timeoutMs);
     return reply?.isLogged === true;

@@ -95,6 +95,25 @@ export function sizedTests(size: Size): void {
       expect(await Promise.all(clients.map(read))).toEqual(clients.map(() => "kept"));
     }));
 
+  test("the map follows a group without shards that is replaced right after its join", () =>
+    withStore(seeds, [2], async (pool, client) => {
+      await pool.found(3);
+      await client.shards.join("west", [pool.at(3)]);
+      await replace(pool, 3, 4);
+      await client.shards.move(0, "west", { timeoutMs: 20_000 });
+      expect(await read(client)).toBe("kept");
+    }));
+
+  test("a group that has left does not wait for the map once that has released it", () =>
+    withStore(seeds.slice(0, 1), [2], async (pool, client) => {
+      await client.shards.join("home", [pool.at(1)]);
+      await client.shards.leave("east");
+      await pool.sleep(6000);
+      await pool.join(3, 2);
+      const { members } = await pool.connect(2).members.replace(2, pool.net.addressOf(3), { timeoutMs: 5000 });
+      expect(members).toMatchObject([{ id: 3, role: "voter" }]);
+    }));
+
   test("a group that has left changes its members without the map", () =>
     withStore(seeds.slice(0, 1), [2], async (pool, client) => {
       await client.shards.join("home", [pool.at(1)]);
