@@ -66,7 +66,7 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
 /** Returns a job for each check that the mutant names, the cheapest first. */
 function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Tools): Job[] {
   const { root, firstSeed } = tools;
-  const { engine = "raft", scripts, power, registers, scenario } = mutant;
+  const { engine = "raft", scripts, power, registers, scenario, steps } = mutant;
   const jobs: Job[] = [];
   if (scripts !== undefined) {
     const cache = join(tools.scratch, "module cache");
@@ -78,7 +78,7 @@ function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Too
     if (mutant[kind] === undefined) continue;
     const runs = tools.seeds ?? mutant[kind];
     const page = kind === "sweep" ? pageOf(mutant, tools) : {};
-    jobs.push({ kind, engine, firstSeed, runs, ...(scenario && { scenario }), ...page });
+    jobs.push({ kind, engine, firstSeed, runs, steps, ...(scenario && { scenario }), ...page });
   }
   if (registers !== undefined) jobs.push({ kind: "registers", firstSeed, runs: tools.seeds ?? registers });
   return jobs;

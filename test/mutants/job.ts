@@ -1,3 +1,4 @@
+import type { StepKind } from "../../tools/sweep/fleet/features.js";
 import type { EngineName, ScenarioName } from "../../tools/sweep/index.js";
 import type { Power } from "./mutant.js";
 
@@ -21,7 +22,8 @@ export type PowerJob = { readonly kind: "power"; readonly firstSeed: number } & 
 export interface SweepJob {
   readonly kind: "sweep" | "blackBox";
   readonly engine: EngineName;
-  readonly scenario?: ScenarioName | "shards";
+  readonly scenario?: ScenarioName | "shards" | "fleet";
+  readonly steps?: readonly StepKind[] | undefined;
   readonly firstSeed: number;
   readonly runs: number;
   /** Write the run that shows the bug, as a page of the inspector. */

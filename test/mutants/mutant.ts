@@ -1,3 +1,4 @@
+import type { StepKind } from "../../tools/sweep/fleet/features.js";
 import type { EngineName, ScenarioName } from "../../tools/sweep/index.js";
 
 /** An edit of a shipped source file: `find` must occur exactly once, and `replace` injects the bug. */
@@ -14,8 +15,10 @@ export interface Mutant {
   readonly edits: readonly Edit[];
   /** The engine on which the sweep runs. Default "raft". */
   readonly engine?: EngineName;
-  /** The sweep runs scenarios of this kind alone. "shards" selects the sharded sweep. */
-  readonly scenario?: ScenarioName | "shards";
+  /** The sweep runs scenarios of this kind alone. "shards" and "fleet" select those sweeps. */
+  readonly scenario?: ScenarioName | "shards" | "fleet";
+  /** The sweep of fleets skips the seeds whose plans lack these steps in this order, because a fleet takes long to run. */
+  readonly steps?: readonly StepKind[];
   /** Test files of which at least one must fail. Each includes its part in the soak tier, if it has one. */
   readonly scripts?: readonly string[];
   /** The sweep, with its oracles, must catch it within this many seeds. */

@@ -3,6 +3,7 @@
 import { writeFileSync } from "node:fs";
 
 import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
+import { generateFleetPlan, runFleet } from "../../tools/sweep/fleet/index.js";
 import { generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
 import { runRegisters } from "../paxos/registers-sweep/run.js";
 import { runBoots } from "../storage/boots.js";
@@ -35,9 +36,22 @@ export async function findRegisters({ firstSeed, runs }: RegistersJob, tell: Tel
   return SURVIVED;
 }
 
-export async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJob, tell: Tell): Promise<Told> {
+async function findFleet({ engine, firstSeed, runs, steps = [] }: SweepJob, tell: Tell): Promise<Told> {
+  for (let run = 1, seed = firstSeed; run <= runs; seed++) {
+    const plan = generateFleetPlan(seed, engine);
+    const matched = plan.steps.reduce((count, { kind }) => (kind === steps[count] ? count + 1 : count), 0);
+    if (matched < steps.length) continue;
+    tell({ run: run++, seed });
+    const { violation } = await runFleet(plan);
+    if (violation !== null) return { caught: true, by: violation.rule, detail: violation.message };
+  }
+  return SURVIVED;
+}
+
+export async function findSeed(job: SweepJob, tell: Tell): Promise<Told> {
   // A mutant gets scale loads only if it names their scenario, so a new load leaves the budgets of the others valid.
-  const { scenario = "general" } = job;
+  const { kind, engine, firstSeed, runs, page, scenario = "general" } = job;
+  if (scenario === "fleet") return findFleet(job, tell);
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });

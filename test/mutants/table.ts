@@ -6,6 +6,7 @@ import { diskMutants } from "./bugs/disk.js";
 import { electionMutants } from "./bugs/elections.js";
 import { etcdAccessMutants } from "./bugs/etcd-access.js";
 import { etcdSweepMutants } from "./bugs/etcd-sweep.js";
+import { fleetMutants } from "./bugs/fleet.js";
 import { memberChangeMutants } from "./bugs/member-changes.js";
 import { memberSweepMutants } from "./bugs/member-sweep.js";
 import { orderAndVersionMutants } from "./bugs/order-and-versions.js";
@@ -47,4 +48,5 @@ export const mutants: readonly Mutant[] = [
   ...stopSignMutants,
   ...reconcilerMutants,
   ...storageFaultMutants,
+  ...fleetMutants,
 ];

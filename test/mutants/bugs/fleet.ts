@@ -1,0 +1,85 @@
+import type { Mutant } from "../mutant.js";
+
+/** Bugs that show only where two features meet, which the sweep of fleets must find. */
+export const fleetMutants: readonly Mutant[] = [
+  {
+    name: "fleet-stranger-removes",
+    bug: "a node keeps asking its configured addresses, and exits as removed on another cluster's member list",
+    edits: [
+      [
+        "server/membership/staying.ts",
+        "if (ours !== null && theirs !== null) return ours === theirs;",
+        "if (ours !== null && theirs !== null) return true;",
+      ],
+      ["server/membership/staying.ts", "      if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;\n", ""],
+      [
+        "transport/instance.ts",
+        "caller === null || called === caller) return null;",
+        "caller === null || address.length > 0) return null;",
+      ],
+    ],
+    scenario: "fleet",
+    steps: ["moveMachine"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-trial-followed",
+    bug: "a trial looks like a real restore, and clients move to it while their cluster serves",
+    edits: [
+      ["server/backup/restore.ts", 'trial: boolean(options.trial ?? false, "trial"),', "trial: false,"],
+      ["server/client/home.ts", "!link.isRetired && this.#isRestoreOfHome(link)", "this.#isRestoreOfHome(link)"],
+      [
+        "server/client/home.ts",
+        "if (successor === undefined || isLed) return false;",
+        "if (successor === undefined) return false;",
+      ],
+    ],
+    scenario: "fleet",
+    steps: ["replace", "trial"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-map-keeps-first-addresses",
+    bug: "a shard moves from the addresses that its group had when it got the shard",
+    edits: [
+      [
+        "shards/map.ts",
+        "owner: owner && resolve(owner)",
+        "owner: owner && (newest.has(owner.name) ? resolve(owner) : owner)",
+      ],
+    ],
+    scenario: "fleet",
+    steps: ["replace", "leaveGroup"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-joiner-votes-early",
+    bug: "each group promotes a new node without regard to the others",
+    edits: [
+      [
+        "server/membership/system.ts",
+        "[promotions.allows(id), this.announcements.allows(id, address)].every(Boolean)",
+        "[promotions, id, address].every(Boolean)",
+      ],
+    ],
+    scenario: "fleet",
+    steps: ["add", "add"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-logged-address-wins",
+    bug: "nodes call only the logged addresses, so a cluster that has moved elects no leader",
+    edits: [["server/membership/moves.ts", "      this.#peers.redirect(member, found.node);\n", ""]],
+    scenario: "fleet",
+    steps: ["replace", "readdress"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-users-not-reconciled",
+    bug: "a user that was removed while a shard group was down stays there",
+    edits: [["server/shards/user-keeper.ts", "    followed.lastSeen = seen;\n", ""]],
+    scenario: "fleet",
+    steps: ["joinGroup", "removeUser"],
+    sweep: 60,
+  },
+];
