@@ -5,12 +5,18 @@ import { pathToFileURL } from "node:url";
 
 import { chromium, type Browser, type BrowserContextOptions, type Page } from "playwright-core";
 
-const PLACES = ["/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
+/** The headless shell comes first, because it opens a page in a third of the time. */
+const PLACES = [
+  "/usr/bin/chromium-headless-shell",
+  "/usr/bin/chromium",
+  "/usr/bin/chromium-browser",
+  "/usr/bin/google-chrome",
+];
 
 function chromiumPath(): string {
   const path = process.env["CHROMIUM"] ?? PLACES.find((place) => existsSync(place));
   if (path === undefined) {
-    throw new Error("these tests need Chromium: apt-get install chromium, or set CHROMIUM to its path");
+    throw new Error("these tests need Chromium: apt-get install chromium-headless-shell, or set CHROMIUM to its path");
   }
   return path;
 }
