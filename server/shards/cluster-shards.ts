@@ -124,11 +124,11 @@ export class ClusterShards<Client = unknown> {
       wasKnown ??= known !== undefined;
       if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
         throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
-      // Only the group's identity can show that another group's claim to one of its addresses is out of date.
+      // Only the group's answer can show that another group's claim to one of its addresses is out of date.
       // If the dry run fails, the claim stands, and `configWith` reports the shared address.
       const checked = sharesAddress(config, given) ? await this.#admit(given, true, call).catch(() => null) : null;
       const configWith = (joining: ShardGroup): ShardConfig => {
-        const freed = withoutTakenOver(state, joining, checked?.clusterIdentity);
+        const freed = withoutTakenOver(state, joining, checked);
         if (known === undefined) return joinGroups(freed, [joining]);
         if (textOf(known) === textOf(joining)) return config;
         const groups = freed.groups.map((each) => (each === known ? joining : each));

@@ -3,6 +3,7 @@
 
 import { groupsOf, type ShardConfig, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import type { Admission } from "./protocol.js";
 
 /** Whether `other` lists one of the addresses of `group`, for the same key/value group. */
 function overlaps(other: ShardGroup, { name, servers, group = DEFAULT_GROUP }: ShardGroup): boolean {
@@ -16,17 +17,22 @@ export function sharesAddress({ groups }: ShardConfig, group: ShardGroup): boole
 
 /**
  * Returns the newest configuration without the addresses that a joining group has taken over. A group loses an address only if its
- * identity differs from the `identity` that has answered there. A group must keep an address, so it loses its last one only in
- * exchange for one that the joining group gives up. Otherwise two groups that have swapped addresses would block each other's join.
+ * identity or cluster id differs from that of the cluster which has answered there, as `met` describes it.
+ *
+ * A group must keep an address, so it loses its last one only in exchange for one that the joining group gives up. Otherwise two
+ * groups that have swapped addresses would block each other's join.
  * If the group is not at that address, it counts as down, as it did before.
  */
-export function withoutTakenOver(state: ShardMapState, joining: ShardGroup, identity: string | undefined): ShardConfig {
+export function withoutTakenOver(state: ShardMapState, joining: ShardGroup, met: Admission | null): ShardConfig {
+  if (met === null) return state.config;
   const identified = groupsOf(state);
   const before = state.config.groups.find(({ name, group }) => name === joining.name && group === joining.group);
   const vacated = before?.servers.filter((address) => !joining.servers.includes(address)) ?? [];
   const groups = state.config.groups.map((other) => {
-    const identities = [identified.get(other.name)?.clusterIdentity, identity];
-    const isOtherCluster = !identities.includes(undefined) && new Set(identities).size > 1;
+    const identities = [identified.get(other.name)?.clusterIdentity, met.clusterIdentity];
+    const isOtherCluster = identities.includes(undefined)
+      ? other.clusterId !== joining.clusterId
+      : new Set(identities).size > 1;
     if (!isOtherCluster || !overlaps(other, joining)) return other;
     const kept = other.servers.filter((address) => !joining.servers.includes(address));
     const servers = kept.length > 0 ? kept : vacated.splice(0, 1);

@@ -161,3 +161,18 @@ test(
     await expect(client.shards.join("east", nodes.addresses([2]))).rejects.toMatchObject({ code: "GROUP_IN_USE" });
   }),
 );
+
+test(
+  "a group with another cluster id takes over an address of a group that has no identity",
+  restoreStory(async (nodes) => {
+    const [, east] = await Promise.all([nodes.start([1]), nodes.start([2, 3], { maxClusterVersion: 2 })]);
+    const client = nodes.connect([1]);
+    await client.shards.init({ count: SHARDS });
+    await client.shards.join("east", east);
+    await nodes.stop(2, 3);
+    const west = await nodes.start([3], { dataDir: "/second", clusterId: "west" });
+    await client.shards.join("west", west, { clusterId: "west", wait: false });
+    const { groups } = await client.shards.controller().query();
+    expect(groups.map(({ servers }) => servers)).toEqual([nodes.addresses([2]), west]);
+  }),
+);
