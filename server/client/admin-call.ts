@@ -11,6 +11,8 @@ import type { Router } from "./router.js";
  */
 export const CONNECT_MS = 1000;
 
+const READS = ["Status", "Users"];
+
 interface AdminRoute {
   readonly router: Router;
   readonly discovery: Discovery;
@@ -25,28 +27,38 @@ export async function callAdmin(
   args: unknown,
   timeoutMs: number,
 ): Promise<AdminReply> {
-  const isRead = method === "Status" || method === "Users";
-  const late = (): Error => new TimeoutError(`no answer within ${Math.round(timeoutMs)} ms`, !isRead);
+  const isRead = READS.includes(method);
   const deadline = clock.now() + timeoutMs;
   const left = (): number => Math.max(0, deadline - clock.now());
-  const send = (): Promise<AdminReply | null> => {
-    const reply = router.call<AdminReply>(id, `${NODE_GROUP}/${NODE_SERVICE}.${method}`, args);
+  const send = (name: string, sent: unknown): Promise<AdminReply | null> => {
+    const late = (): Error => new TimeoutError(`no answer within ${Math.round(timeoutMs)} ms`, !READS.includes(name));
+    const reply = router.call<AdminReply>(id, `${NODE_GROUP}/${NODE_SERVICE}.${name}`, sent);
     return withDeadline(clock, method, { timeoutMs: left() }, reply, late);
   };
-  // A read can be repeated, so each node that could forward it gets a try.
-  for (let tries = isRead ? router.gateways.length : 0; tries > 0 && !router.isDirect(id); tries--) {
-    const reply = await send();
+  // A read can be repeated, so each node that could forward it gets a try. The router stays with the one that succeeds.
+  const forward = async (name: string, sent: unknown): Promise<AdminReply | null> => {
+    for (let tries = router.gateways.length; tries > 0 && !router.isDirect(id); tries--) {
+      const reply = await send(name, sent);
+      if (reply !== null) return reply;
+    }
+    return null;
+  };
+  if (isRead && !router.isDirect(id)) {
+    const reply = await forward(method, args);
     if (reply !== null) return reply;
   }
   const own = discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted)?.end;
   if (own !== undefined && !router.isDirect(id)) {
-    const connect = (ms: number): Promise<void> => own.ready({ timeoutMs: Math.min(Math.ceil(ms), CONNECT_MS) });
-    if (isRead || router.gateways.length === 0) await connect(left());
-    // A write is sent only once. After a restart, the node's own link is a better bet than a forwarder that is reconnecting too.
-    // So is a link whose first attempt is still in progress.
-    else if (wasReached(own) || own.state().error === null) await connect(left() / 2).catch(() => {});
+    if (isRead || router.gateways.length === 0) {
+      await own.ready({ timeoutMs: Math.min(Math.ceil(left()), CONNECT_MS) });
+    } else if (wasReached(own) || own.state().error === null) {
+      // After a restart or a stall, the node's own link is a better bet than a forwarder that has lost the node too.
+      await discovery.until(() => router.isDirect(id), Math.min(left() / 2, CONNECT_MS));
+    }
   }
-  const reply = await send();
+  // A write is sent only once, so a read first finds a forwarder that reaches the node.
+  if (!isRead && !router.isDirect(id) && router.gateways.length > 1) await forward("Status", []);
+  const reply = await send(method, args);
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
   return reply;
 }

@@ -194,6 +194,31 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
   );
 
   test(
+    "an admin command waits for its own link if that has only missed a ping",
+    story(async (pool) => {
+      await pool.found(1, 2, 3);
+      const client = pool.net.connect({ nodes: pool.nodes(1, 2, 3) });
+      await client.status();
+      pool.net.isolate(1);
+      pool.net.machine(1).pause();
+      await pool.sleep(2100);
+      pool.net.runtime.clock.setTimeout(() => pool.net.machine(1).resume(), 400);
+      expect(await client.snapshot(1, { timeoutMs: 3000 })).toMatchObject({ id: 1 });
+    }),
+  );
+
+  test.for([2, 3])("an admin command is not forwarded by node %i, which is cut off from its target", (cutOff) =>
+    story(async (pool) => {
+      await pool.found(1, 2, 3);
+      pool.cut(1, cutOff);
+      pool.net.machine(1).host.linkTo(pool.net.cluster.client(0)).distanceMs = 60_000;
+      const client = pool.net.connect({ nodes: pool.nodes(1, 2, 3) });
+      await pool.sleep(4000);
+      expect(await client.snapshot(1, { timeoutMs: 3000 })).toMatchObject({ id: 1 });
+    })(),
+  );
+
+  test(
     "no voter is said to be spare if the others could not elect a leader without it",
     story(async (pool) => {
       await pool.found(1, 2, 3);
