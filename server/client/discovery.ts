@@ -295,7 +295,10 @@ export class Discovery {
   /** Closes the links to addresses that are no longer listed, opens the missing ones, and checks their boot ids. */
   #relink(listed: readonly Member[]): void {
     for (const [id, link] of this.#learned) {
-      if (listed.some((member) => member.id === id && link.isAt(member))) continue;
+      // Until the members have changed, each node lists its own settings, which may name a proxy. A link that works must outlast
+      // the change between such lists, or its calls in flight would be lost.
+      const isAlias = this.#listed?.generation === 0 && link.isUsable;
+      if (listed.some((member) => member.id === id && (isAlias || link.isAt(member)))) continue;
       this.#learned.delete(id);
       void link.end.close();
     }

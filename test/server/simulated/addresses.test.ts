@@ -219,6 +219,22 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
   );
 
   test(
+    "a call survives although the nodes list different addresses for its target, as they do behind proxies",
+    story(async (pool) => {
+      await pool.found(1, 2, 3);
+      const client = pool.connect(1);
+      await client.clerk.put("k", "v");
+      await client.transferLeadership(1);
+      await pool.sleep(500);
+      pool.net.machine(3).timing.hungUntil = pool.net.runtime.clock.now() + 3000;
+      const taken = client.snapshot(3, { timeoutMs: 10_000 }).catch(String);
+      pool.net.crash(2);
+      await pool.net.start(2, { nodes: [...pool.nodes(1, 2), { ...pool.net.addressOf(3), port: 9003 }] });
+      expect(await taken).toMatchObject({ id: 3 });
+    }),
+  );
+
+  test(
     "no voter is said to be spare if the others could not elect a leader without it",
     story(async (pool) => {
       await pool.found(1, 2, 3);
