@@ -6,7 +6,7 @@ import { AlreadyShardedError, MoveBlockedError } from "./errors.js";
 import { groupsOf, MAP_FOLDER, PAUSE_KEY, ShardMap, type ShardMapState } from "./map.js";
 import { checkMember, Groups } from "./mover/groups.js";
 import type { MoveEvent } from "./mover/move.js";
-import { Mover } from "./mover/mover.js";
+import { Mover, type MoverOptions } from "./mover/mover.js";
 import { checkShardOptions, type ShardOptions } from "./options.js";
 import type { GroupReport } from "./protocol.js";
 
@@ -133,7 +133,12 @@ export class ShardController {
   async run(options: Omit<MoveOptions, "timeoutMs"> = {}): Promise<void> {
     checkOptions("run", options, ["signal", "onEvent"]);
     const { signal, onEvent } = options;
-    await new Mover({ ...this.#options, signal, onEvent }).run().catch((error: unknown) => {
+    await this.runMover({ signal, onEvent });
+  }
+
+  /** @internal Like `run`, with the options that only a node uses. */
+  async runMover({ signal, onEvent, onState }: MoverOptions): Promise<void> {
+    await new Mover({ ...this.#options, signal, onEvent, onState }).run().catch((error: unknown) => {
       if (signal?.aborted !== true || !(error instanceof KvraftError)) throw error;
     });
   }

@@ -7,7 +7,7 @@ import type { GroupConnection } from "./group-connection.js";
 import { identifyJoined } from "./identities.js";
 import type { StoreRoutes } from "./store-routes.js";
 
-/** The map is read at this interval, and whenever the members of a group change. */
+/** The map is read at this interval, and whenever its groups or their members change. */
 const POLL_MS = 5000;
 const CALL_TIMEOUT_MS = 3000;
 /** The pause after a receipt that a group could not log. */
@@ -39,9 +39,12 @@ export class AddressKeeper {
     this.#options = options;
   }
 
-  /** Starts to follow a group at once if it is new. */
-  notice(name: string | null): void {
-    if (name !== null && !this.#connections.has(name)) this.#onChange();
+  /** Acts at once if a group has joined, has left or was given other addresses. */
+  notice(state: ShardMapState): void {
+    const groups = [...groupsOf(state).values()];
+    const isFollowed = (group: ShardGroup): boolean =>
+      JSON.stringify(this.#connections.get(group.name)?.group) === JSON.stringify(group);
+    if (groups.length !== this.#connections.size || !groups.every(isFollowed)) this.#onChange();
   }
 
   /** Resolves once `signal` is aborted. */

@@ -1,5 +1,5 @@
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
-import type { MoveEvent } from "../../shards/internal.js";
+import type { MoveEvent, ShardMapState } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
@@ -75,19 +75,18 @@ export class NodeMover {
     });
     const onEvent = (event: MoveEvent): void => {
       logger[event.step === "blocked" ? "warn" : "info"]({ ...fields, ...event }, describeStep(event));
-      keeper.notice(event.to);
     };
+    const onState = (state: ShardMapState): void => keeper.notice(state);
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
-    Promise.all([routes().controller().run({ signal, onEvent }), keeper.run(signal), userKeeper?.run(signal)]).catch(
-      (err: unknown) => {
-        if (signal.aborted && err instanceof KvraftError) return;
-        // A damaged map must not stop the node, which may also serve shards.
-        logger.error({ ...fields, err }, "the shard mover has failed, and will start again");
-        stop.abort();
-        if (this.#running === stop) this.#running = undefined;
-        this.#checkIn(RESTART_MS);
-      },
-    );
+    const moving = routes().controller().runMover({ signal, onEvent, onState });
+    Promise.all([moving, keeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
+      if (signal.aborted && err instanceof KvraftError) return;
+      // A damaged map must not stop the node, which may also serve shards.
+      logger.error({ ...fields, err }, "the shard mover has failed, and will start again");
+      stop.abort();
+      if (this.#running === stop) this.#running = undefined;
+      this.#checkIn(RESTART_MS);
+    });
     return stop;
   }
 }

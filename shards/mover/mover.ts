@@ -16,6 +16,8 @@ import { Move, type MoveContext, type MoveEvent } from "./move.js";
 export interface MoverOptions {
   readonly signal?: AbortSignal | undefined;
   readonly onEvent?: ((event: MoveEvent) => void) | undefined;
+  /** Called with each state of the map that the mover has read. A background mover reads it after every change. */
+  readonly onState?: ((state: ShardMapState) => void) | undefined;
   /**
    * The mover ends once this configuration or a later one is current, and throws if a move is blocked. Without it, the mover runs
    * until it is aborted, and records the problems of blocked moves in the map.
@@ -88,6 +90,7 @@ export class Mover {
       for (;;) {
         this.#isStale = false;
         const state = await this.#read(signal);
+        if (state !== null) this.#options.onState?.(state);
         if (state !== null && this.#reconcile((this.#state = state))) return;
         await this.#pause(this.#jobs.size > 0 || until !== undefined || state === null ? POLL_MS : Infinity);
         if (this.#failure !== undefined) throw this.#failure.error;

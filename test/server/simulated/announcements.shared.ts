@@ -104,11 +104,27 @@ export function sizedTests(size: Size): void {
       expect(await read(client)).toBe("kept");
     }));
 
+  test("a map at cluster version 2, for which no change waits, follows a group from the moment of its join", () =>
+    forSeeds(seeds, async (runtime) => {
+      const pool = new Pool(new NodeCluster(runtime, { nodes: 0, spares: 4 }));
+      await Promise.all([
+        pool.net.start(1, { nodes: pool.nodes(1), maxClusterVersion: 2 }),
+        pool.found(2),
+        pool.found(3),
+      ]);
+      const { shards } = pool.connect(1);
+      await shards.init({ count: 1 });
+      await shards.join("east", [pool.at(2)]);
+      await shards.join("west", [pool.at(3)]);
+      await replace(pool, 3, 4);
+      await shards.move(0, "west", { timeoutMs: 20_000 });
+      expect((await shards.where("key")).owner.servers).toContain(pool.at(4));
+    }));
+
   test("a group that has left does not wait for the map once that has released it", () =>
     withStore(seeds.slice(0, 1), [2], async (pool, client) => {
       await client.shards.join("home", [pool.at(1)]);
       await client.shards.leave("east");
-      await pool.sleep(6000);
       await pool.join(3, 2);
       const { members } = await pool.connect(2).members.replace(2, pool.net.addressOf(3), { timeoutMs: 5000 });
       expect(members).toMatchObject([{ id: 3, role: "voter" }]);
