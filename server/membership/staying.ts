@@ -47,13 +47,16 @@ export class Staying {
       const unmet = this.#unmet();
       await this.#checkStrangers();
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);
-      const isCalm = !isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0;
+      const lacksLists = this.#lists.some(({ generation }) => generation < (addedAt(identity.state) ?? 0));
+      const isCalm = !isIdle && !isLeftOut && !lacksLists && admission.rejected === rejected && unmet.length === 0;
       if (isCalm && !this.#moves.isSuspected(this.#lists)) continue;
       const { reports } = await askContacts(this.#options.peers);
       if (signal.aborted) return;
       for (const report of reports) this.#checkLoss(report);
       const own = reports.filter((report) => this.#isOwn(report));
-      this.#moves.follow(this.#lists, cluster.desired(), own);
+      // A Paxos joiner fetches its first entries at the leader's logged address, which its own lists do not have yet.
+      const reported = lacksLists ? own.flatMap(({ lists }) => lists) : [];
+      this.#moves.follow([...this.#lists, ...reported], cluster.desired(), own);
       for (const report of own) {
         if (signal.aborted) return;
         this.#checkRemoval(report);

@@ -57,6 +57,8 @@ export class Peers {
   readonly #listeners = new Set<() => void>();
   readonly #membershipListeners = new Set<() => void>();
   readonly #connections: PeerConnections;
+  /** The address that each peer has last announced. A peer does so once per connection, and an outdated list may replace its hint. */
+  readonly #callers = new Map<number, NodeAddress>();
   readonly #config: ResolvedNode;
   readonly #identity: Identity;
   readonly #clock: Clock;
@@ -81,7 +83,7 @@ export class Peers {
       clusterIdentity,
       anyNodeId: true,
       onStranger: (id, advertised) => this.#noteStranger(Number(id), advertised),
-      onPeer: (id, advertised) => this.hint({ id: Number(id), address: advertised }),
+      onPeer: (id, advertised) => this.#noteCaller(Number(id), advertised),
     };
     const caller = { as: { nodeId: String(myid) }, advertised: addressText(address), instanceId, clusterIdentity };
     // A connection brings the boot id of a member, and node.json the identity of the cluster.
@@ -117,6 +119,13 @@ export class Peers {
   onMembership(listener: () => void): () => void {
     this.#membershipListeners.add(listener);
     return () => void this.#membershipListeners.delete(listener);
+  }
+
+  #noteCaller(id: number, address: string): void {
+    const node = nodeAt(id, address);
+    if (node !== undefined && node.port !== 0) this.#callers.set(id, node);
+    if (this.#callers.size > MAX_HINTS) this.#callers.delete(this.#callers.keys().next().value as number);
+    this.hint({ id, address });
   }
 
   #noteStranger(id: number, address: string): void {
@@ -159,8 +168,8 @@ export class Peers {
     const lists = this.#logs.map((log) => log.members()).flatMap(({ committed, latest }) => [committed, latest]);
     lists.sort((a, b) => a.generation - b.generation);
     const logged = lists.flatMap(({ members }) => members.flatMap(({ id, address }) => nodeAt(id, address) ?? []));
+    for (const key of this.#logged.map(keyOf)) if (!logged.some((node) => keyOf(node) === key)) this.#moved.delete(key);
     this.#logged = logged;
-    for (const key of this.#moved.keys()) if (!logged.some((node) => keyOf(node) === key)) this.#moved.delete(key);
     this.#updates++;
     const named = lists.flatMap(({ members }) => members.flatMap((member) => this.addressOf(member) ?? []));
     const all = named.length > 0 ? named : configured;
@@ -194,7 +203,13 @@ export class Peers {
 
   /** Returns every other node that may know the members: members, configured nodes, and nodes that this one has heard of. */
   contacts(): NodeAddress[] {
-    const all = [...this.nodes, ...this.#logged, ...this.#config.nodes, ...this.#hints.values()];
+    const all = [
+      ...this.nodes,
+      ...this.#logged,
+      ...this.#config.nodes,
+      ...this.#hints.values(),
+      ...this.#callers.values(),
+    ];
     return [...new Map(all.map((node) => [keyOf(node), node])).values()].filter(({ id }) => id !== this.#config.myid);
   }
 

@@ -235,6 +235,22 @@ describe.each(ENGINE_NAMES)("members and their addresses (%s)", (engine) => {
   );
 
   test(
+    "a joiner follows the only member that it knows, if that moves before it has sent an entry",
+    story(async (pool) => {
+      await pool.found(1);
+      await pool.join(2, 1);
+      await pool.connect(1).members.add(pool.net.addressOf(2), { wait: false });
+      pool.net.crash(1);
+      await pool.net.start(1, { nodes: [{ ...pool.net.addressOf(1), port: 9001 }] });
+      await pool.sleep(8000);
+      expect(pool.net.node(2).status().groups["kv"].members.members).toMatchObject([
+        { address: expect.stringMatching(/:9001$/) },
+        { id: 2, isVoter: true },
+      ]);
+    }),
+  );
+
+  test(
     "no voter is said to be spare if the others could not elect a leader without it",
     story(async (pool) => {
       await pool.found(1, 2, 3);
