@@ -39,6 +39,8 @@ interface Unaware {
   readonly map: boolean;
   readonly idleMap?: boolean;
   readonly clients: boolean;
+  /** Whether clients may be waiting to reconnect to the node. That matters only if it is about to leave. */
+  readonly reconnecting?: boolean;
 }
 
 /** The addresses that must be known before a step. */
@@ -46,6 +48,8 @@ interface Question {
   readonly addresses: readonly string[];
   /** The longest time to wait for the shard map. */
   readonly mapTimeoutMs: number;
+  /** Whether the step removes a node. The node itself may not have applied the desired members yet. */
+  readonly removes?: (id: number) => boolean;
 }
 
 /** The state of the question for one step. */
@@ -92,7 +96,12 @@ export class Announcements {
   /** Whether the living voters that `desired` lacks may be removed. */
   allowsRemoval(desired: DesiredMembers | null): boolean {
     const addresses = desired?.members.flatMap(({ address, isVoter }) => (isVoter && address !== "" ? address : []));
-    return this.#inquire(`removal ${desired?.generation}`, { addresses: addresses ?? [], mapTimeoutMs: CLIENTS_MS });
+    const removes = (id: number): boolean => desired?.members.every((member) => member.id !== id) === true;
+    return this.#inquire(`removal ${desired?.generation}`, {
+      addresses: addresses ?? [],
+      mapTimeoutMs: CLIENTS_MS,
+      removes,
+    });
   }
 
   /** Answers from the last inquiry, and begins another if that does not allow the step. */
@@ -130,7 +139,7 @@ export class Announcements {
     return (this.#system?.service.versions.cluster ?? 0) >= CLUSTER_VERSION_3;
   }
 
-  async #ask({ addresses, mapTimeoutMs }: Question, inquiry: Inquiry): Promise<void> {
+  async #ask({ addresses, mapTimeoutMs, removes }: Question, inquiry: Inquiry): Promise<void> {
     const { peers, runtime } = this.#parts;
     inquiry.isAsking = true;
     const asked = peers.ids.filter((id) => peers.isConnected(id));
@@ -143,20 +152,22 @@ export class Announcements {
     const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];
     const nowMs = runtime.clock.now();
     const waitedMs = nowMs - inquiry.beganAtMs;
-    const mustWait = ({ map, idleMap = false, clients }: Unaware): boolean =>
-      (map && waitedMs < mapTimeoutMs) || ((clients || idleMap) && waitedMs < CLIENTS_MS);
-    if (!answers.some(mustWait)) inquiry.allowedAtMs = nowMs;
+    const isReconnecting = [peers.myid, ...asked].some((id, i) => removes?.(id) && answers[i]?.reconnecting);
+    const needsMap = answers.some(({ map }) => map);
+    const needsOthers = isReconnecting || answers.some(({ clients, idleMap }) => clients || idleMap);
+    const mustWait = (needsMap && waitedMs < mapTimeoutMs) || (needsOthers && waitedMs < CLIENTS_MS);
+    if (!mustWait) inquiry.allowedAtMs = nowMs;
   }
 
   #unaware(addresses: readonly string[]): Unaware {
     const { members } = this.#parts.peers.membership();
     const clientsLack = (address: string): boolean =>
       this.followers.someLack(members.find((each) => addressText(each) === address));
-    const isLeaving = this.#state.target?.members.every(({ id }) => id !== this.#parts.id) === true;
     return {
       map: addresses.some((address) => this.#mapLacks(address)),
       idleMap: addresses.some((address) => this.#mapLacks(address, false)),
-      clients: addresses.some(clientsLack) || (isLeaving && this.followers.mayReconnect),
+      clients: addresses.some(clientsLack),
+      reconnecting: this.followers.mayReconnect,
     };
   }
 
