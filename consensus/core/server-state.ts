@@ -74,6 +74,8 @@ export abstract class ServerState<
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
   nextBatchAt = Infinity;
+  /** @deprecated Use `seqBeforeTracking` of a follower's progress. */
+  seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
   readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
@@ -256,6 +258,7 @@ export abstract class ServerState<
     this.setRole("leader", this.me);
     this.voteRetryAt = Infinity;
     this.leaseForfeited = false;
+    this.seqBeforeLeading = this.seq;
     this.resetProgress();
   }
 
