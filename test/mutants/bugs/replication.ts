@@ -193,11 +193,7 @@ export const logMutants: readonly Mutant[] = [
     name: "counts-kept-from-an-earlier-leadership",
     bug: "a re-elected leader reuses the followers' progress from its earlier term",
     edits: [
-      [
-        STATE,
-        "  nextBatchAt = Infinity;\n  readonly reads",
-        "  nextBatchAt = Infinity;\n  readonly formerMatch = new Map<number, number>();\n  readonly reads",
-      ],
+      [STATE, "  readonly reads", "  readonly formerMatch = new Map<number, number>();\n  readonly reads"],
       [
         STATE,
         "    this.followers = this.voters = [];",
