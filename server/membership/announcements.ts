@@ -20,17 +20,16 @@ import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { Followers } from "../protocol/followers.js";
 import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
+import { validityMs } from "./promotions.js";
 import { setReceipt, type SystemState } from "./system-state.js";
 
 /** The longest time that a step waits for connected clients. */
 const CLIENTS_MS = 10_000;
-/** The answers of the nodes count for this long, which covers several polls of a reconciler. */
-const VALID_MS = 1000;
 const LOG_DEADLINE = { timeoutMs: 2000 };
 
 export type AnnouncementParts = Pick<
   NodeParts,
-  "id" | "access" | "clients" | "groups" | "peers" | "runtime" | "transport"
+  "id" | "access" | "clients" | "config" | "groups" | "peers" | "runtime" | "transport"
 >;
 
 /** One node's answer to the question of who has yet to learn of a member. */
@@ -107,7 +106,9 @@ export class Announcements {
   /** Answers from the last inquiry, and begins another if that does not allow the step. */
   #inquire(key: string, question: Question): boolean {
     const nowMs = this.#parts.runtime.clock.now();
-    for (const [old, { askedAtMs }] of this.#inquiries) if (nowMs - askedAtMs > CLIENTS_MS) this.#inquiries.delete(old);
+    const validMs = validityMs(this.#parts.config.electionTimeout);
+    for (const [old, { askedAtMs }] of this.#inquiries)
+      if (nowMs - askedAtMs > Math.max(CLIENTS_MS, validMs)) this.#inquiries.delete(old);
     const inquiry = this.#inquiries.get(key) ?? {
       beganAtMs: nowMs,
       askedAtMs: 0,
@@ -116,7 +117,7 @@ export class Announcements {
     };
     this.#inquiries.set(key, inquiry);
     inquiry.askedAtMs = nowMs;
-    if (nowMs - inquiry.allowedAtMs < VALID_MS) return true;
+    if (nowMs - inquiry.allowedAtMs < validMs) return true;
     if (!inquiry.isAsking) void this.#ask(question, inquiry);
     return false;
   }

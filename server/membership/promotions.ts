@@ -1,8 +1,8 @@
 import type { Clock } from "../../runtime/index.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
 
-/** A learner's answer counts for this long, which covers several polls of a reconciler. */
-const VALID_MS = 1000;
+/** Returns how long the answers of other nodes allow a step. A reconciler polls ten times per election timeout, and must see them. */
+export const validityMs = (electionTimeoutMs: number): number => Math.max(1000, electionTimeoutMs);
 
 export interface PromotionOptions {
   /** Asks a node for its status. Resolves to null if it does not answer. */
@@ -10,6 +10,7 @@ export interface PromotionOptions {
   /** Returns the names of the groups that have begun. */
   readonly groups: () => readonly string[];
   readonly clock: Clock;
+  readonly electionTimeoutMs: number;
 }
 
 /**
@@ -28,8 +29,8 @@ export class Promotions {
 
   /** Answers from the learner's last status, and asks for a new one if that does not allow the promotion. */
   allows(id: number): boolean {
-    const { clock } = this.#options;
-    if (clock.now() - (this.#caughtUpAtMs.get(id) ?? -Infinity) < VALID_MS) return true;
+    const { clock, electionTimeoutMs } = this.#options;
+    if (clock.now() - (this.#caughtUpAtMs.get(id) ?? -Infinity) < validityMs(electionTimeoutMs)) return true;
     this.#caughtUpAtMs.delete(id);
     if (!this.#asking.has(id)) void this.#ask(id);
     return false;

@@ -94,6 +94,7 @@ export class System {
       },
       groups: () => [...groups.values()].flatMap((group) => (this.starts.isWaiting(group) ? [] : group.name)),
       clock,
+      electionTimeoutMs,
     });
     const mayPromote = (id: number): boolean => {
       const address = this.#newest()?.members.find((member) => member.id === id)?.address ?? "";

@@ -121,6 +121,15 @@ export function sizedTests(size: Size): void {
       expect((await shards.where("key")).owner.servers).toContain(pool.at(4));
     }));
 
+  test("a replacement finishes although the leader takes its steps only every two seconds", () =>
+    forSeeds(seeds.slice(0, 1), async (runtime) => {
+      const pool = new Pool(new NodeCluster(runtime, { nodes: 0, spares: 2, settings: { electionTimeout: 20_000 } }));
+      await pool.found(1);
+      await pool.join(2, 1);
+      const { members } = await pool.connect(1).members.replace(1, pool.net.addressOf(2), { timeoutMs: 60_000 });
+      expect(members).toMatchObject([{ id: 2, role: "voter" }]);
+    }));
+
   test("a group that has left does not wait for the map once that has released it", () =>
     withStore(seeds.slice(0, 1), [2], async (pool, client) => {
       await client.shards.join("home", [pool.at(1)]);
