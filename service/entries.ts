@@ -121,6 +121,8 @@ export const REGISTER: readonly Check[] = [isToken];
 export const END_SESSION: readonly Check[] = [isNumber, isToken];
 /** Dummy "EndSession" arguments with which a client probes for the leader. No real session id (a log index) is this high. */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
+/** Another session that never exists. Ending it takes a log entry without an effect, under a leader of any release. */
+export const NEVER_OPENED = [Number.MAX_SAFE_INTEGER - 1, "-".repeat(TOKEN_LENGTH)] as const;
 
 /** Validates a tuple that has one element for each check. @throws InvalidArgumentError */
 export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {

@@ -7,6 +7,7 @@ export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim,
 export { endEarly, fail, settle } from "./client/call.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, randomToken } from "./entries.js";
+export { NEVER_OPENED } from "./entries.js";
 export { Method, type Denial } from "./messages.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export { DEFAULT_MAX_SESSIONS } from "./server/server.js";

@@ -1,6 +1,6 @@
 // The contract of durable storage. storage.ts implements it.
 
-import type { DiskFailedError, DiskFullError } from "./errors.js";
+import type { CorruptLogError, DiskFailedError, DiskFullError } from "./errors.js";
 import type { Storage } from "./types.js";
 
 /** The health of the storage. Each change is passed to `onHealth`. */
@@ -33,6 +33,9 @@ export interface StorageStats {
   readonly busyBytes: number;
   /** The age of the oldest pending write, which reveals a hung disk. */
   readonly oldestWaitMs: number;
+  /** The damaged files that are still in use, and all that were found since the storage was opened. Release 0.2.0 omits both. */
+  readonly damagedFiles?: number;
+  readonly damagedFilesFound?: number;
 }
 
 /** The repairs that recovery made when the storage was opened. */
@@ -64,6 +67,10 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   readonly recovery: RecoveryReport;
   readonly health: StorageHealth;
   stats(): StorageStats;
+  /** @internal Reads all files back, and reports damage to `onDamage`. It awaits `pace` after each read, and ends if that rejects. */
+  scrub?(pace: (bytes: number) => Promise<void>): Promise<void>;
+  /** @internal Called once for each damaged file. The file is moved aside once a later write and snapshot have replaced it. */
+  onDamage?: (error: CorruptLogError) => void;
   /**
    * Returns a copy of the snapshot that was found at opening, or null. Call it before the first write.
    * @deprecated Use `load().snapshot`.

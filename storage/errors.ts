@@ -22,6 +22,8 @@ export class CorruptLogError extends KvraftError {
   readonly file: string;
   /** The byte offset in the file at which the corruption begins. */
   readonly offset: number;
+  /** @internal What is wrong at that offset. */
+  readonly reason: string;
 
   constructor(file: string, offset: number, what: string, options?: { cause?: unknown }) {
     super(
@@ -32,6 +34,7 @@ export class CorruptLogError extends KvraftError {
     );
     this.file = file;
     this.offset = offset;
+    this.reason = what;
   }
 }
 

@@ -1,6 +1,6 @@
 import type { Disk, DiskFile } from "../runtime/index.js";
-import { DiskFullError, isDiskFull, isOutOfFiles } from "./errors.js";
-import { TEMPORARY } from "./format.js";
+import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
+import { DAMAGED, TEMPORARY } from "./format.js";
 
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
@@ -9,6 +9,10 @@ export const CHUNK_BYTES = 1024 * 1024;
 export class Directory {
   readonly path: string;
   readonly disk: Disk;
+  /** The names of the files that are known to be damaged, and are still in use. */
+  readonly damaged = new Set<string>();
+  /** Called once for each damaged file. */
+  onDamage: (error: CorruptLogError) => void = () => {};
 
   constructor(path: string, disk: Disk) {
     this.path = path;
@@ -23,14 +27,24 @@ export class Directory {
     return this.disk.read(this.pathOf(name));
   }
 
+  noteDamage(name: string, error: CorruptLogError): void {
+    if (this.damaged.has(name)) return;
+    this.damaged.add(name);
+    this.onDamage(error);
+  }
+
   /**
-   * Removes files durably and in order, so a crash leaves only the later ones.
+   * Removes files durably and in order, so a crash leaves only the later ones. A damaged file is only moved aside, as evidence.
    * @throws DiskFullError if some remain; retry later. Some file systems need space to remove a file.
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
-      await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
+      const path = this.pathOf(name);
+      const discard = (): Promise<void> =>
+        this.damaged.has(name) ? this.disk.rename(path, this.pathOf(DAMAGED + name)) : this.disk.remove(path);
+      await this.retryable(() => discard().catch(ignoreAbsence));
       await this.syncNames();
+      this.damaged.delete(name);
     }
   }
 
@@ -121,6 +135,12 @@ export class NewFile {
       if (!isDiskFull(error)) ignoreAbsence(error);
     }
   }
+}
+
+/** Reads `length` bytes at `position`, or fewer at the end of the file. */
+export async function readAt(file: DiskFile, position: number, length: number): Promise<Buffer> {
+  const bytes = await file.read(position, length);
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 /** Writes all of `bytes` at `position`, continuing after short writes. */

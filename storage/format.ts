@@ -12,6 +12,8 @@ export const checksum: Checksum = crc32;
 
 const numbered = (number: number): string => String(number).padStart(16, "0");
 export const TEMPORARY = ".tmp";
+/** The prefix of a damaged file that has been replaced. No release reads or removes such a file. */
+export const DAMAGED = "damaged-";
 
 export const segmentName = (sequence: number): string => `wal-${numbered(sequence)}.log`;
 export const snapshotName = (index: number): string => `snapshot-${numbered(index)}.data`;
@@ -133,14 +135,14 @@ export interface Frame {
   readonly syncedEnd: number;
 }
 
-/** Decodes the frame at `position`, or returns a description of what is wrong with it. */
-export function decodeFrame(bytes: Buffer, position: number, salt: number, check: Checksum): Frame | string {
+/** Decodes the frame at `position`, or returns a description of what is wrong with it. `bytes` begin at offset `start` of their file. */
+export function decodeFrame(bytes: Buffer, position: number, salt: number, check: Checksum, start = 0): Frame | string {
   if (position + FRAME_HEADER_BYTES > bytes.length) return "the header of the record is cut short";
   const length = bytes.readUInt32LE(position);
   const syncedEnd = bytes.readUInt32LE(position + 8);
   // Do the cheap checks first, because `findProofOfDamage` calls this for many offsets.
-  if (length === 0 || syncedEnd > position) return "the header of the record is invalid";
-  const headerCheck = check(bytes.subarray(position, position + 12), frameSeed(salt, position));
+  if (length === 0 || syncedEnd > start + position) return "the header of the record is invalid";
+  const headerCheck = check(bytes.subarray(position, position + 12), frameSeed(salt, start + position));
   if (headerCheck !== bytes.readUInt32LE(position + 12)) return "the checksum of the record's header does not match";
   const end = position + frameBytes(length);
   if (end > bytes.length) return "the record is cut short";

@@ -168,7 +168,8 @@ async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment
 }
 
 /** Removes temporary files, superseded snapshots and files in the old format. */
-async function removeObsolete(directory: Directory, { names, oldSegments }: Survey): Promise<string[]> {
+async function removeObsolete(directory: Directory, { names, oldSegments, snapshots }: Survey): Promise<string[]> {
+  for (const { name, problem } of snapshots) if (problem !== null) directory.damaged.add(name);
   // Sync the directory before removing files, because a rename by the previous process may not be durable yet.
   await directory.disk.syncDirectory(directory.path);
   const removed = [

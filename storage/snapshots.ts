@@ -1,6 +1,6 @@
-import { SnapshotBlob, decode, encode, type BlobFile, type DiskFile } from "../runtime/index.js";
+import { SnapshotBlob, decode, encode, type DiskFile } from "../runtime/index.js";
 import { CorruptLogError } from "./errors.js";
-import { NewFile, CHUNK_BYTES, type Directory } from "./files.js";
+import { NewFile, CHUNK_BYTES, readAt, type Directory } from "./files.js";
 import {
   checksum,
   decodeFrame,
@@ -10,6 +10,7 @@ import {
   HEADER_BYTES,
   snapshotName,
 } from "./format.js";
+import { BlockChecksums, DataFile } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "./types.js";
 
 // The layout of a snapshot file:
@@ -21,29 +22,6 @@ import type { Row, StoredSnapshot } from "./types.js";
 const TRAILER_LOCATION = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
 
-/** Reads the data section of a snapshot file. */
-export class DataFile implements BlobFile {
-  isOpen = true;
-  /** Whether the file has been read since the last snapshot was saved. */
-  wasRead = false;
-  readonly #file: DiskFile;
-
-  constructor(file: DiskFile) {
-    this.#file = file;
-  }
-
-  read(offset: number, length: number): Promise<Uint8Array> {
-    this.wasRead = true;
-    return this.#file.read(HEADER_BYTES + offset, length);
-  }
-
-  async close(): Promise<void> {
-    if (!this.isOpen) return;
-    this.isOpen = false;
-    await this.#file.close();
-  }
-}
-
 /** A snapshot whose data is in a temporary file, still without its trailer and final name. */
 class NewSnapshot {
   readonly index: number;
@@ -53,12 +31,12 @@ class NewSnapshot {
   readonly #crc: number;
   #hasTrailer = false;
 
-  constructor(out: NewFile, index: number, length: number, crc: number) {
+  constructor(path: string, out: NewFile, index: number, checksums: BlockChecksums) {
     this.index = index;
     this.#out = out;
-    this.#crc = crc;
-    this.file = new DataFile(out.file);
-    this.data = SnapshotBlob.inFile(this.file, length);
+    this.#crc = checksums.total;
+    this.file = new DataFile(path, out.file, checksums);
+    this.data = SnapshotBlob.inFile(this.file, checksums.length);
   }
 
   /** Appends the trailer, then syncs and renames the file. @throws DiskFullError; retry later. */
@@ -95,6 +73,16 @@ export class Snapshots {
     this.#directory = directory;
     this.newest = found?.snapshot ?? null;
     this.#files = found === null ? [] : [found.file];
+    if (found !== null) this.#watch(found.file, found.snapshot.index);
+  }
+
+  /** Reports the damage that a read of a saved snapshot finds. */
+  #watch(file: DataFile, index: number): void {
+    file.onDamage = (damage) => {
+      if (index === this.newest?.index) this.#directory.noteDamage(snapshotName(index), damage);
+      // Closing a superseded snapshot makes its transfer begin again with the newest one.
+      else file.close().catch(() => {});
+    };
   }
 
   /** Streams a snapshot to a temporary file for `save` to commit. @throws DiskFullError after removing the file. */
@@ -120,6 +108,7 @@ export class Snapshots {
     if (taken === undefined) data.movedTo(file.file);
     if (this.newest !== null) this.#old.push(snapshotName(this.newest.index));
     this.newest = snapshot;
+    this.#watch(file.file, index);
     await this.#discardTaken(index, taken);
     const before = this.#files;
     this.#files = [file.file];
@@ -161,14 +150,12 @@ async function receive(
   const file = await NewFile.begin(directory, snapshotName(index), mark);
   try {
     await file.append(encodeHeader("snapshot", index, TRAILER_LOCATION.salt));
-    let length = 0;
-    let crc = 0;
+    const checksums = new BlockChecksums();
     for await (const chunk of chunks) {
       await file.append(chunk);
-      crc = checksum(chunk, crc);
-      length += chunk.length;
+      checksums.add(chunk);
     }
-    return new NewSnapshot(file, index, length, crc);
+    return new NewSnapshot(directory.pathOf(snapshotName(index)), file, index, checksums);
   } catch (error) {
     await file.abandon();
     throw error;
@@ -192,39 +179,51 @@ export async function openSnapshot(directory: Directory, index: number): Promise
   const path = directory.pathOf(snapshotName(index));
   const file = await directory.disk.open(path, "read");
   try {
-    const read = async (position: number, length: number): Promise<Buffer> => {
-      const bytes = await file.read(position, length);
-      return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    };
-    const size = await file.size();
-    decodeHeader("snapshot", path, await read(0, HEADER_BYTES), index);
-    const frameEnd = size - LENGTH_BYTES;
-    const end = frameEnd - (frameEnd < HEADER_BYTES ? 0 : (await read(frameEnd, LENGTH_BYTES)).readUInt32LE());
-    if (end < HEADER_BYTES) throw new CorruptLogError(path, size, "its trailer is invalid");
-    const frame = decodeFrame(
-      await read(end, frameEnd - end),
-      TRAILER_LOCATION.position,
-      TRAILER_LOCATION.salt,
-      checksum,
-    );
-    if (typeof frame === "string") throw new CorruptLogError(path, end, frame);
-    const [about, expected] = decode(frame.payload) as [Row, number];
     const parts: Uint8Array[] = [];
-    let crc = 0;
-    for (let at = HEADER_BYTES; at < end; at += CHUNK_BYTES) {
-      const chunk = await file.read(at, Math.min(CHUNK_BYTES, end - at));
-      crc = checksum(chunk, crc);
-      parts.push(chunk);
-    }
-    if (crc !== expected) throw new CorruptLogError(path, HEADER_BYTES, "the checksum of its data does not match");
+    const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => void parts.push(chunk));
     const data = new SnapshotBlob(parts);
-    const dataFile = new DataFile(file);
+    const dataFile = new DataFile(path, file, checksums);
     data.movedTo(dataFile);
     return { snapshot: { index, about, data }, file: dataFile };
   } catch (error) {
     await file.close();
     throw error;
   }
+}
+
+/**
+ * Reads a whole snapshot file, and passes its data to `onChunk`. The data are known to be right only once this has resolved.
+ * @throws CorruptLogError, FormatTooNewError
+ */
+export async function checkSnapshot(
+  path: string,
+  file: DiskFile,
+  index: number,
+  onChunk: (chunk: Uint8Array) => void | Promise<void>,
+): Promise<{ about: Row; checksums: BlockChecksums }> {
+  const read = (position: number, length: number): Promise<Buffer> => readAt(file, position, length);
+  const size = await file.size();
+  decodeHeader("snapshot", path, await read(0, HEADER_BYTES), index);
+  const frameEnd = size - LENGTH_BYTES;
+  const end = frameEnd - (frameEnd < HEADER_BYTES ? 0 : (await read(frameEnd, LENGTH_BYTES)).readUInt32LE());
+  if (end < HEADER_BYTES) throw new CorruptLogError(path, size, "its trailer is invalid");
+  const frame = decodeFrame(
+    await read(end, frameEnd - end),
+    TRAILER_LOCATION.position,
+    TRAILER_LOCATION.salt,
+    checksum,
+  );
+  if (typeof frame === "string") throw new CorruptLogError(path, end, frame);
+  const [about, expected] = decode(frame.payload) as [Row, number];
+  const checksums = new BlockChecksums();
+  for (let at = HEADER_BYTES; at < end; at += CHUNK_BYTES) {
+    const chunk = await file.read(at, Math.min(CHUNK_BYTES, end - at));
+    checksums.add(chunk);
+    await onChunk(chunk);
+  }
+  if (checksums.total !== expected)
+    throw new CorruptLogError(path, HEADER_BYTES, "the checksum of its data does not match");
+  return { about, checksums };
 }
 
 /** Saves a snapshot durably and closes its file. @throws DiskFullError, or the disk's own error. */

@@ -1,10 +1,12 @@
 import { assert, concatBytes, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
-import { DiskFailedError, DiskFullError, StorageClosedError } from "./errors.js";
+import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogError } from "./errors.js";
 import type { Directory } from "./files.js";
+import { segmentName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
 import { encodeArrival, encodeWrites } from "./records.js";
+import { scrub, type Pace } from "./scrub.js";
 import type { Snapshots } from "./snapshots.js";
 import { wholeOf, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
 import type { Wal } from "./wal.js";
@@ -37,6 +39,7 @@ const ROTATE_FRACTION = 1 / 8;
 
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
+  onDamage?: (error: CorruptLogError) => void;
   readonly #directory: Directory;
   readonly #lock: DiskLock;
   readonly #wal: Wal;
@@ -65,6 +68,7 @@ export class WalStorage implements DurableStorage {
   readonly #wakeUps = new Set<() => void>();
   #writes = 0;
   #largestGroup = 0;
+  #damagedFilesFound = 0;
 
   constructor(
     recovered: RecoveredStorage,
@@ -84,6 +88,12 @@ export class WalStorage implements DurableStorage {
     this.#snapshots = recovered.snapshots;
     this.#contents = new Contents<number>(sizeOfRow, (size) => size);
     this.#contents.note(wholeOf(state));
+    this.#directory.onDamage = (error) => {
+      this.#damagedFilesFound++;
+      // Only a closed segment can be replaced.
+      this.#rotateSoon ||= this.#directory.damaged.has(segmentName(this.#wal.active.sequence));
+      this.onDamage?.(error);
+    };
   }
 
   get health(): StorageHealth {
@@ -122,7 +132,13 @@ export class WalStorage implements DurableStorage {
       waitingWrites: this.#group.length + this.#queue.length,
       busyBytes: this.#busyBytes(),
       oldestWaitMs: oldest === undefined ? 0 : this.#runtime.clock.now() - oldest.since,
+      damagedFiles: this.#directory.damaged.size,
+      damagedFilesFound: this.#damagedFilesFound,
     };
+  }
+
+  scrub(pace: Pace): Promise<void> {
+    return scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
 
   #busyBytes(): number {

@@ -5,7 +5,8 @@ import { parseNames, segmentName, snapshotName, type Names } from "./format.js";
 import type { Checksum } from "./types.js";
 import type { LogEnd } from "./records.js";
 import { Replay, scanSegment, type ScannedSegment } from "./replay.js";
-import { openSnapshot, type DataFile, type FoundSnapshot } from "./snapshots.js";
+import type { DataFile } from "./snapshot-file.js";
+import { openSnapshot, type FoundSnapshot } from "./snapshots.js";
 import type { StoredSnapshot, StoredState } from "./types.js";
 import type { Segment } from "./wal.js";
 

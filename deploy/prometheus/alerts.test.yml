@@ -122,6 +122,34 @@ tests:
           - exp_labels: { severity: critical, job: kvraft, instance: a, group: kv }
             exp_annotations:
               summary: "The disk of a is full, has failed or hangs."
+  - name: KvraftDamagedFile
+    interval: 1m
+    input_series:
+      - series: 'kvraft_damaged_files_found{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftDamagedFile, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftDamagedFile
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "a has found a damaged file. It replaces the file by itself; check its disk."
+  - name: KvraftDiskNearlyFull
+    interval: 1m
+    input_series:
+      - series: 'kvraft_disk_free_bytes{job="kvraft",instance="a"}'
+        values: 3000000000x9 2000000000x90
+      - series: 'kvraft_snapshot_bytes{job="kvraft",instance="a",group="kv"}'
+        values: 1000000000x100
+    alert_rule_test:
+      - { alertname: KvraftDiskNearlyFull, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftDiskNearlyFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "The disk of a may be too full for the next snapshot. Free some space."
   - name: KvraftSlowDisk
     interval: 1m
     input_series:

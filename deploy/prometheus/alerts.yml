@@ -50,6 +50,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, has failed or hangs."
+      - alert: KvraftDamagedFile
+        expr: kvraft_damaged_files_found > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found a damaged file. It replaces the file by itself; check its disk."
+      - alert: KvraftDiskNearlyFull
+        expr: kvraft_disk_free_bytes < 2 * sum without (group) (kvraft_snapshot_bytes) + 256 * 2^20
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} may be too full for the next snapshot. Free some space."
       - alert: KvraftSlowDisk
         expr: histogram_quantile(0.99, rate(kvraft_sync_seconds_bucket[5m])) > 0.25
         for: 10m

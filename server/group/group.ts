@@ -6,7 +6,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../../labrpc/internal.js";
 import { Persister, type RaftConfig } from "../../raft/internal.js";
 import { KvraftError, withDeadline } from "../../runtime/index.js";
-import { startService } from "../../service/internal.js";
+import { Method, NEVER_OPENED, startService } from "../../service/internal.js";
 import type { Replicated, ReplicatedService } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { openStorage, withWrite } from "../../storage/index.js";
@@ -18,6 +18,7 @@ import { localEnd } from "../peers/local-end.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { watchDisk } from "./disk-watch.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
+import { Scrubber, type ScrubberOptions } from "./scrubber.js";
 import { describeRecovery, diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
 import { Resignation } from "./step-down.js";
 
@@ -73,6 +74,7 @@ export class Group {
   /** The last term in which this node started an election. */
   #electionTerm = 0;
   #stopDiskWatch = (): void => {};
+  #scrubber: Scrubber | undefined;
   readonly #shardListeners = new Set<() => void>();
   readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
 
@@ -174,7 +176,27 @@ export class Group {
         () => durable.stats(),
         () => this.resignation.onHang(durable.stats().oldestWaitMs),
       );
+      this.#startScrubber(durable);
     }
+  }
+
+  #startScrubber(durable: DurableStorage): void {
+    const { name: group, runtime, logger, peers, service } = this.#options;
+    const logNoop = async (): Promise<unknown> => {
+      const end = this.isLeader ? this.localEnd : peers.ends.get(this.leader ?? -1);
+      return end?.call(`${this.service.service.name}.${Method.endSession}`, NEVER_OPENED);
+    };
+    const storage = durable as ScrubberOptions["storage"];
+    this.#scrubber = new Scrubber({
+      group,
+      storage,
+      replica: this.service,
+      takesSnapshots: service.maxRaftState !== -1,
+      logNoop,
+      clock: runtime.clock,
+      logger,
+    });
+    durable.onDamage = (error) => this.#scrubber?.onDamage(error);
   }
 
   /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */
@@ -263,6 +285,7 @@ export class Group {
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;
     this.#stopDiskWatch();
+    this.#scrubber?.stop();
     this.service.kill();
     if (this.#durable === null) return;
     const late = (): Error => new CloseTimeoutError(this.#options.storage.dir as string, diskTimeoutMs);
@@ -290,6 +313,7 @@ export class Group {
 
   #onFailure(error: Error): void {
     this.failure = error;
+    this.#scrubber?.stop();
     this.#options.listener.onFailure(this.name, error);
   }
 

@@ -62,6 +62,11 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     (group) => group.disk && group.disk.oldestWaitMs / 1000,
   ],
   kvraft_disk_ok: ["1 while the disk accepts writes", (group) => group.disk && (group.disk.health === "ok" ? 1 : 0)],
+  kvraft_damaged_files: ["damaged files that the node has yet to replace", (group) => group.disk?.damagedFiles ?? null],
+  kvraft_damaged_files_found: [
+    "damaged files found since the node started",
+    (group) => group.disk?.damagedFilesFound ?? null,
+  ],
   kvraft_keys: ["keys in the store", (group) => group.store?.keys ?? null],
   kvraft_store_bytes: ["size of the keys and values, plus an overhead per key", (group) => group.store?.bytes ?? null],
   kvraft_store_fullness: [
@@ -98,6 +103,7 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
     "1 if the node has peers, but would begin a new cluster on an empty disk",
     (node) => (isLoneFounder(node) ? 1 : 0),
   ],
+  kvraft_disk_free_bytes: ["free space for the data directory", (node) => node.freeDiskBytes ?? null],
   kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],
   kvraft_memory_resident_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
   kvraft_memory_heap_bytes: ["used JavaScript heap of the process", () => getHeapStatistics().used_heap_size],

@@ -1,0 +1,90 @@
+import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import type { CorruptLogError, DurableStorage } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+
+/** The pause between two scrubs of a group's files, and before the first, because a start has just read them. */
+export const SCRUB_INTERVAL_MS = 600_000;
+const SCRUB_BYTES_PER_MS = 8000;
+/** A repair that has not worked is repeated with exponential backoff, because each attempt writes the whole state. */
+const MIN_RETRY_MS = 1000;
+const MAX_RETRY_MS = 60_000;
+const POLL_MS = 50;
+
+export interface ScrubberOptions {
+  readonly group: string;
+  readonly storage: Required<Pick<DurableStorage, "scrub" | "stats">>;
+  readonly replica: { readonly lastApplied: number; snapshot(): Promise<void> };
+  /** False if the settings turn snapshots off. The state machine may then have none that works. */
+  readonly takesSnapshots: boolean;
+  /** Asks the leader for a log entry without an effect. */
+  readonly logNoop: () => Promise<unknown>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** Scrubs the files of one group in the background. The state in memory is intact, so a new snapshot replaces a damaged file. */
+export class Scrubber {
+  readonly #options: ScrubberOptions;
+  readonly #stopped = new AbortController();
+  #isRepairing = false;
+
+  constructor(options: ScrubberOptions) {
+    this.#options = options;
+    this.#scrubForever().catch(this.#report);
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  onDamage({ file, offset, reason }: CorruptLogError): void {
+    const { group, logger, storage, takesSnapshots } = this.#options;
+    const what = `${file} is damaged at byte ${offset}: ${reason}`;
+    if (!takesSnapshots && storage.stats().snapshotIndex === 0) {
+      logger.error({ group, file }, `${what}; the group takes no snapshots, so replace this node before you stop it`);
+      return;
+    }
+    logger.error({ group, file }, `${what}; keep this node running while it replaces the file, and check the disk`);
+    if (this.#isRepairing) return;
+    this.#isRepairing = true;
+    this.#repair().catch(this.#report);
+  }
+
+  async #scrubForever(): Promise<void> {
+    const { clock, storage } = this.#options;
+    const { signal } = this.#stopped;
+    for (;;) {
+      await clock.sleep(SCRUB_INTERVAL_MS, signal);
+      await storage.scrub((bytes) => clock.sleep(bytes / SCRUB_BYTES_PER_MS, signal)).catch(this.#report);
+    }
+  }
+
+  async #repair(): Promise<void> {
+    const { clock, group, logger, storage } = this.#options;
+    const { signal } = this.#stopped;
+    const isRepaired = (): boolean => storage.stats().damagedFiles === 0;
+    for (let timeoutMs = MIN_RETRY_MS; !isRepaired(); timeoutMs = Math.min(2 * timeoutMs, MAX_RETRY_MS)) {
+      await this.#takeSnapshot().catch(this.#report);
+      await poll(clock, { intervalMs: POLL_MS, timeoutMs, signal }, isRepaired);
+    }
+    this.#isRepairing = false;
+    logger.warn({ group }, 'the damaged files are replaced, and kept under names that begin with "damaged-"');
+  }
+
+  /** Only a later index can replace a snapshot, and only a write begins a new segment. So an idle group first needs an entry. */
+  async #takeSnapshot(): Promise<void> {
+    const { clock, logNoop, replica, storage } = this.#options;
+    const limits = { intervalMs: POLL_MS, signal: this.#stopped.signal };
+    const before = replica.lastApplied;
+    logNoop().catch(this.#report);
+    await poll(clock, { ...limits, timeoutMs: MIN_RETRY_MS }, () => replica.lastApplied > before);
+    await replica.snapshot();
+    await poll(clock, limits, () => !storage.stats().isSavingSnapshot);
+  }
+
+  readonly #report = (err: unknown): void => {
+    if (this.#stopped.signal.aborted) return;
+    const { group, logger } = this.#options;
+    logger[err instanceof KvraftError ? "warn" : "error"]({ group, err }, "a scrub or repair has failed; retrying");
+  };
+}

@@ -1,0 +1,88 @@
+// Files that are damaged while their node runs.
+
+import { describe, expect, test } from "vitest";
+
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { SCRUB_INTERVAL_MS } from "../../../server/group/scrubber.js";
+import { openStore } from "../../../server/index.js";
+import { SimDisk, simulate } from "../../../sim/index.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { kvOf, listener, withNodes } from "../../harness/sim/node-story.js";
+import { Pool } from "../../harness/sim/pool.js";
+
+const VALUE = "balance=1000";
+const directoryOf = (id: number) => `/data/node-${id}/kv`;
+
+/** Turns the stored 1000 into 9000 in the file whose name begins with `kind`, and returns that name. */
+async function damage(disk: SimDisk, id: number, kind: string): Promise<string> {
+  const name = disk.names(directoryOf(id)).find((each) => each.startsWith(kind))!;
+  const path = `${directoryOf(id)}/${name}`;
+  disk.flipBit(path, Buffer.from(await disk.mount().read(path)).indexOf(VALUE) + VALUE.indexOf("1"), 3);
+  return name;
+}
+
+async function takeSnapshot(net: NodeCluster, id: number): Promise<void> {
+  await net.node(id).snapshot("kv");
+  await net.until(() => !kvOf(net, id).disk!.isSavingSnapshot);
+}
+
+describe.each(ENGINE_NAMES)("%s", (engine) => {
+  test("a new node gets the right value from an idle leader whose snapshot is damaged", () =>
+    withNodes(
+      async (net) => {
+        const pool = new Pool(net);
+        await pool.found(1);
+        const client = pool.connect(1);
+        await client.clerk.put("account", VALUE);
+        await takeSnapshot(net, 1);
+        // After a restart, the leader has no entries from before its snapshot.
+        net.crash(1);
+        await pool.found(1);
+        const name = await damage(net.machine(1).disk, 1, "snapshot");
+        await pool.join(2, 1);
+        await client.members.add(net.addressOf(2), { timeoutMs: 20_000 });
+        await client.transferLeadership(2);
+        expect(await client.clerk.get("account")).toBe(VALUE);
+        expect(kvOf(net, 1).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
+        expect(net.machine(1).disk.names(directoryOf(1))).toContain(`damaged-${name}`);
+      },
+      { nodes: 0, spares: 2, settings: { engine } },
+    ));
+
+  test("a follower of an idle group replaces its snapshot and its log, and starts from them", () =>
+    withNodes(
+      async (net) => {
+        await net.startAll();
+        const client = net.connect();
+        await client.clerk.put("account", VALUE);
+        await client.transferLeadership(1);
+        await net.runtime.clock.sleep(1000);
+        await takeSnapshot(net, 2);
+        for (const kind of ["snapshot", "wal"]) await damage(net.machine(2).disk, 2, kind);
+        net.machine(2).clock.change(1, SCRUB_INTERVAL_MS);
+        await net.runtime.clock.sleep(8000);
+        expect(kvOf(net, 2).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 2 });
+        net.crash(2, true);
+        await net.start(2);
+        await net.until(() => kvOf(net, 2).isCaughtUp);
+        await client.transferLeadership(2);
+        expect(await client.clerk.get("account")).toBe(VALUE);
+      },
+      { settings: { engine } },
+    ));
+});
+
+test("a store in one process repairs its log, and says so once", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const disk = new SimDisk(runtime);
+    const { errors, logger } = listener();
+    const options = { dataDir: "/data", runtime, disk: disk.mount(), logger };
+    const store = await openStore(options);
+    await store.put("account", VALUE);
+    await store.put("later", "");
+    const name = await damage(disk, 1, "wal");
+    await runtime.clock.sleep(SCRUB_INTERVAL_MS + 1000);
+    await store.close();
+    expect(errors).toEqual([expect.stringContaining(`${name} is damaged at byte`)]);
+    expect(await (await openStore(options)).get("account")).toBe(VALUE);
+  }));
