@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, test } from "vitest";
@@ -9,6 +9,7 @@ import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
 import { NO_CHANGE, openStorage } from "../../../storage/index.js";
 import { writeBackupFile } from "../../../tools/cli/backup/files.js";
+import { partialFileOf } from "../../../tools/cli/backup/partial-files.js";
 import { collect, contentsOf } from "../../harness/backups.js";
 import { ROOT } from "../../harness/documents.js";
 import { kvraft } from "../../harness/process/command-line.js";
@@ -191,4 +192,16 @@ test("a store in this process takes a backup, and a truncated copy has its own e
   const file = await collect(store.backup());
   expect(await contentsOf([file])).toEqual({ k: "v" });
   expect((await kvraft(["inspect", "-"], {}, { input: file.subarray(0, -1) })).code).toBe(5);
+});
+
+test("a backup removes the partial files of killed backups, and no other file", async () => {
+  const dir = scratch();
+  const running = await partialFileOf("monday.backup");
+  const killed = running.replace(`-${process.pid}-`, "-2000000000-");
+  const elsewhere = killed.replace(/kvraft-\w+/, "kvraft-00000000");
+  const old = [`old-${elsewhere}`, "notes.tmp"];
+  for (const name of [running, killed, elsewhere, ...old]) writeFileSync(join(dir, name), "");
+  for (const name of old) utimesSync(join(dir, name), 1, 1);
+  await writeBackupFile(join(dir, "tuesday.backup"), [Uint8Array.of(1)]);
+  expect(readdirSync(dir).sort()).toEqual([running, elsewhere, "notes.tmp", "tuesday.backup"].sort());
 });

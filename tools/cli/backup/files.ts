@@ -1,6 +1,5 @@
 // Reads, writes and describes backups for the command line.
 
-import { randomBytes } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, realpath, rename, rm, stat } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -11,6 +10,7 @@ import { nodeDisk } from "../../../storage/index.js";
 import type { Outside } from "../outside.js";
 import { PRIVATE_FILE } from "../private-files.js";
 import { bytes, table } from "../table.js";
+import { partialFileOf, removeAbandoned } from "./partial-files.js";
 
 export const MAY_LACK_WRITES = "this backup is from one node's directory, so acknowledged writes may be missing";
 
@@ -41,7 +41,8 @@ export async function writeBackupFile(file: string, chunks: AsyncIterable<Uint8A
     throw new InvalidArgumentError(`${file} is not a regular file; name a file, or - for standard output`);
   }
   const target = await realpath(file).catch(() => file);
-  const temporary = `${target}.${randomBytes(4).toString("hex")}.tmp`;
+  await removeAbandoned(dirname(target));
+  const temporary = await partialFileOf(target);
   const handle = await open(temporary, "wx", PRIVATE_FILE).catch((error: unknown) => {
     throw new InvalidArgumentError(`${file} cannot be created (${codeOf(error)}); choose a writable directory`);
   });
