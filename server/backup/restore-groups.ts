@@ -67,6 +67,7 @@ function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
 export interface ReplayedStore {
   readonly name: string;
   readonly store: GroupStore;
+  readonly clusterVersion: number;
   /** Returns the group's first state, in which `state` is the snapshot of the store. */
   beginWith(state: () => Iterable<Uint8Array>): FirstState;
 }
@@ -74,7 +75,12 @@ export interface ReplayedStore {
 export async function replayStore(group: BackupGroup): Promise<ReplayedStore> {
   const store = new GroupStore(0);
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
-  return { name: group.name, store, beginWith: (state) => compacted(group, sessions.snapshot(), state) };
+  return {
+    name: group.name,
+    store,
+    clusterVersion: sessions.clusterVersion,
+    beginWith: (state) => compacted(group, sessions.snapshot(), state),
+  };
 }
 
 /** The progress of a job of `every`. */

@@ -24,6 +24,7 @@ import { nodeSettings, type EngineName, type NodeAddress } from "../config/setti
 import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
+import { floorAt } from "./floor.js";
 import { readBackup, type BackupBytes, type BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
 import { checkEmpty, nodeDirectory, writeClusters, type NewCluster } from "./restore-directories.js";
@@ -48,7 +49,7 @@ export interface RestoreOptions extends CallOptions {
   readonly clusterId?: string | undefined;
   /**
    * A revision, version or fencing token that the new cluster must begin above. It is needed only if this machine's clock is
-   * behind, or if an earlier restore was given one.
+   * behind, or if an earlier restore was given one or used a backup from below cluster version 3.
    */
   readonly above?: number | undefined;
   /** Makes each job of `every` begin anew, so that it does not run again for the periods since the backup. Default: false. */
@@ -107,8 +108,6 @@ export interface RestoreReport extends RestoredCluster {
 
 const OPTIONS =
   "dataDir nodes shardGroups engine clusterId above skipMissedJobs trial runtime disk signal timeoutMs".split(" ");
-/** A cluster gives out fewer revisions than this, so the time of day stays ahead of every cluster's revision. */
-const REVISIONS_PER_MS = 1000;
 /** This leaves 10^15 revisions before numbers stop being exact. */
 const MAX_FLOOR = 8e15;
 /** The clock of the machine that took the backup may be this far ahead of this one. */
@@ -155,10 +154,9 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   if (problem !== null) throw new BackupFileError("BACKUP_INCOMPLETE", problem);
   const placed = placeClusters(replayed, chosen);
   const stores = replayed.clusters.flatMap((cluster) => cluster.stores);
-  // A fixed step above the backup's revision would repeat numbers at the second restore from one file. The time of day does not.
   const nowMs = Math.floor(runtime.timeOfDay?.() ?? clock.now());
   const known = Math.max(above, ...stores.map(({ store }) => highestNumberIn(store)));
-  const floor = Math.max(known + 1, nowMs * REVISIONS_PER_MS);
+  const floor = floorAt(nowMs, known, Math.max(0, ...stores.map(({ clusterVersion }) => clusterVersion)));
   if (nowMs < header.createdAtMs - MAX_SKEW_MS && options.above === undefined) throw clockBehind(header, nowMs);
 
   const identities = placed.map(

@@ -3,6 +3,7 @@ import { expect, test, vi } from "vitest";
 import { EntryType } from "../../consensus/index.js";
 import { OpKind } from "../../kvraft/index.js";
 import { encode, type Disk, type Runtime } from "../../runtime/index.js";
+import { floorAt } from "../../server/backup/floor.js";
 import { writeBackup, type BackupEntry } from "../../server/backup/format.js";
 import { restore, type RestoreOptions } from "../../server/backup/restore.js";
 import { openStore } from "../../server/index.js";
@@ -219,3 +220,11 @@ test(
     await storage.close();
   }),
 );
+
+test("a floor has at most 14 digits for over ten years, unless a larger number may have been given out", () => {
+  expect(floorAt(Date.UTC(2038, 0, 1), 5, 3)).toBeLessThan(1e14);
+  expect(floorAt(EPOCH_MS + 1000, 5, 3) - floorAt(EPOCH_MS, 5, 3)).toBe(250_000);
+  expect([floorAt(EPOCH_MS, 5, 2), floorAt(EPOCH_MS, 1e14, 3)]).toEqual([EPOCH_MS * 1000, EPOCH_MS * 1000]);
+  const floors = Array.from({ length: 30 }, (_, years) => floorAt(Date.UTC(2027 + years, 0, 1), 5, 3));
+  expect(floors).toEqual(floors.toSorted((a, b) => a - b));
+});

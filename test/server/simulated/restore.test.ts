@@ -7,7 +7,7 @@ import type { StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
-import { backupOfDisk, collect, EPOCH_MS, restoreInto } from "../../harness/sim/restores.js";
+import { backupOfDisk, collect, restoreInto } from "../../harness/sim/restores.js";
 
 const codeOf = (call: Promise<unknown>): Promise<unknown> =>
   call.then(
@@ -57,7 +57,7 @@ describe.each([
         const added = await clerk.entry("new");
         const { token } = await clerk.lock("job");
         const report = await restoreInto(cluster, backup, { ids, engine });
-        expect(report.revision).toBeGreaterThan(EPOCH_MS * 1000);
+        expect(report.revision).toBeLessThan(1e14);
         ({ clerk } = cluster.connect({ nodes: ids.map((id) => cluster.addressOf(id)) }));
         expect(await clerk.entry("config/a")).toEqual({ ...before, version: report.revision });
         expect(report.revision).toBeGreaterThan(a?.version as number);

@@ -4,6 +4,7 @@ import { addAbortSignal, Readable } from "node:stream";
 import type { Command } from "commander";
 
 import { boolean, integer, nonEmpty, setting } from "../../../runtime/index.js";
+import { revisionOfClock } from "../../../server/backup/floor.js";
 import { restore, type RestoredCluster, type RestoreReport } from "../../../server/backup/restore.js";
 import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
@@ -134,7 +135,7 @@ function describe(report: RestoreReport): string {
     ...[report, ...shardClusters].flatMap(describeGroups),
     `revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`,
   ];
-  if (revision > Date.now() * 1000) {
+  if (revision > revisionOfClock(Date.now(), revision)) {
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
   }
   if (backup.source === "directory")

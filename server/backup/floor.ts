@@ -1,0 +1,23 @@
+// A restored cluster begins its revisions at a floor above all that the old cluster gave out. A fixed step above the backup's revision
+// would repeat numbers at the second restore from one file. So the floor follows the time of day, faster than any cluster writes.
+
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+
+/** Lua's JSON library writes 14 significant digits, so its etcd clients cannot name a higher revision. */
+const SMALL_LIMIT = 1e14;
+/** The small scale reaches its limit in 2038. */
+const SMALL_SCALE = { sinceMs: Date.UTC(2026, 0, 1), revisionsPerMs: 250 };
+/** The scale of release 0.2.0, which counts from 1970. */
+const MICROSECONDS_PER_MS = 1000;
+
+/** Returns the revision that the time of day gives on the scale of a store whose highest number is `known`. */
+export function revisionOfClock(nowMs: number, known: number): number {
+  const small = (nowMs - SMALL_SCALE.sinceMs) * SMALL_SCALE.revisionsPerMs;
+  return small > 0 && Math.max(small, known) < SMALL_LIMIT ? small : nowMs * MICROSECONDS_PER_MS;
+}
+
+/** Returns the floor for a backup with this highest number and this cluster version. */
+export function floorAt(nowMs: number, known: number, clusterVersion: number): number {
+  // Release 0.2.0 may have restored a backup of a lower version before, on its own scale.
+  return Math.max(known + 1, revisionOfClock(nowMs, clusterVersion >= CLUSTER_VERSION_3 ? known : Infinity));
+}
