@@ -32,7 +32,7 @@ export const DEFAULT_SHARDS = 64;
 export const MAX_SHARDS = 1024;
 const NAME = /^[\w][\w.-]{0,63}$/;
 
-const groupName: Check<string> = (value, field) => {
+export const groupName: Check<string> = (value, field) => {
   if (typeof value === "string" && NAME.test(value)) return value;
   throw mustBe(field, 'up to 64 letters, digits and "_", "." or "-"', value);
 };

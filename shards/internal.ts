@@ -3,7 +3,7 @@
 export * from "./index.js";
 export { makeMapClerk, makeRouter } from "./client/clerk.js";
 export { ignoreExpected } from "./client/group-link.js";
-export { checkGroup, DEFAULT_SHARDS, MAX_SHARDS, withoutIdentity } from "./config.js";
+export { checkGroup, DEFAULT_SHARDS, groupName, MAX_SHARDS, withoutIdentity } from "./config.js";
 export { SHARDED } from "./errors.js";
 export { groupsOf, PLACEMENTS, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";

@@ -80,15 +80,11 @@ const SHORTAGES: Readonly<Record<string, string>> = {
  * kept and retried automatically. Code `DISK_FULL`.
  */
 export class DiskFullError extends KvraftError {
-  constructor(directory: string, cause: unknown) {
+  constructor(directory: string, cause: unknown, outlook = "writing then resumes automatically") {
     const { code = "" } = cause as NodeJS.ErrnoException;
-    super(
-      "DISK_FULL",
-      `cannot write to ${directory} (${code}): ${SHORTAGES[code]}; writing then resumes automatically`,
-      {
-        cause,
-      },
-    );
+    super("DISK_FULL", `cannot write to ${directory} (${code}): ${SHORTAGES[code]}; ${outlook}`, {
+      cause,
+    });
   }
 }
 

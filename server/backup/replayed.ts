@@ -1,7 +1,8 @@
 // Loads all clusters of a backup, and relates their key/value groups to a sharded store. Restore and inspection share this.
 
 import type { KvStore } from "../../kvraft/internal.js";
-import { SavedStore, ShardMemberAt } from "../../shards/internal.js";
+import { groupName, SavedStore, ShardMemberAt } from "../../shards/internal.js";
+import { BackupFileError } from "./errors.js";
 import type { Backup, BackupCluster } from "./format.js";
 import { jobsOf, replayStore, replaySystem, type FirstState, type Job, type ReplayedStore } from "./restore-groups.js";
 
@@ -36,7 +37,13 @@ export class Replayed {
       const system = groups.find(({ kind }) => kind === "system");
       clusters.push({ header, groups, stores, system: system === undefined ? null : await replaySystem(system) });
     }
-    return new Replayed(clusters);
+    try {
+      return new Replayed(clusters);
+    } catch (cause) {
+      // The checksums have passed, so the file was edited, or its writer had wrong data.
+      const what = `the shard map of the backup cannot be used: ${(cause as Error).message}`;
+      throw new BackupFileError("BACKUP_DAMAGED", `${what}; use another backup`, { cause });
+    }
   }
 
   private constructor(clusters: readonly Omit<ReplayedCluster, "members">[]) {
@@ -46,7 +53,8 @@ export class Replayed {
       const members = new Map<string, ReplayedStore>();
       for (const each of cluster.stores) {
         const name = sharded?.nameOf(each.store);
-        if (name !== undefined) members.set(name, each);
+        // A restore makes a directory of this name.
+        if (name !== undefined) members.set(groupName(name, "the name of a group"), each);
       }
       return { ...cluster, members };
     };

@@ -120,8 +120,9 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
       throw error;
     });
   } catch (error) {
-    if (error instanceof KvraftError) throw error;
-    throw isDiskFull(error) ? new DiskFullError(dataDir, error) : new DiskFailedError(dataDir, error);
+    const cause = error instanceof DiskFullError ? error.cause : error;
+    if (isDiskFull(cause)) throw new DiskFullError(dataDir, cause, "then run the restore again");
+    throw error instanceof KvraftError ? error : new DiskFailedError(dataDir, error);
   } finally {
     for (const lock of locks) await lock.release();
   }

@@ -127,7 +127,10 @@ test(
     for (let capacityBytes = 0; !outcomes.has("ok"); capacityBytes = 2 * capacityBytes + 100) {
       const { sim, disk } = worldOf(runtime);
       Object.assign(sim.faults, { capacityBytes });
-      const outcome = await restore(backup, { ...TWO, runtime, disk }).catch(({ code }: { code: string }) => code);
+      const outcome = await restore(backup, { ...TWO, runtime, disk }).catch(({ code, message }) => {
+        expect(message).toMatch(/free some; then run the restore again$/);
+        return code;
+      });
       outcomes.add(typeof outcome === "string" ? outcome : "ok");
       if (typeof outcome === "string") expect(await allFiles(disk)).toEqual([]);
     }

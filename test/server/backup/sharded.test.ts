@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { readParts, writeBackup } from "../../../server/backup/format.js";
 import { inspect } from "../../../server/backup/inspect.js";
 import type { KvClient } from "../../../server/index.js";
 import { PAUSE_KEY } from "../../../shards/map.js";
@@ -146,3 +147,25 @@ describe("the backup of a sharded store fails, and ends its pause,", () => {
     }),
   );
 });
+
+test(
+  "an edited backup with valid checksums is refused if a group's name is a path, or if its map is no JSON",
+  restoreStory(async (nodes) => {
+    const backup = await collect((await nodes.startStore()).backup());
+    async function* edited(from: string, to: string) {
+      for await (const part of readParts([backup])) {
+        const text = part.type === "snapshot" ? Buffer.from(part.bytes).toString("latin1") : null;
+        yield text === null ? part : { ...part, bytes: Buffer.from(text.replaceAll(from, to), "latin1") };
+      }
+    }
+    for (const [from, to] of [
+      ["east", "../e"],
+      ["east", "..\\e"],
+      ['{"number"', '["number"'],
+    ]) {
+      await expect(nodes.restore(await collect(writeBackup(edited(from, to))), NEW)).rejects.toMatchObject(
+        failure("BACKUP_DAMAGED", "shard map of the backup"),
+      );
+    }
+  }),
+);
