@@ -8,8 +8,18 @@ function repair(remains: string | null): string {
   return (
     `To bring it back, while all other nodes are running, ${move}start this node once with --replace-lost-data: it ` +
     `gets a copy of everything. Or restore ${remains === null ? "what is missing" : "that directory"} from a copy that was ` +
-    `made while the node was stopped, if it has not run since`
+    `made while the node was stopped, if it has not run since. ` +
+    `If no other node has the data, keep all files, and see "A damaged only copy" in docs/backup.md`
   );
+}
+
+/** Replaces the advice in an error about damaged or missing files, and returns the error. Any other error stays as it is. */
+export function withAdvice(error: unknown, advice: string): unknown {
+  if (!(error instanceof CorruptLogError || error instanceof MissingLogError)) return error;
+  const { message, stack = "" } = error;
+  error.message = message.slice(0, message.lastIndexOf(LOST)) + advice;
+  error.stack = stack.replace(message, () => error.message);
+  return error;
 }
 
 const folderOf = (file: string): string => file.slice(0, file.lastIndexOf("/"));

@@ -5,6 +5,7 @@ export {
   FormatTooNewError,
   isDiskFull,
   StorageClosedError,
+  withAdvice,
 } from "./errors.js";
 export { coalesce, Directory } from "./files.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";

@@ -11,6 +11,7 @@ import { nodeDisk } from "../../storage/index.js";
 import { Memory, resolveLimits, silentLogger } from "../../transport/index.js";
 import type { Logger, TransportLimits, TransportServer } from "../../transport/index.js";
 import { NodeBackups } from "../backup/node-backups.js";
+import { adviseSalvage } from "../backup/only-copy.js";
 import { addressText } from "../config/address-text.js";
 import { clientFlagsOf } from "../config/client-flags.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -238,7 +239,9 @@ export class Assembly implements NodeParts {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
       await this.#stop(0);
-      throw error;
+      if (this.#identity?.isAlone !== true || config.nodes.length > 1) throw error;
+      const customGroups = Object.keys(this.options.stateMachines ?? {});
+      throw adviseSalvage(error, { directory: this.identity.directory, groups: config.groups, customGroups });
     }
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;

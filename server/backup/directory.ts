@@ -6,8 +6,17 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 
-import { checkOptions, listOf, nonEmpty, realRuntime, refusal, watchDeadline } from "../../runtime/index.js";
-import { readStored, type Row, type StoredState } from "../../storage/index.js";
+import {
+  boolean,
+  checkOptions,
+  listOf,
+  mustBe,
+  nonEmpty,
+  realRuntime,
+  refusal,
+  watchDeadline,
+} from "../../runtime/index.js";
+import { readStored, withAdvice, type CorruptLogError, type Row, type StoredState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
@@ -32,6 +41,10 @@ export interface DirectoryBackupOptions extends CommonBackupOptions {
    * A backup that lacks a shard cannot be restored.
    */
   readonly shardDirs?: readonly string[] | undefined;
+  /** Saves what is intact of a damaged group instead of failing: everything before its first bad record. Default: false. */
+  readonly salvage?: boolean | undefined;
+  /** With `salvage`: called with a description of what each damaged group has lost. The backup keeps these as `losses`. */
+  readonly onLoss?: ((loss: string) => void) | undefined;
 }
 
 /** The fields of node.json that a backup needs. */
@@ -48,6 +61,7 @@ const NODE_FILE = "node.json";
 /** Format 2 is that of a restored cluster. It only adds the id of the instance. */
 const NODE_FORMATS: readonly unknown[] = [1, 2];
 const ENTRY_OVERHEAD_BYTES = 16;
+const HOPELESS = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
 const names = listOf(nonEmpty, "group names");
 
 /**
@@ -59,7 +73,17 @@ const names = listOf(nonEmpty, "group names");
  * await restore(backupFromDirectory("data/node-2"), { dataDir: "new", nodes });
  */
 export function backupFromDirectory(dir: string, options: DirectoryBackupOptions = {}): AsyncIterable<Uint8Array> {
-  checkOptions("backupFromDirectory", options, [...COMMON_OPTIONS, "groups", "customGroups", "shardDirs"]);
+  checkOptions("backupFromDirectory", options, [
+    ...COMMON_OPTIONS,
+    "groups",
+    "customGroups",
+    "shardDirs",
+    "salvage",
+    "onLoss",
+  ]);
+  const { salvage = false, onLoss } = options;
+  boolean(salvage, "salvage");
+  if (onLoss !== undefined && typeof onLoss !== "function") throw mustBe("onLoss", "a function", onLoss);
   const kinds = new Map<string, GroupKind>();
   for (const name of names(options.groups ?? [DEFAULT_GROUP], "groups")) kinds.set(name, "kv");
   for (const name of names(options.customGroups ?? [], "customGroups")) kinds.set(name, "custom");
@@ -83,7 +107,9 @@ async function* partsOf(
   try {
     // All groups are read first, so that a damaged one is reported before any byte is written.
     const clusters: StoredCluster[] = [];
-    for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check));
+    for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check, options.salvage === true));
+    const losses = clusters.flatMap(({ groups }) => groups.flatMap(lossOf));
+    for (const loss of losses) options.onLoss?.(loss);
     const total = clusters
       .flatMap(({ groups }) => groups)
       .reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
@@ -94,6 +120,7 @@ async function* partsOf(
         clusterId,
         ...(clusterIdentity && { clusterIdentity }),
         engine,
+        ...(i === 0 && losses.length > 0 && { losses }),
         groups: groups.map(({ name }) => name),
       };
       yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
@@ -122,23 +149,51 @@ interface StoredCluster {
   readonly clusterId: string;
   readonly clusterIdentity?: string | undefined;
   readonly engine: EngineName;
-  readonly groups: { name: string; snapshot: StoredState["snapshot"]; entries: BackupEntry[] }[];
+  readonly groups: StoredGroup[];
+}
+
+interface StoredGroup {
+  readonly name: string;
+  readonly snapshot: StoredState["snapshot"];
+  readonly entries: BackupEntry[];
+  /** Set if the group was salvaged. */
+  readonly damage: CorruptLogError | undefined;
+}
+
+const lastIndexOf = ({ snapshot, entries }: StoredGroup): number => (snapshot?.index ?? 0) + entries.length;
+
+function lossOf(group: StoredGroup): string[] {
+  const { name, damage } = group;
+  if (damage === undefined) return [];
+  const what = `group "${name}" lacks all writes after entry ${lastIndexOf(group)}, if it had any`;
+  const advice = name === USERS_GROUP ? ". Check the users and their rights before clients can connect" : "";
+  return [`${what}: ${damage.file} is damaged at byte ${damage.offset}${advice}`];
 }
 
 async function readCluster(
   given: string,
   kinds: ReadonlyMap<string, GroupKind>,
   check: () => void,
+  salvages: boolean,
 ): Promise<StoredCluster> {
   const dir = await nodeDirectory(given);
   const node = await readNodeFile(dir);
   const engine = (node.engine ?? "raft") as EngineName;
-  const groups: StoredCluster["groups"] = [];
+  const upgrade = (old: StoredState): StoredState => engines[engine].upgrade(old, node.nodes ?? []);
+  const groups: StoredGroup[] = [];
   for (const name of await groupsIn(dir, node, kinds)) {
     check();
-    const state = await readStored(join(dir, name), (old) => engines[engine].upgrade(old, node.nodes ?? []));
-    groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state) });
+    let damage: CorruptLogError | undefined;
+    const onDamage = salvages ? (error: CorruptLogError): void => void (damage = error) : undefined;
+    const state = await readStored(join(dir, name), upgrade, onDamage).catch((error: unknown) => {
+      throw withAdvice(error, salvages ? HOPELESS : "Use another node, or add --salvage to save what is intact");
+    });
+    groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state), damage });
   }
+  // An empty backup must not look like a success.
+  const withData = groups.filter(({ name }) => name !== USERS_GROUP);
+  const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
+  if (withData.length > 0 && withData.every(isLost)) throw withAdvice(withData[0]?.damage, HOPELESS);
   return { clusterId: node.clusterId, clusterIdentity: node.clusterIdentity, engine, groups };
 }
 

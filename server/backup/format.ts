@@ -31,6 +31,8 @@ export interface BackupHeader {
   readonly groups: readonly string[];
   /** Set if the cluster holds a shard map, and the clusters of its groups follow in the file. */
   readonly isSharded?: true;
+  /** Set if the backup was salvaged from damaged files. It describes what each damaged group has lost. */
+  readonly losses?: readonly string[];
 }
 
 /** A key/value store, the system group with the users, or a program's own state machine. */
@@ -197,8 +199,10 @@ const isName = (name: unknown): boolean => typeof name === "string" && /^(?!\.\.
 function isHeader(value: unknown): value is BackupHeader {
   const { createdAtMs, source, release, clusterId, engine, groups } = (value ?? {}) as Record<string, unknown>;
   const areNames = Array.isArray(groups) && groups.every(isName) && new Set(groups).size === groups.length;
-  const { clusterIdentity = "" } = (value ?? {}) as Record<string, unknown>;
-  const areStrings = [release, clusterId, clusterIdentity, engine].every((field) => typeof field === "string");
+  const { clusterIdentity = "", losses = [] } = (value ?? {}) as Record<string, unknown>;
+  const areStrings =
+    Array.isArray(losses) &&
+    [release, clusterId, clusterIdentity, engine, ...losses].every((field) => typeof field === "string");
   return isCount(createdAtMs) && (source === "online" || source === "directory") && areStrings && areNames;
 }
 

@@ -157,6 +157,11 @@ export class Identity {
     return this.isPersistent ? this.incarnation : "";
   }
 
+  /** Whether this node has begun its cluster alone, and the members have never changed. */
+  get isAlone(): boolean {
+    return this.founders.length === 1 && this.#state.name === "founder" && this.#state.firstGroups === null;
+  }
+
   /** The ids of the bootstrapped member list. They keep their meaning when `nodes` changes. */
   get founders(): readonly number[] {
     return this.#content.nodes;

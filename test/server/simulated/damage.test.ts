@@ -86,3 +86,27 @@ test("a store in one process repairs its log, and says so once", () =>
     expect(errors).toEqual([expect.stringContaining(`${name} is damaged at byte`)]);
     expect(await (await openStore(options)).get("account")).toBe(VALUE);
   }));
+
+test("a damaged founder is told to salvage its data only as long as it has no peer", () =>
+  withNodes(
+    async (net) => {
+      const pool = new Pool(net);
+      const errorAtStart = async () => {
+        const { disk } = net.machine(1);
+        const flip = () => disk.flipBit(`${directoryOf(1)}/wal-0000000000000001.log`, 0, 0);
+        net.crash(1);
+        flip();
+        const error = await net.start(1, { nodes: pool.nodes(1) }).catch(String);
+        net.crash(1);
+        flip();
+        await net.start(1, { nodes: pool.nodes(1) });
+        return error;
+      };
+      await pool.found(1);
+      expect(await errorAtStart()).toContain("--from-dir /data/node-1 --salvage");
+      await pool.join(2, 1);
+      await pool.connect(1).members.add(net.addressOf(2));
+      expect(await errorAtStart()).toContain("--replace-lost-data");
+    },
+    { nodes: 0, spares: 2 },
+  ));

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 
 import type { Command } from "commander";
 
-import { InvalidArgumentError, listOf, nonEmpty, setting } from "../../../runtime/index.js";
+import { boolean, InvalidArgumentError, listOf, nonEmpty, setting } from "../../../runtime/index.js";
 import { backupFromDirectory } from "../../../server/backup/directory.js";
 import type { BackupProgress, CommonBackupOptions } from "../../../server/backup/options.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
@@ -17,6 +17,7 @@ import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
 const names = listOf(nonEmpty, "group names");
 const ownFlags = {
   fromDir: setting(nonEmpty, undefined, "<dir>", "read a stopped node's directory; acknowledged writes may be missing"),
+  salvage: setting(boolean, false, "", "with --from-dir: save what is intact of damaged files"),
   groups: setting(names, undefined, "<names>", "with --from-dir: the key/value groups (default: kv)"),
   customGroups: setting(names, undefined, "<names>", "with --from-dir: the groups with a program's own state machine"),
   shardDirs: setting(
@@ -39,13 +40,15 @@ export function backupCommand(program: Command, outside: Outside): void {
     checkTarget(file, texts, outside);
     if (fromDir !== undefined) {
       if (texts["nodes"] !== undefined) throw new InvalidArgumentError("give either --from-dir or --nodes, not both");
-      await save(file, texts, outside, (options) => backupFromDirectory(fromDir, { ...options, ...stored }));
+      const onLoss = (loss: string): void => warn(outside, loss);
+      await save(file, texts, outside, (options) => backupFromDirectory(fromDir, { ...options, ...stored, onLoss }));
       warn(outside, MAY_LACK_WRITES);
       return Exit.ok;
     }
     if (stored.groups !== undefined || stored.customGroups !== undefined) {
       throw new InvalidArgumentError("--groups and --custom-groups need --from-dir; a backup always covers all groups");
     }
+    if (stored.salvage) throw new InvalidArgumentError("--salvage needs --from-dir; an online backup reads no files");
     if (stored.shardDirs !== undefined)
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
     return withClient(texts, outside, async ({ client, limits }) => {

@@ -147,6 +147,7 @@ export function describeBackup(backup: BackupInspection, nowMs: number): string 
     ["users", listed(users)],
     ["jobs", listed(jobs.map(({ name, lastRunMs }) => `${name} (last run ${timeOf(lastRunMs)})`))],
     ...(source === "directory" ? [["warning", MAY_LACK_WRITES]] : []),
+    ...(backup.losses ?? []).map((loss) => ["salvaged", loss]),
     ...(problem === undefined ? [] : [["incomplete", problem]]),
   ]);
 }

@@ -140,6 +140,7 @@ function describe(report: RestoreReport): string {
   }
   if (backup.source === "directory")
     lines.push("the backup is from one node's directory, and may lack acknowledged writes");
+  lines.push(...(backup.losses ?? []));
   if (jobs.length > 0) {
     const what = report.areMissedJobsSkipped
       ? "these jobs begin anew"

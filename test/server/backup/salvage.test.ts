@@ -1,0 +1,92 @@
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import { SnapshotBlob } from "../../../runtime/index.js";
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { backupFromDirectory, openStore, restore } from "../../../server/index.js";
+import { SimDisk, simulate } from "../../../sim/index.js";
+import { checksum } from "../../../storage/format.js";
+import { Directory, NO_CHANGE, openStorage } from "../../../storage/index.js";
+import { salvage } from "../../../storage/salvage.js";
+import { writeSnapshot } from "../../../storage/snapshots.js";
+import { survey } from "../../../storage/survey.js";
+import { collect } from "../../harness/backups.js";
+import { kvraft } from "../../harness/process/command-line.js";
+import { scratch } from "../../harness/process/nodes.js";
+
+/** Writes five keys, and flips a bit in the log where `text` stands. */
+async function damagedStore(text: string, engine = "raft") {
+  const dataDir = scratch();
+  const store = await openStore({ dataDir, engine });
+  for (let i = 0; i < 5; i++) await store.put(`key${i}`, `value${i}`);
+  await store.close();
+  const group = join(dataDir, "node-1", "kv");
+  const log = join(
+    group,
+    readdirSync(group).find((name) => name.startsWith("wal-"))!,
+  );
+  const bytes = readFileSync(log);
+  bytes[bytes.indexOf(text)] ^= 1;
+  writeFileSync(log, bytes);
+  return { dataDir, log, bytes };
+}
+
+test.each(ENGINE_NAMES)(
+  "the command in a lone node's error saves the writes before the damage (%s)",
+  async (engine) => {
+    const { dataDir, log, bytes } = await damagedStore("value3", engine);
+    const { code, message, stack } = await openStore({ dataDir, engine }).catch((error) => error);
+    expect(code).toBe("CORRUPT_LOG");
+    expect(stack).not.toMatch(/replace-lost-data|aside/);
+    const file = join(scratch(), "salvaged.backup");
+    const [, flags] = /run: kvraft backup salvaged.backup (.*)/.exec(message)!;
+    const saved = await kvraft(["backup", file, ...flags.trim().split(" ")]);
+    expect([saved.code, saved.err]).toEqual([0, expect.stringMatching(/group "kv" lacks all writes after entry \d+/)]);
+    expect((await kvraft(["inspect", file])).out).toContain('group "kv" lacks all writes after entry');
+    expect(readFileSync(log).equals(bytes)).toBe(true);
+
+    const restored = { dataDir: scratch(), engine };
+    await restore([readFileSync(file)], restored);
+    const store = await openStore(restored);
+    const { entries } = await store.list("").finally(() => store.close());
+    expect(entries.map(({ value }) => value)).toEqual(["value0", "value1", "value2"]);
+  },
+);
+
+test("damage is an error without salvage, and with it if nothing is intact", async () => {
+  const { dataDir } = await damagedStore("kvraftWL");
+  await expect(collect(backupFromDirectory(dataDir))).rejects.toThrow("add --salvage");
+  await expect(collect(backupFromDirectory(dataDir, { salvage: true }))).rejects.toThrow("Nothing can be salvaged");
+  expect((await kvraft(["backup", join(dataDir, "file"), "--salvage"])).err).toContain("--salvage needs --from-dir");
+});
+
+test.each([
+  ["a bad record", { bad: 5 }, [1, 2, 3, 4]],
+  ["a bad record at the end of a closed segment", { bad: 4 }, [1, 2, 3]],
+  ["a missing segment", { missing: 2 }, [1, 2]],
+  ["a bad record that a snapshot covers", { bad: 1, snapshot: 3 }, [4, 5, 6, 7, 8]],
+  ["a missing segment that a snapshot covers", { missing: 2, snapshot: 4 }, [5, 6, 7, 8]],
+  ["a bad snapshot over a whole log", { snapshot: 4, isSnapshotBad: true }, [1, 2, 3, 4, 5, 6, 7, 8]],
+  ["a bad snapshot over a compacted log", { snapshot: 4, isSnapshotBad: true, missing: 1 }, []],
+])("the entries that survive %s", (_, { bad, missing, snapshot, isSnapshotBad }, expected) =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const disk = new SimDisk(runtime);
+    const directory = new Directory("/d", disk.mount());
+    const storage = await openStorage({ dir: "/d", disk: directory.disk, runtime, segmentBytes: 4096 });
+    // Each segment gets two entries.
+    for (let index = 1; index <= 8; index++) {
+      const rows = [[index, new Uint8Array(3000)]];
+      await new Promise((resolve) => storage.write({ ...NO_CHANGE, firstIndex: index, rows }, resolve));
+    }
+    await storage.close();
+    const pathOf = (name: string, number: number) => `/d/${name.replace("N", String(number).padStart(16, "0"))}`;
+    if (snapshot)
+      await writeSnapshot(directory, { index: snapshot, about: [], data: new SnapshotBlob([new Uint8Array(9)]) });
+    if (isSnapshotBad) disk.flipBit(pathOf("snapshot-N.data", snapshot), 35, 0);
+    if (bad) disk.flipBit(pathOf("wal-N.log", Math.ceil(bad / 2)), bad % 2 === 1 ? 1000 : 5000, 0);
+    if (missing) disk.lose(pathOf("wal-N.log", missing));
+    expect(salvage(await survey(directory, checksum)).rows.map(([index]) => index)).toEqual(expected);
+  }),
+);
