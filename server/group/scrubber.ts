@@ -1,4 +1,4 @@
-import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { KvraftError, poll, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { CorruptLogError, DurableStorage } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 
@@ -26,15 +26,17 @@ export interface ScrubberOptions {
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #stopped = new AbortController();
+  #timer: TimerHandle;
   #isRepairing = false;
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
-    this.#scrubForever().catch(this.#report);
+    this.#timer = this.#schedule();
   }
 
   stop(): void {
     this.#stopped.abort();
+    this.#options.clock.clearTimeout(this.#timer);
   }
 
   onDamage({ file, offset, reason }: CorruptLogError): void {
@@ -50,13 +52,15 @@ export class Scrubber {
     this.#repair().catch(this.#report);
   }
 
-  async #scrubForever(): Promise<void> {
+  #schedule(): TimerHandle {
+    return this.#options.clock.setTimeout(() => void this.#scrub(), SCRUB_INTERVAL_MS);
+  }
+
+  async #scrub(): Promise<void> {
     const { clock, storage } = this.#options;
     const { signal } = this.#stopped;
-    for (;;) {
-      await clock.sleep(SCRUB_INTERVAL_MS, signal);
-      await storage.scrub((bytes) => clock.sleep(bytes / SCRUB_BYTES_PER_MS, signal)).catch(this.#report);
-    }
+    await storage.scrub((bytes) => clock.sleep(bytes / SCRUB_BYTES_PER_MS, signal)).catch(this.#report);
+    if (!signal.aborted) this.#timer = this.#schedule();
   }
 
   async #repair(): Promise<void> {
