@@ -56,9 +56,16 @@ export class DataFile implements BlobFile {
     if (length <= 0) return new Uint8Array(0);
     const start = offset - (offset % BLOCK_BYTES);
     const end = Math.min(Math.ceil((offset + length) / BLOCK_BYTES) * BLOCK_BYTES, this.#checksums.length);
-    const bytes = await this.#file.read(HEADER_BYTES + start, end - start);
-    if (this.#checksums.matches(bytes, start, end)) return bytes.subarray(offset - start, offset - start + length);
-    const error = new CorruptLogError(this.#path, HEADER_BYTES + start, "the checksum of a block does not match");
+    const bytes = await this.#file.read(HEADER_BYTES + start, end - start).catch((cause: unknown) => {
+      if ((cause as NodeJS.ErrnoException).code !== "EIO") throw cause;
+      return this.#refuse(start, "a block cannot be read (EIO)");
+    });
+    if (!this.#checksums.matches(bytes, start, end)) this.#refuse(start, "the checksum of a block does not match");
+    return bytes.subarray(offset - start, offset - start + length);
+  }
+
+  #refuse(offset: number, reason: string): never {
+    const error = new CorruptLogError(this.#path, HEADER_BYTES + offset, reason);
     this.onDamage(error);
     throw error;
   }

@@ -137,8 +137,11 @@ export class WalStorage implements DurableStorage {
     };
   }
 
-  scrub(pace: Pace): Promise<void> {
-    return scrub(this.#directory, this.#wal, this.#snapshots, pace);
+  async scrub(pace: Pace): Promise<void> {
+    if (this.#closing !== null || this.#health.state === "failed") return;
+    // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after the snapshot.
+    await this.#cleanUp().catch((error: unknown) => this.#fail(error));
+    await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
 
   #busyBytes(): number {
@@ -387,7 +390,7 @@ export class WalStorage implements DurableStorage {
     await this.#writing;
     this.#wakeAll();
     await this.#saving;
-    await this.#taking;
+    await Promise.allSettled([this.#taking, this.#cleaning]);
     await this.#snapshots.close();
     await this.#wal.close();
     await this.#lock.release();

@@ -8,6 +8,9 @@ const SCRUB_BYTES_PER_MS = 8000;
 /** A repair that has not worked is repeated with exponential backoff, because each attempt writes the whole state. */
 const MIN_RETRY_MS = 1000;
 const MAX_RETRY_MS = 60_000;
+/** A segment can go only once the log has passed its highest index, truncated entries included. So each attempt logs more entries. */
+const NOOP_GROWTH = 16;
+const MAX_NOOPS = 1024;
 const POLL_MS = 50;
 
 export interface ScrubberOptions {
@@ -67,8 +70,10 @@ export class Scrubber {
     const { clock, group, logger, storage } = this.#options;
     const { signal } = this.#stopped;
     const isRepaired = (): boolean => storage.stats().damagedFiles === 0;
+    let noops = 1;
     for (let timeoutMs = MIN_RETRY_MS; !isRepaired(); timeoutMs = Math.min(2 * timeoutMs, MAX_RETRY_MS)) {
-      await this.#takeSnapshot().catch(this.#report);
+      await this.#takeSnapshot(noops).catch(this.#report);
+      noops = Math.min(NOOP_GROWTH * noops, MAX_NOOPS);
       await poll(clock, { intervalMs: POLL_MS, timeoutMs, signal }, isRepaired);
     }
     this.#isRepairing = false;
@@ -76,12 +81,12 @@ export class Scrubber {
   }
 
   /** Only a later index can replace a snapshot, and only a write begins a new segment. So an idle group first needs an entry. */
-  async #takeSnapshot(): Promise<void> {
+  async #takeSnapshot(noops: number): Promise<void> {
     const { clock, logNoop, replica, storage } = this.#options;
     const limits = { intervalMs: POLL_MS, signal: this.#stopped.signal };
     const before = replica.lastApplied;
-    logNoop().catch(this.#report);
-    await poll(clock, { ...limits, timeoutMs: MIN_RETRY_MS }, () => replica.lastApplied > before);
+    Promise.all(Array.from({ length: noops }, logNoop)).catch(this.#report);
+    await poll(clock, { ...limits, timeoutMs: MIN_RETRY_MS }, () => replica.lastApplied >= before + noops);
     await replica.snapshot();
     await poll(clock, limits, () => !storage.stats().isSavingSnapshot);
   }

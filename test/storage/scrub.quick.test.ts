@@ -76,3 +76,15 @@ test("any range of a snapshot is read right, or refused if one of its blocks is 
       else expect(Buffer.compare(await read, whole.subarray(start, start + length))).toBe(0);
     }
   }));
+
+test("a scrub leaves no damage in a segment that was closed after the snapshot that covers it", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const { disk, storage, write, pathOf } = await filled(runtime, 1, [1000], { segmentBytes: 4096 });
+    await write({ snapshot: { index: 2, about: [], data: new SnapshotBlob([bytesOf(1)]) } });
+    await runtime.clock.sleep(10);
+    await write({ firstIndex: 3, rows: [["kept"]] });
+    disk.flipBit(pathOf("wal"), 500, 0);
+    await storage.scrub(noPause);
+    await storage.close();
+    expect((await openStorage({ dir: "/d", disk: disk.mount(), runtime })).load().rows).toEqual([["kept"]]);
+  }));

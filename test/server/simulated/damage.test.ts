@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { SCRUB_INTERVAL_MS } from "../../../server/group/scrubber.js";
 import { openStore } from "../../../server/index.js";
+import { EntryKind } from "../../../service/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, listener, withNodes } from "../../harness/sim/node-story.js";
@@ -110,3 +111,21 @@ test("a damaged founder is told to salvage its data only as long as it has no pe
     },
     { nodes: 0, spares: 2 },
   ));
+
+test("a former leader of an idle group replaces a segment with many truncated entries", () =>
+  withNodes(async (net) => {
+    const pool = new Pool(net);
+    await pool.found(1, 2, 3);
+    const client = net.connect();
+    await client.clerk.put("account", VALUE);
+    await client.transferLeadership(1);
+    for (const other of [2, 3]) pool.cut(1, other);
+    for (let i = 0; i < 200; i++) net.node(1).groupOf("kv").raft.start([EntryKind.pass]);
+    await net.leader("kv", [2, 3]);
+    for (const other of [2, 3]) pool.heal(1, other);
+    await net.until(() => kvOf(net, 1).lastIndex < 200);
+    await damage(net.machine(1).disk, 1, "wal");
+    net.machine(1).clock.change(1, SCRUB_INTERVAL_MS);
+    await pool.sleep(10_000);
+    expect(kvOf(net, 1).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
+  }));
