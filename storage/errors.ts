@@ -13,11 +13,15 @@ function repair(remains: string | null): string {
   );
 }
 
-/** Replaces the advice in an error about damaged or missing files, and returns the error. Any other error stays as it is. */
-export function withAdvice(error: unknown, advice: string): unknown {
+/**
+ * Replaces the advice in an error about damaged or missing files, and returns the error. With `keepsOld`, the old advice follows
+ * the new one. Any other error stays as it is.
+ */
+export function withAdvice(error: unknown, advice: string, keepsOld = false): unknown {
   if (!(error instanceof CorruptLogError || error instanceof MissingLogError)) return error;
   const { message, stack = "" } = error;
-  error.message = message.slice(0, message.lastIndexOf(LOST)) + advice;
+  const start = message.lastIndexOf(LOST);
+  error.message = message.slice(0, start) + advice + (keepsOld ? message.slice(start) : "");
   error.stack = stack.replace(message, () => error.message);
   return error;
 }

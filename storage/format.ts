@@ -98,7 +98,7 @@ export function decodeHeader(
 // after a bad one proves nothing by itself. But if its `syncedEnd` covers the bad frame, that frame was corrupted later.
 
 export const FRAME_HEADER_BYTES = 16;
-const ALIGNMENT = 8;
+export const ALIGNMENT = 8;
 
 const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 export const frameBytes = (payloadBytes: number): number => aligned(FRAME_HEADER_BYTES + payloadBytes);

@@ -2,22 +2,28 @@ import { KvraftError } from "../runtime/index.js";
 import { checkUnlocked } from "./directory-lock.js";
 import { CorruptLogError, DiskFailedError } from "./errors.js";
 import { Directory } from "./files.js";
-import { checksum } from "./format.js";
+import { checksum, segmentName } from "./format.js";
 import { nodeDisk } from "./node-disk.js";
 import { salvage } from "./salvage.js";
 import { survey } from "./survey.js";
 import { EMPTY, type StoredState } from "./types.js";
 import { readVersion1 } from "./version-1.js";
 
+export interface SalvageOptions {
+  /** The number of the newest segment that the server has ever created, or 0 if that is unknown. */
+  readonly newestSegment: number;
+  readonly onDamage: (error: CorruptLogError) => void;
+}
+
 /**
  * Loads what recovery would find in a stopped server's directory. It writes nothing, not even a lock, so it works on a full or
- * read-only disk. `upgrade` is as in `openStorage`. With `onDamage`, it reports damage there, and returns what is intact.
+ * read-only disk. `upgrade` is as in `openStorage`. With `salvaging`, it reports damage there, and returns what is intact.
  * @throws DirectoryLockedError if the server is running; CorruptLogError; FormatTooNewError; DiskFailedError
  */
 export async function readStored(
   dir: string,
   upgrade: (old: StoredState) => StoredState,
-  onDamage?: (error: CorruptLogError) => void,
+  salvaging?: SalvageOptions,
 ): Promise<StoredState> {
   const directory = new Directory(dir, nodeDisk);
   try {
@@ -26,8 +32,12 @@ export async function readStored(
     await found.close();
     // The server may have started meanwhile.
     await checkUnlocked(dir);
-    if (found.problem instanceof CorruptLogError && onDamage !== undefined) {
-      onDamage(found.problem);
+    const { newestSegment = 0 } = salvaging ?? {};
+    const isMissing = (found.names.segments.at(-1) ?? 0) < newestSegment;
+    const missing = new CorruptLogError(directory.pathOf(segmentName(newestSegment)), 0, "the file is missing");
+    const damage = found.problem ?? (isMissing ? missing : null);
+    if (damage instanceof CorruptLogError && salvaging !== undefined) {
+      salvaging.onDamage(damage);
       return salvage(found);
     }
     if (found.problem !== null) throw found.problem;

@@ -1,39 +1,67 @@
 // Reads what is intact of a damaged directory: the newest good snapshot, and the log behind it up to the first bad record. The
-// records behind a bad one are left out, because each may depend on the one that is lost.
+// records behind a bad one are left out, because each may depend on the one that is lost. Damage does no harm if the snapshot covers
+// it, so the log is cut into runs of good records, and the replay begins with the last run that continues the snapshot.
 
 import { CorruptLogError } from "./errors.js";
-import { checksum, FORMAT_VERSION } from "./format.js";
-import { decodeBase } from "./records.js";
-import { Replay, scanSegment, type ScannedSegment } from "./replay.js";
+import { ALIGNMENT, checksum, decodeFrame, decodeHeader, FORMAT_VERSION, HEADER_BYTES } from "./format.js";
+import { decodeBase, decodeRecord, encodeBase } from "./records.js";
+import { Replay, type ScannedSegment } from "./replay.js";
 import type { Found, Survey } from "./survey.js";
 import type { StoredState } from "./types.js";
+
+/** Good records without a gap, in the form of a segment. */
+interface Run extends ScannedSegment {
+  readonly sequence: number;
+}
+
+type Frames = ScannedSegment["frames"];
 
 export function salvage({ snapshots, segments }: Survey): StoredState {
   const snapshot = snapshots.findLast(({ content }) => content !== null)?.content ?? null;
   const snapshotIndex = snapshot?.index ?? 0;
-  const intact = segments.map(intactPartOf);
-  // Damage does no harm in a segment that the snapshot covers.
-  const first = intact.findLastIndex((segment) => segment !== null && startOf(segment) <= snapshotIndex);
+  const runs = segments.flatMap((segment) => unlessCorrupt(() => runsOf(segment)) ?? []);
+  const first = runs.findLast((run) => startOf(run) <= snapshotIndex);
+  if (first === undefined) return { head: null, snapshot, rows: [] };
   const log = new Replay(snapshotIndex);
   unlessCorrupt(() => {
-    for (let i = Math.max(first, 0); i < segments.length; i++) {
-      const segment = intact[i];
-      const isAfterGap = i > first && segments[i]?.number !== (segments[i - 1]?.number ?? 0) + 1;
-      if (!segment || isAfterGap) return;
-      log.add(segment);
+    for (const [i, run] of runs.slice(runs.indexOf(first)).entries()) {
+      if (run.sequence !== first.sequence + i) return;
+      log.add(run);
     }
-    if (first >= 0) log.finish();
+    log.finish();
   });
   return { head: log.contents.head, snapshot, rows: log.contents.rows };
 }
 
-/** Returns the records before a segment's first bad one, or null if there are none. */
-function intactPartOf({ name, number, bytes, content, problem }: Found<ScannedSegment>): ScannedSegment | null {
-  if (content !== null) return content;
-  // The problem of an intact segment is that the one before it is missing.
-  const end = problem instanceof CorruptLogError && problem.file.endsWith(name) ? problem.offset : bytes.length;
-  const part = unlessCorrupt(() => scanSegment(name, bytes.subarray(0, end), number, checksum));
-  return part?.version === FORMAT_VERSION ? part : null;
+/** @throws CorruptLogError if the header is damaged. No record can be checked without its salt. */
+function runsOf({ name: file, number: sequence, bytes }: Found<ScannedSegment>): Run[] {
+  const { version, salt } = decodeHeader("segment", file, bytes, sequence);
+  if (version !== FORMAT_VERSION) return [];
+  const runs: { frames: Frames[number][]; end: number }[] = [];
+  for (let offset = HEADER_BYTES; offset < bytes.length;) {
+    const frame = decodeFrame(bytes, offset, salt, checksum);
+    if (typeof frame === "string") {
+      offset += ALIGNMENT;
+      continue;
+    }
+    let run = runs.at(-1);
+    if (run?.end !== offset) {
+      run = { frames: [], end: offset };
+      runs.push(run);
+    }
+    run.frames.push({ offset, payload: frame.payload });
+    run.end = offset = frame.end;
+  }
+  const common = { file, sequence, version, salt, syncedEnd: 0, tail: null };
+  return runs.map(({ frames, end }) => ({ ...common, frames: withBase(frames), end }));
+}
+
+/** Gives a run behind a bad record a base record that says where its entries begin, and that continues no earlier run. */
+function withBase(frames: Frames): Frames {
+  if (frames[0]?.offset === HEADER_BYTES) return frames;
+  const changes = frames.flatMap(({ payload }) => decodeRecord(payload)?.changes ?? []);
+  const { firstIndex = Number.MAX_SAFE_INTEGER } = changes.find(({ rows }) => rows.length > 0) ?? {};
+  return [{ offset: 0, payload: encodeBase({ head: null, lastIndex: firstIndex - 1, previousEnd: 0 }) }, ...frames];
 }
 
 function startOf({ frames: [base] }: ScannedSegment): number {

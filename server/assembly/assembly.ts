@@ -239,9 +239,10 @@ export class Assembly implements NodeParts {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
       await this.#stop(0);
-      if (this.#identity?.isAlone !== true || config.nodes.length > 1) throw error;
+      if (this.#identity === undefined || config.nodes.length > 1) throw error;
       const customGroups = Object.keys(this.options.stateMachines ?? {});
-      throw adviseSalvage(error, { directory: this.identity.directory, groups: config.groups, customGroups });
+      const { directory, isAlone } = this.identity;
+      throw adviseSalvage(error, { directory, isAlone, groups: config.groups, customGroups });
     }
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;

@@ -167,7 +167,7 @@ function lossOf(group: StoredGroup): string[] {
   if (damage === undefined) return [];
   const what = `group "${name}" lacks all writes after entry ${lastIndexOf(group)}, if it had any`;
   const advice = name === USERS_GROUP ? ". Check the users and their rights before clients can connect" : "";
-  return [`${what}: ${damage.file} is damaged at byte ${damage.offset}${advice}`];
+  return [`${what}: ${damage.file} is damaged at byte ${damage.offset} (${damage.reason})${advice}`];
 }
 
 async function readCluster(
@@ -184,11 +184,17 @@ async function readCluster(
   for (const name of await groupsIn(dir, node, kinds)) {
     check();
     let damage: CorruptLogError | undefined;
-    const onDamage = salvages ? (error: CorruptLogError): void => void (damage = error) : undefined;
-    const state = await readStored(join(dir, name), upgrade, onDamage).catch((error: unknown) => {
+    const onDamage = (error: CorruptLogError): void => void (damage = error);
+    const salvaging = salvages ? { onDamage, newestSegment: node.groups?.[name] ?? 0 } : undefined;
+    const state = await readStored(join(dir, name), upgrade, salvaging).catch((error: unknown) => {
       throw withAdvice(error, salvages ? HOPELESS : "Use another node, or add --salvage to save what is intact");
     });
-    groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state), damage });
+    groups.push({
+      name,
+      snapshot: state.snapshot,
+      entries: entriesOf(damage === undefined ? state : withoutStale(state)),
+      damage,
+    });
   }
   // An empty backup must not look like a success.
   const withData = groups.filter(({ name }) => name !== USERS_GROUP);
@@ -200,6 +206,13 @@ async function readCluster(
 async function* piecesOf(snapshot: StoredState["snapshot"]): AsyncGenerator<Uint8Array> {
   if (snapshot === null) return;
   for (let at = 0; at < snapshot.data.length; at += PIECE_BYTES) yield await snapshot.data.read(at, PIECE_BYTES);
+}
+
+/** Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be the lost one. */
+function withoutStale(state: StoredState): StoredState {
+  const term = Number(state.snapshot?.about[0] ?? 0);
+  const stale = state.rows.findIndex((row) => Number(row?.[0]) < term);
+  return stale < 0 ? state : { ...state, rows: state.rows.slice(0, stale) };
 }
 
 /** Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry. */

@@ -4,20 +4,20 @@ import { DEFAULT_GROUP } from "../config/settings.js";
 
 interface OnlyCopy {
   readonly directory: string;
+  /** False if the members have changed. Only the damaged logs could then tell whether the node has peers. */
+  readonly isAlone: boolean;
   readonly groups: readonly string[];
   readonly customGroups: readonly string[];
 }
 
-/** Corrects the advice of an error about damaged files for a node without peers, which nothing could send the data again. */
-export function adviseSalvage(error: unknown, { directory, groups, customGroups }: OnlyCopy): unknown {
+/** Corrects the advice of an error about damaged files for a node whose settings name no peer. */
+export function adviseSalvage(error: unknown, { directory, isAlone, groups, customGroups }: OnlyCopy): unknown {
   const flags = [
     ...(groups.every((name) => name === DEFAULT_GROUP) ? [] : ["--groups", groups.join(",")]),
     ...(customGroups.length === 0 ? [] : ["--custom-groups", customGroups.join(",")]),
   ];
   const command = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage ${flags}`;
-  return withAdvice(
-    error,
-    `No other node has these data, so keep ${directory}. Restore a backup into a new directory. To save what is intact as a ` +
-      `backup, run: ${command}`,
-  );
+  const advice = `keep ${directory}, and restore a backup into a new directory. To save what is intact as a backup, run "${command}"`;
+  if (isAlone) return withAdvice(error, `No other node has these data, so ${advice}`);
+  return withAdvice(error, `If this is the only node, ${advice}. The rest applies only if it has peers. `, true);
 }

@@ -5,6 +5,7 @@ import { expect, test } from "vitest";
 
 import { SnapshotBlob } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { readBackup } from "../../../server/backup/format.js";
 import { backupFromDirectory, openStore, restore } from "../../../server/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { checksum } from "../../../storage/format.js";
@@ -41,7 +42,7 @@ test.each(ENGINE_NAMES)(
     expect(code).toBe("CORRUPT_LOG");
     expect(stack).not.toMatch(/replace-lost-data|aside/);
     const file = join(scratch(), "salvaged.backup");
-    const [, flags] = /run: kvraft backup salvaged.backup (.*)/.exec(message)!;
+    const [, flags] = /run "kvraft backup salvaged.backup (.*)"/.exec(message)!;
     const saved = await kvraft(["backup", file, ...flags.trim().split(" ")]);
     expect([saved.code, saved.err]).toEqual([0, expect.stringMatching(/group "kv" lacks all writes after entry \d+/)]);
     expect((await kvraft(["inspect", file])).out).toContain('group "kv" lacks all writes after entry');
@@ -62,11 +63,28 @@ test("damage is an error without salvage, and with it if nothing is intact", asy
   expect((await kvraft(["backup", join(dataDir, "file"), "--salvage"])).err).toContain("--salvage needs --from-dir");
 });
 
+test("a missing newest segment is reported, and the entries that it may have truncated are left out", async () => {
+  const dir = scratch();
+  writeFileSync(join(dir, "node.json"), JSON.stringify({ format: 1, clusterId: "kvraft", groups: { kv: 2 } }));
+  const storage = await openStorage({ dir: join(dir, "kv") });
+  const ofTerm1 = [1, 0, Uint8Array.of(0)];
+  const snapshot = { index: 1, about: [2], data: new SnapshotBlob([Uint8Array.of(0)]) };
+  for (const change of [{ firstIndex: 1, rows: [ofTerm1, ofTerm1] }, { snapshot }])
+    await new Promise((resolve) => storage.write({ ...NO_CHANGE, ...change }, resolve));
+  await storage.close();
+  expect(await readBackup(backupFromDirectory(dir, { salvage: true }))).toMatchObject({
+    header: { losses: [expect.stringMatching(/after entry 1, .*2\.log .*the file is missing/)] },
+    groups: [{ index: 1, entries: [] }],
+  });
+});
+
 test.each([
   ["a bad record", { bad: 5 }, [1, 2, 3, 4]],
   ["a bad record at the end of a closed segment", { bad: 4 }, [1, 2, 3]],
   ["a missing segment", { missing: 2 }, [1, 2]],
   ["a bad record that a snapshot covers", { bad: 1, snapshot: 3 }, [4, 5, 6, 7, 8]],
+  ["a bad record just before the end of a snapshot", { bad: 3, snapshot: 3 }, [4, 5, 6, 7, 8]],
+  ["a bad record just behind a snapshot", { bad: 3, snapshot: 2 }, []],
   ["a missing segment that a snapshot covers", { missing: 2, snapshot: 4 }, [5, 6, 7, 8]],
   ["a bad snapshot over a whole log", { snapshot: 4, isSnapshotBad: true }, [1, 2, 3, 4, 5, 6, 7, 8]],
   ["a bad snapshot over a compacted log", { snapshot: 4, isSnapshotBad: true, missing: 1 }, []],

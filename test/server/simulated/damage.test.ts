@@ -88,7 +88,7 @@ test("a store in one process repairs its log, and says so once", () =>
     expect(await (await openStore(options)).get("account")).toBe(VALUE);
   }));
 
-test("a damaged founder is told to salvage its data only as long as it has no peer", () =>
+test("a damaged founder is told to fetch its data from peers only if it may have any", () =>
   withNodes(
     async (net) => {
       const pool = new Pool(net);
@@ -104,10 +104,10 @@ test("a damaged founder is told to salvage its data only as long as it has no pe
         return error;
       };
       await pool.found(1);
-      expect(await errorAtStart()).toContain("--from-dir /data/node-1 --salvage");
+      expect(await errorAtStart()).toMatch(/No other node .* --from-dir \/data\/node-1 --salvage"$/);
       await pool.join(2, 1);
       await pool.connect(1).members.add(net.addressOf(2));
-      expect(await errorAtStart()).toContain("--replace-lost-data");
+      expect(await errorAtStart()).toMatch(/If this is the only node, .*--salvage.* --replace-lost-data/);
     },
     { nodes: 0, spares: 2 },
   ));
