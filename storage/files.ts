@@ -137,12 +137,6 @@ export class NewFile {
   }
 }
 
-/** Reads `length` bytes at `position`, or fewer at the end of the file. */
-export async function readAt(file: DiskFile, position: number, length: number): Promise<Buffer> {
-  const bytes = await file.read(position, length);
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-}
-
 /** Writes all of `bytes` at `position`, continuing after short writes. */
 export async function writeAll(file: Pick<DiskFile, "write">, bytes: Uint8Array, position: number): Promise<void> {
   let written = 0;

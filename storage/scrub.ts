@@ -2,9 +2,10 @@
 
 import type { DiskFile } from "../runtime/index.js";
 import { CorruptLogError, FormatTooNewError } from "./errors.js";
-import { CHUNK_BYTES, readAt, type Directory } from "./files.js";
+import { CHUNK_BYTES, type Directory } from "./files.js";
 import { checksum, decodeFrame, decodeHeader, FRAME_HEADER_BYTES, frameBytes, HEADER_BYTES } from "./format.js";
 import { segmentName, snapshotName } from "./format.js";
+import { readAt } from "./snapshot-file.js";
 import { checkSnapshot, type Snapshots } from "./snapshots.js";
 import type { Segment, Wal } from "./wal.js";
 

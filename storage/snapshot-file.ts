@@ -9,6 +9,12 @@ import { checksum, HEADER_BYTES } from "./format.js";
 /** This is the default size of a snapshot chunk, so sending one reads one block. */
 const BLOCK_BYTES = 64 * 1024;
 
+/** Reads `length` bytes at `position`, or fewer at the end of the file. */
+export async function readAt(file: DiskFile, position: number, length: number): Promise<Buffer> {
+  const bytes = await file.read(position, length);
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
 /** The running CRC-32 of a stream of bytes, at the end of each of its blocks. */
 export class BlockChecksums {
   length = 0;

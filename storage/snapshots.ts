@@ -1,6 +1,6 @@
 import { SnapshotBlob, decode, encode, type DiskFile } from "../runtime/index.js";
 import { CorruptLogError } from "./errors.js";
-import { NewFile, CHUNK_BYTES, readAt, type Directory } from "./files.js";
+import { NewFile, CHUNK_BYTES, type Directory } from "./files.js";
 import {
   checksum,
   decodeFrame,
@@ -10,7 +10,7 @@ import {
   HEADER_BYTES,
   snapshotName,
 } from "./format.js";
-import { BlockChecksums, DataFile } from "./snapshot-file.js";
+import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "./types.js";
 
 // The layout of a snapshot file:
