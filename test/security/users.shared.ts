@@ -5,7 +5,7 @@ import { TestNodes } from "../harness/process/nodes.js";
 
 export const SECRET = "the secret of the nodes";
 export const LIMIT = { timeoutMs: 5000 };
-export const DENIED = { code: "NOT_PERMITTED", maybeApplied: false };
+export { DENIED } from "./prefixes.shared.js";
 
 /** The client is closed when the test ends. */
 export function client(nodes: TestNodes, secret: string): KvClient {
