@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { nodeStory } from "../harness/sim/node-story.js";
+import { nodeStory } from "../../harness/sim/node-story.js";
 
 test(
   "a denied call was certainly not applied, unless it had to be sent again",
