@@ -2,11 +2,10 @@ import { KvraftError } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
-/** Returns an error's advice on how to restore a node that lost data. `remains` is a directory to move aside first, if any. */
+/** Returns an error's advice on how to restore a node that lost data. `remains` is the affected directory, if any of it is left. */
 function repair(remains: string | null): string {
-  const move = remains === null ? "" : `move ${remains} aside and `;
   return (
-    `To bring it back, while all other nodes are running, ${move}start this node once with --replace-lost-data: it ` +
+    `To bring it back, while all other nodes are running, start this node once with --replace-lost-data: it ` +
     `gets a copy of everything. Or restore ${remains === null ? "what is missing" : "that directory"} from a copy that was ` +
     `made while the node was stopped, if it has not run since. ` +
     `If no other node has the data, keep all files, and see "A damaged only copy" in docs/backup.md`
@@ -18,12 +17,22 @@ function repair(remains: string | null): string {
  * the new one. Any other error stays as it is.
  */
 export function withAdvice(error: unknown, advice: string, keepsOld = false): unknown {
-  if (!(error instanceof CorruptLogError || error instanceof MissingLogError)) return error;
+  if (!isDamage(error)) return error;
   const { message, stack = "" } = error;
   const start = message.lastIndexOf(LOST);
   error.message = message.slice(0, start) + advice + (keepsOld ? message.slice(start) : "");
   error.stack = stack.replace(message, () => error.message);
   return error;
+}
+
+/** Whether an error is about damaged or missing files. */
+export function isDamage(error: unknown): error is CorruptLogError | MissingLogError {
+  return error instanceof CorruptLogError || error instanceof MissingLogError;
+}
+
+/** Whether a read failed because of a bad sector, or because the file system's own checksum does not match. */
+export function isUnreadable(error: unknown): boolean {
+  return error instanceof Error && /^(EIO|EBADMSG)$/.test((error as NodeJS.ErrnoException).code ?? "");
 }
 
 const folderOf = (file: string): string => file.slice(0, file.lastIndexOf("/"));

@@ -39,13 +39,33 @@ export class Directory {
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
-      const path = this.pathOf(name);
-      const discard = (): Promise<void> =>
-        this.damaged.has(name) ? this.disk.rename(path, this.pathOf(DAMAGED + name)) : this.disk.remove(path);
-      await this.retryable(() => discard().catch(ignoreAbsence));
-      await this.syncNames();
+      if (this.damaged.has(name)) {
+        await this.moveAside([name]);
+      } else {
+        await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
+        await this.syncNames();
+      }
       this.damaged.delete(name);
     }
+  }
+
+  /** Returns `damaged-`, or `damaged-2-` and so on if an earlier repair has used that prefix for one of these names. */
+  async damagedPrefixFor(names: readonly string[]): Promise<string> {
+    const taken = new Set(await this.retryable(() => this.disk.list(this.path)));
+    const isFree = (prefix: string): boolean => names.every((name) => !taken.has(prefix + name));
+    let prefix = DAMAGED;
+    for (let number = 2; !isFree(prefix); number++) prefix = `${DAMAGED}${number}-`;
+    return prefix;
+  }
+
+  /** Gives damaged files names that no release reads, durably. @throws DiskFullError if some remain; retry later. */
+  async moveAside(names: readonly string[]): Promise<void> {
+    const prefix = await this.damagedPrefixFor(names);
+    for (const name of names) {
+      const to = this.pathOf(prefix + name);
+      await this.retryable(() => this.disk.rename(this.pathOf(name), to).catch(ignoreAbsence));
+    }
+    await this.syncNames();
   }
 
   /** Syncs the directory, which makes created, renamed and removed names durable. @throws DiskFullError; retry later. */

@@ -69,8 +69,19 @@ export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer)
     throw new CorruptLogError(file, bytes.length, `its header has ${bytes.length} of ${HEADER_BYTES} bytes`);
   if (!bytes.subarray(0, 8).equals(MAGIC[kind])) throw new CorruptLogError(file, 0, "it has the wrong magic number");
   const version = bytes.readUInt32LE(8);
-  if (version > FORMAT_VERSION) throw new FormatTooNewError(file, version, FORMAT_VERSION);
-  return version;
+  if (version <= FORMAT_VERSION) return version;
+  if (hasKnownChecksum(bytes)) throw new CorruptLogError(file, 8, "the version in its header is damaged");
+  throw new FormatTooNewError(file, version, FORMAT_VERSION);
+}
+
+/** Whether a header's checksum would match with a version that this release knows. No later release has written it then. */
+function hasKnownChecksum(bytes: Buffer): boolean {
+  const header = Buffer.from(bytes.subarray(0, HEADER_CRC_AT));
+  for (let version = 1; version <= FORMAT_VERSION; version++) {
+    header.writeUInt32LE(version, 8);
+    if (checksum(header, 0) === bytes.readUInt32LE(HEADER_CRC_AT)) return true;
+  }
+  return false;
 }
 
 /** Verifies a file's header, and returns its format version and salt. @throws CorruptLogError, FormatTooNewError */

@@ -3,10 +3,13 @@ export {
   DiskFailedError,
   DiskFullError,
   FormatTooNewError,
+  isDamage,
   isDiskFull,
+  isUnreadable,
   StorageClosedError,
   withAdvice,
 } from "./errors.js";
+export { DeferredStorage } from "./deferred.js";
 export { coalesce, Directory } from "./files.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";

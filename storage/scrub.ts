@@ -1,7 +1,7 @@
 // Scrubbing: a running server reads its files back, to find damage while it still has the data in memory.
 
 import type { DiskFile } from "../runtime/index.js";
-import { CorruptLogError, FormatTooNewError } from "./errors.js";
+import { CorruptLogError, FormatTooNewError, isUnreadable } from "./errors.js";
 import { CHUNK_BYTES, type Directory } from "./files.js";
 import { checksum, decodeFrame, decodeHeader, FRAME_HEADER_BYTES, frameBytes, HEADER_BYTES } from "./format.js";
 import { segmentName, snapshotName } from "./format.js";
@@ -78,6 +78,6 @@ function damageOf(path: string, error: unknown): CorruptLogError {
   // This process has written or opened the file, so no later release has.
   if (error instanceof FormatTooNewError) return new CorruptLogError(path, 0, "its header has a wrong version");
   const { code } = error as NodeJS.ErrnoException;
-  if (code === "EIO" || code === "ENOENT") return new CorruptLogError(path, 0, `it cannot be read (${code})`);
+  if (isUnreadable(error) || code === "ENOENT") return new CorruptLogError(path, 0, `it cannot be read (${code})`);
   throw error;
 }

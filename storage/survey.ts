@@ -1,5 +1,5 @@
 import { KvraftError } from "../runtime/index.js";
-import { CorruptLogError } from "./errors.js";
+import { CorruptLogError, isUnreadable } from "./errors.js";
 import type { Directory } from "./files.js";
 import { parseNames, segmentName, snapshotName, type Names } from "./format.js";
 import type { Checksum } from "./types.js";
@@ -57,7 +57,7 @@ export async function survey(directory: Directory, check: Checksum): Promise<Sur
       files.push(newest.file);
       snapshots.push({ ...of, content: newest.snapshot, problem: null });
     } catch (error) {
-      snapshots.push({ ...of, content: null, problem: known(error) });
+      snapshots.push({ ...of, content: null, problem: known(error, directory.pathOf(of.name)) });
     }
   }
   const all: Found<ScannedSegment>[] = [];
@@ -83,7 +83,7 @@ export async function survey(directory: Directory, check: Checksum): Promise<Sur
     const isNone = segments.length === 0 && (isUnused || oldSegments.length > 0);
     return { ...found, log: isNone ? null : replay(directory, snapshot?.content ?? null, segments), problem: null };
   } catch (error) {
-    return { ...found, log: null, problem: known(error) };
+    return { ...found, log: null, problem: known(error, directory.path) };
   }
 }
 
@@ -109,16 +109,19 @@ async function examine<T>(
   number: number,
   parse: (file: string, bytes: Buffer) => T,
 ): Promise<Found<T>> {
-  const { buffer, byteOffset, length } = await directory.read(name);
-  const bytes = Buffer.from(buffer, byteOffset, length);
+  let bytes: Buffer = Buffer.alloc(0);
   try {
+    const { buffer, byteOffset, length } = await directory.read(name);
+    bytes = Buffer.from(buffer, byteOffset, length);
     return { name, number, bytes, content: parse(directory.pathOf(name), bytes), problem: null };
   } catch (error) {
-    return { name, number, bytes, content: null, problem: known(error) };
+    return { name, number, bytes, content: null, problem: known(error, directory.pathOf(name)) };
   }
 }
 
-function known(error: unknown): KvraftError {
+function known(error: unknown, path: string): KvraftError {
   if (error instanceof KvraftError) return error;
+  const { code } = error as NodeJS.ErrnoException;
+  if (isUnreadable(error)) return new CorruptLogError(path, 0, `it cannot be read (${code})`, { cause: error });
   throw error;
 }

@@ -10,6 +10,8 @@ x-node: &node
 x-settings: &settings
   KVRAFT_NODES: 1=kvraft-1:7001,2=kvraft-2:7001,3=kvraft-3:7001
   KVRAFT_SECRET: ${KVRAFT_SECRET:?put KVRAFT_SECRET in .env; openssl rand -hex 32 makes one}
+  # A node whose files are damaged or lost gets a fresh copy from the others.
+  KVRAFT_REPLACE_LOST_DATA: "true"
 
 services:
   kvraft-1:

@@ -135,6 +135,19 @@ tests:
           - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
             exp_annotations:
               summary: "a has found a damaged file. It replaces the file by itself; check its disk."
+  - name: KvraftRepairWaits
+    interval: 1m
+    input_series:
+      - series: 'kvraft_awaits_repair{job="kvraft",instance="a"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftRepairWaits, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftRepairWaits
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "a has damaged files, and its cluster has not replaced it. Its log says why."
   - name: KvraftDiskNearlyFull
     interval: 1m
     input_series:

@@ -51,10 +51,16 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, has failed or hangs."
       - alert: KvraftDamagedFile
-        expr: kvraft_damaged_files_found > 0
+        expr: kvraft_damaged_files_found > 0 or kvraft_node_damage_found > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has found a damaged file. It replaces the file by itself; check its disk."
+      - alert: KvraftRepairWaits
+        expr: kvraft_awaits_repair == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged files, and its cluster has not replaced it. Its log says why."
       - alert: KvraftDiskNearlyFull
         expr: kvraft_disk_free_bytes < 2 * sum without (group) (kvraft_snapshot_bytes) + 256 * 2^20
         for: 5m

@@ -21,7 +21,8 @@ import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { clusterViewOf } from "../group/cluster-view.js";
 import { engineOptionsOf } from "../group/config.js";
-import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
+import type { GroupStorage } from "../group/storage.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
 import { measureCapacity } from "../membership/capacity.js";
@@ -43,6 +44,7 @@ import { Access } from "../users/access.js";
 import type { UserStore } from "../users/users.js";
 import { loadEtcdPort } from "./etcd-port.js";
 import { EventRelay } from "./node-events.js";
+import { NodeFiles } from "./node-files.js";
 import { listenFor } from "./node-listener.js";
 import type { NodeEvents, NodeOptions } from "./node-options.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
@@ -179,15 +181,17 @@ export class Assembly implements NodeParts {
       const names = [...config.groups, ...Object.keys(this.#stateMachines)].filter(
         (name) => hasPort || this.#isListed(name),
       );
-      // If `replaceLostData` is set but nothing is lost, throw only after the groups open: a corrupt-log error is more useful.
-      const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.runtime) : null;
+      const observerOf = (group: string) => (this.#isListed(group) ? this.metrics?.observerOf(group) : undefined);
+      const { runtime, logger } = this;
+      const files = new NodeFiles({ config, identity, disk: this.#disk, runtime, logger, observerOf });
       const admission = new AdmissionFilter(identity);
-      // Wait for all groups even if one fails, so that those that did open can be closed.
-      const opened = await Promise.allSettled(names.map((group) => this.#open(group, admission)));
-      for (const each of opened) if (each.status === "fulfilled") this.groups.set(each.value.name, each.value);
+      try {
+        await files.open(names);
+        for (const name of names) this.groups.set(name, this.#startGroup(name, admission, files.storageOf(name)));
+      } finally {
+        await files.closeExcept(this.groups);
+      }
       for (const [name, group] of this.groups) if (this.#isListed(name)) this.listed.set(name, group);
-      throwFirst(opened);
-      if (nothingLost !== null) throw nothingLost;
       addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
       const replicated = this.#joiningCluster();
@@ -225,16 +229,16 @@ export class Assembly implements NodeParts {
       this.system.start();
       if (hasPort) startMovers(this, () => this.#node.users());
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
+      const { shutdown, system } = this;
+      const tasks = [files.maintain(shutdown)];
       if (hasPort) {
-        const { shutdown, system } = this;
         if (identity.isPersistent) this.freeSpace.watch(this.#disk, identity.directory, clock, shutdown);
-        Promise.all([joining.join(shutdown), system.name(shutdown), system.logRestoredMembers(shutdown)]).catch(
-          (error: unknown) => {
-            if (error instanceof RemovedError) return this.#onRemoved(error);
-            for (const group of this.groups.values()) group.fail(error as Error);
-          },
-        );
+        tasks.push(joining.join(shutdown), system.name(shutdown), system.logRestoredMembers(shutdown));
       }
+      Promise.all(tasks).catch((error: unknown) => {
+        if (error instanceof RemovedError) return this.#onRemoved(error);
+        for (const group of this.groups.values()) group.fail(error as Error);
+      });
     } catch (error) {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
@@ -318,25 +322,21 @@ export class Assembly implements NodeParts {
     return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
   }
 
-  #open(group: string, admission: AdmissionFilter): Promise<Group> {
+  #startGroup(group: string, admission: AdmissionFilter, storage: GroupStorage | null): Group {
     const { config, identity, peers, runtime } = this;
     const stateMachine = this.#stateMachines[group];
     const isListed = this.#isListed(group);
     const endOf = (member: Member): ClientEnd =>
       admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
     const isFenced = (): boolean => this.system.starts.isFenced(group);
-    return Group.open({
+    return new Group({
       name: group,
       runtime,
       logger: this.logger,
       listener: this.#listenerOf(group),
       observer: isListed ? this.metrics?.observerOf(group) : undefined,
       watcher: isListed ? this.options.watch?.(group) : undefined,
-      storage: {
-        dir: config.enableDataPersistence ? groupDirectory(config.dataDir, this.id, group) : null,
-        witness: identity.witnessOf(group),
-        disk: this.#disk,
-      },
+      storage,
       consensus: engineOptionsOf(config, runtime, resolveLimits(this.#limits).maxFrameBytes),
       peers: {
         ids: identity.founders,

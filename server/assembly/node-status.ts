@@ -72,6 +72,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
     freeDiskBytes: parts.freeSpace.bytes ?? null,
+    isDamaged: parts.identity.isDamaged,
+    damageFound: parts.identity.damageFound,
     engine: parts.config.engine,
     memberState: state.name,
     foundsAlone: parts.config.nodes.length === 1,

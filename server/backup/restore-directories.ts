@@ -20,7 +20,8 @@ import {
 import type { Row, StorageWrite } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { EngineName } from "../config/settings.js";
-import { randomIncarnation, writeRestoredIdentity, WrongDirectoryError } from "../identity/identity.js";
+import { randomIncarnation, WrongDirectoryError } from "../identity/identity.js";
+import { writeRestoredIdentity } from "../identity/restored-identity.js";
 import { UNFINISHED } from "../identity/identity-file.js";
 import type { FirstState } from "./restore-groups.js";
 

@@ -2,7 +2,7 @@ import { readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createSecureContext } from "node:tls";
 
-import { mustBe, resolveSettings, type Resolved } from "../../runtime/index.js";
+import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
 import { parseUserSecret } from "../../transport/index.js";
 import { ConfigError, configured } from "./error.js";
 import { resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
@@ -84,7 +84,9 @@ export function resolveNode(values: object): ResolvedNode {
       );
     }
     if (config.replaceLostData && cluster.nodes.length === 1) {
-      const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or name a member of its cluster in nodes, or move it aside and start empty`;
+      const directory = join(resolve(dataDir), `node-${myid}`);
+      const salvage = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage`;
+      const or = `restore ${directory} from a copy, or name a member of its cluster in nodes, or save what is intact with "${salvage}"`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
     }
     const bind = { host: address.host, port: address.port, ...config.bind };

@@ -9,17 +9,17 @@ import { KvraftError, withDeadline } from "../../runtime/index.js";
 import { Method, NEVER_OPENED, startService } from "../../service/internal.js";
 import type { Replicated, ReplicatedService } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
-import { openStorage, withWrite } from "../../storage/index.js";
+import { withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage } from "../../storage/index.js";
 import { AnswerCounter, timedHandler } from "../monitoring/answer-counter.js";
-import { GroupWatch, timedDisk, type GroupObserver, type GroupWatcher } from "../monitoring/observer.js";
+import { GroupWatch, type GroupObserver, type GroupWatcher } from "../monitoring/observer.js";
 import { forwarding } from "../peers/forward.js";
 import { localEnd } from "../peers/local-end.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { watchDisk } from "./disk-watch.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
 import { Scrubber, type ScrubberOptions } from "./scrubber.js";
-import { describeRecovery, diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
+import { diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
 import { Resignation } from "./step-down.js";
 
 export type { AnyStateMachine, GroupListener, GroupOptions, GroupSettings } from "./options.js";
@@ -78,37 +78,9 @@ export class Group {
   readonly #shardListeners = new Set<() => void>();
   readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
 
-  /** Opens the group's storage and starts it. @throws what openStorage throws; StateMachineError */
-  static async open(options: GroupOptions): Promise<Group> {
-    const { dir, disk, witness } = options.storage;
-    if (dir === null) return new Group(options, null);
-    const { runtime, observer, logger, name } = options;
-    let group: Group | undefined;
-    const durable = await openStorage({
-      dir,
-      witness,
-      runtime,
-      upgrade: (old) => options.consensus.engine.upgrade(old, options.peers.ids),
-      disk: observer === undefined ? disk : timedDisk(disk, runtime.clock, observer),
-      onHealth: (health) => {
-        if (health.state === "ok") logger.info({ group: name }, "the disk has space again");
-        else logger.error({ group: name, err: health.error }, `the disk is ${health.state}`);
-        // A leader with a full disk cannot store entries, but another node may be able to.
-        if (health.state === "full") group?.resignation.giveWay();
-      },
-    });
-    const recovered = describeRecovery(durable.recovery);
-    if (recovered !== null) logger.warn({ group: name, dir }, recovered);
-    try {
-      group = new Group(options, durable);
-      return group;
-    } catch (error) {
-      await durable.close();
-      throw error;
-    }
-  }
-
-  private constructor(options: GroupOptions, durable: DurableStorage | null) {
+  /** Starts the group. @throws StateMachineError */
+  constructor(options: GroupOptions) {
+    const durable = options.storage?.durable ?? null;
     const { name, runtime, logger, observer, state } = options;
     const { ids, myid, ends, members, admission, isFenced } = options.peers;
     const { engine, config, logLimits, maxFrameBytes } = options.consensus;
@@ -170,6 +142,8 @@ export class Group {
     this.servers.peer.addService(admission.service(this.raft.service, isFenced));
     this.raft.onStateChange(() => this.#onStateChange());
     watch?.begun?.(this.kv);
+    // A leader with a full disk cannot store entries, but another node may be able to.
+    if (options.storage !== null) options.storage.onFull = () => this.resignation.giveWay();
     if (durable !== null) {
       this.#stopDiskWatch = watchDisk(
         runtime.clock,
@@ -265,7 +239,7 @@ export class Group {
       members: this.raft.members().committed,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
-      disk: this.#durable && diskStatus(this.#durable, this.#options.storage.dir as string),
+      disk: this.#durable && diskStatus(this.#durable, this.#options.storage?.dir as string),
       store: kv && storeStatus(kv.status()),
       ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
       answered: isMeasured ? { reads: reads.figures(), writes: writes.figures() } : null,
@@ -288,7 +262,7 @@ export class Group {
     this.#scrubber?.stop();
     this.service.kill();
     if (this.#durable === null) return;
-    const late = (): Error => new CloseTimeoutError(this.#options.storage.dir as string, diskTimeoutMs);
+    const late = (): Error => new CloseTimeoutError(this.#options.storage?.dir as string, diskTimeoutMs);
     await withDeadline(clock, "close", { timeoutMs: diskTimeoutMs }, this.#durable.close(), late);
   }
 

@@ -2,14 +2,14 @@ import type { MemberOptions } from "../../consensus/index.js";
 import type { Query, WriteOp } from "../../kvraft/internal.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { RaftConfig } from "../../raft/internal.js";
-import type { Disk, Runtime } from "../../runtime/index.js";
+import type { Runtime } from "../../runtime/index.js";
 import type { ClusterView, Guard, ServiceOptions, StateLimits, StateMachine } from "../../service/internal.js";
-import type { LogWitness } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { GroupObserver, GroupWatcher } from "../monitoring/observer.js";
 import type { Engine } from "./engines.js";
+import type { GroupStorage } from "./storage.js";
 
 /** A custom state machine with any types. */
 // eslint-disable-next-line typescript/no-explicit-any -- each group has its own types, which only its user knows
@@ -27,15 +27,6 @@ export interface GroupSettings extends Pick<
   readonly maxRaftState?: number;
   /** Lets clients in other processes call the group, through any node. By default only the nodes may call it. */
   readonly isOpen?: boolean;
-}
-
-/** Where a group keeps its log and its snapshots. */
-export interface GroupStorageOptions {
-  /** The group's directory, or null to keep everything in memory. */
-  readonly dir: string | null;
-  /** Records the newest log file outside the group's directory, so that the loss of that file is detected. */
-  readonly witness: LogWitness;
-  readonly disk: Disk;
 }
 
 /** The consensus engine of a group, and its limits. */
@@ -94,7 +85,8 @@ export interface GroupOptions {
   readonly observer: GroupObserver | undefined;
   /** Hooks around the group's storage, state machine and engine. The default ones measure latencies for `observer`. */
   readonly watcher: GroupWatcher | undefined;
-  readonly storage: GroupStorageOptions;
+  /** The open storage, which the group closes, or null to keep everything in memory. */
+  readonly storage: GroupStorage | null;
   readonly consensus: GroupEngineOptions;
   readonly peers: GroupPeerOptions;
   readonly service: GroupServiceOptions;

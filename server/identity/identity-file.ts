@@ -1,9 +1,10 @@
 // The format of node.json, and how it and the directory around it are read and written. identity.ts says what the file is for.
 
 import { join } from "node:path";
+import { crc32 } from "node:zlib";
 
-import { errorOf, KvraftError, type Disk } from "../../runtime/index.js";
-import { Directory, DiskFailedError, DiskFullError, isDiskFull } from "../../storage/index.js";
+import { errorOf, KvraftError, shell, type Disk } from "../../runtime/index.js";
+import { Directory, DiskFailedError, DiskFullError, isDiskFull, isUnreadable } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { StoredState } from "../membership/member-state.js";
 
@@ -40,17 +41,44 @@ export interface Content extends StoredState {
   readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
   readonly groups?: Readonly<Record<string, number>>;
+  /** The groups whose files belong to an earlier incarnation, and are moved aside once the cluster has accepted this one. */
+  readonly damaged?: readonly string[];
 }
 
 type Added = "incarnation" | "admitted" | "peers";
-type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
+export type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
 
 export const FILE = "node.json";
 /** The `format` of node.json until a restore has finished. Older releases show this text when they refuse to start. */
 export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
+/**
+ * The first line has the CRC-32 of the other lines. A checksum counts only in this place: release 0.2.0 keeps the field when it
+ * changes the file, but gives it a line of its own.
+ */
+const CHECKSUM_LINE = /^\{ "checksum": "(?<checksum>.*)",\n/;
+
+const checksumOf = (lines: string): string => crc32(lines).toString(16).padStart(8, "0");
+
+export function encode(content: StoredContent): string {
+  const lines = `${JSON.stringify(content, null, 2).slice("{\n".length)}\n`;
+  return `{ "checksum": "${checksumOf(lines)}",\n${lines}`;
+}
+
+/** Returns null if the text is damaged. Earlier releases wrote no checksum. */
+export function decode(text: string): StoredContent | null {
+  const first = CHECKSUM_LINE.exec(text);
+  if (first !== null && first.groups?.checksum !== checksumOf(text.slice(first[0].length))) return null;
+  try {
+    const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };
+    return "format" in content ? content : null;
+  } catch {
+    return null;
+  }
+}
+
 export async function write(directory: string, content: Content, disk: Disk): Promise<void> {
-  const text = `${JSON.stringify(content, null, 2)}\n`;
+  const text = encode(content);
   try {
     const file = await new Directory(directory, disk).create(FILE, [Buffer.from(text)]);
     await file.close();
@@ -59,10 +87,14 @@ export async function write(directory: string, content: Content, disk: Disk): Pr
   }
 }
 
-export function repair(directory: string): string {
-  return (
-    `restore that file from a copy. Or move ${directory} aside and start this node once ` +
-    `with --replace-lost-data: it gets a copy of everything`
+/** Returns the error for a node.json that is damaged, or missing beside data. `isAlone` means that the settings name no peer. */
+export function lostIdentityError(directory: string, what: string, isAlone: boolean): WrongDirectoryError {
+  const salvage = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage`;
+  const or = isAlone
+    ? `keep ${directory}, save its data with "${salvage}", and restore that backup into a new directory`
+    : "start this node once with --replace-lost-data: it gets a copy of everything";
+  return new WrongDirectoryError(
+    `${what}; the file records which node and engine wrote the data next to it; restore that file from a copy. Or ${or}`,
   );
 }
 
@@ -104,14 +136,20 @@ function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
 
 /** Whether any group has a log here. A node writes node.json first, so a log without that file means that the file was lost. */
 export async function holdsData(directory: string, disk: Disk): Promise<boolean> {
+  return (await groupsWithLogs(directory, disk)).length > 0;
+}
+
+export async function groupsWithLogs(directory: string, disk: Disk): Promise<string[]> {
   const groups = await namesIn(directory, disk);
   const found = await Promise.all(groups.map((group) => holdsLog(join(directory, group), disk)));
-  return found.includes(true);
+  return groups.filter((_, i) => found[i]);
 }
 
 export async function holdsLog(directory: string, disk: Disk): Promise<boolean> {
-  return (await namesIn(directory, disk)).some((name) => /^(wal|snapshot)-\d/.test(name));
+  return (await namesIn(directory, disk)).some(isLogFile);
 }
+
+export const isLogFile = (name: string): boolean => /^(wal|snapshot)-\d/.test(name);
 
 /** Returns the number of the oldest log file of each group. */
 export async function oldestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
@@ -148,20 +186,19 @@ function unusable(path: string, error: unknown): ConfigError {
   return new ConfigError("dataDir", message);
 }
 
-export async function read(directory: string, disk: Disk): Promise<StoredContent | null> {
+/** Returns the text of node.json, or null if it is missing. An unreadable file has the text "", which is damaged. */
+export async function readText(directory: string, disk: Disk): Promise<string | null> {
   const file = join(directory, FILE);
-  let content: Uint8Array;
   try {
-    content = await disk.read(file);
+    return Buffer.from(await disk.read(file)).toString();
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
+    if (isUnreadable(error)) return "";
     throw unusable(file, error);
   }
-  try {
-    return JSON.parse(Buffer.from(content).toString()) as StoredContent;
-  } catch {
-    throw new WrongDirectoryError(
-      `${file} is damaged; it records which node and engine wrote the data next to it; ${repair(directory)}`,
-    );
-  }
+}
+
+/** Returns the content of node.json, or null if it is missing or damaged. */
+export async function read(directory: string, disk: Disk): Promise<StoredContent | null> {
+  return decode((await readText(directory, disk)) ?? "");
 }

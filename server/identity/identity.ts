@@ -14,8 +14,10 @@ import { ConfigError } from "../config/error.js";
 import { firstState, nextState, takesPart, withState } from "../membership/member-state.js";
 import type { MemberEvent, MemberState } from "../membership/member-state.js";
 import { newClusterIdentity } from "../protocol/instance.js";
-import { check, FILE, holdsData, holdsLog, makeDirectory, oldestLogs, read, repair, write } from "./identity-file.js";
-import { WrongDirectoryError, type Content, type KnownPeer } from "./identity-file.js";
+import { keepIdentity, moveIdentityAside, moveLogsAside } from "./damage.js";
+import { check, decode, encode, FILE, groupsWithLogs, holdsData, holdsLog } from "./identity-file.js";
+import { lostIdentityError, makeDirectory, oldestLogs, readText, write } from "./identity-file.js";
+import type { Content, KnownPeer } from "./identity-file.js";
 
 export { engineOf, WrongDirectoryError, type KnownPeer } from "./identity-file.js";
 
@@ -46,6 +48,17 @@ export class Identity {
   #pendingRecord: Promise<void> | null = null;
   /** Serializes the changes, so that each builds on what the previous one made durable. */
   #lastChange: Promise<unknown> = Promise.resolve();
+  /** The text that node.json should have. */
+  #text: string | null = null;
+  /** What is wrong with node.json, while the file is still in its place. */
+  #ownDamage: string | null = null;
+  /** Whether the content is only in memory. A damaged node changes nothing on disk until its cluster can replace it. */
+  #isTentative = false;
+  #onRepaired: () => void = () => {};
+  /** Resolves once the cluster has accepted the new incarnation of a damaged node, and the old files are moved aside. */
+  readonly repaired = new Promise<void>((resolve) => (this.#onRepaired = resolve));
+  /** How often damage was found at the start, or later in node.json. */
+  damageFound = 0;
 
   private constructor(directory: string, disk: Disk, config: ResolvedNode, content: Content) {
     this.directory = directory;
@@ -57,7 +70,8 @@ export class Identity {
   }
 
   #firstState(): MemberState {
-    const { join: wantsToJoin, replaceLostData } = this.#config;
+    const { join: wantsToJoin } = this.#config;
+    const replaceLostData = this.#config.replaceLostData || this.isDamaged;
     return firstState(this.#content, { join: wantsToJoin, replaceLostData, isSoleFounder: this.founders.length === 1 });
   }
 
@@ -71,7 +85,8 @@ export class Identity {
     const directory = join(dataDir, `node-${myid}`);
     const ids = nodes.map(({ id }) => id);
     const incarnation = randomIncarnation(runtime);
-    const found = isPersistent ? await read(directory, disk) : null;
+    const text = isPersistent ? await readText(directory, disk) : null;
+    const found = text === null ? null : decode(text);
     if (found !== null) {
       // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where to ask.
       const isBlank = found.blank === true && found.admitted === false;
@@ -92,17 +107,17 @@ export class Identity {
         groups,
         ...(isRelisted && { nodes: ids, admitted: ids.length === 1 && found.witness === undefined }),
       });
+      identity.#text = text;
+      identity.damageFound = found.damaged?.length ?? 0;
       // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was removed.
       if (isRelisted || found.incarnation === undefined || found.groups === undefined)
         await identity.#save(identity.#content);
       return identity;
     }
-    if (isPersistent && (await holdsData(directory, disk))) {
-      throw new WrongDirectoryError(
-        `${join(directory, FILE)} is missing, but the directory holds data; the file records which node and engine ` +
-          `wrote them; ${repair(directory)}`,
-      );
-    }
+    const logs = isPersistent ? await groupsWithLogs(directory, disk) : [];
+    const problem = text === null ? "is missing, but the directory holds data" : "is damaged";
+    const damage = text === null && logs.length === 0 ? null : `${join(directory, FILE)} ${problem}`;
+    if (damage !== null && !config.replaceLostData) throw lostIdentityError(directory, damage, ids.length === 1);
     // A single node has no peer to ask, and a node without persistence has nothing to lose.
     const admitted = ids.length === 1 || !isPersistent;
     const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
@@ -119,11 +134,16 @@ export class Identity {
       peers: {},
       groups: {},
       ...(!admitted && { blank: true }),
+      // Without node.json, nothing says whose the logs are.
+      ...(damage !== null && { damaged: logs }),
       ...(isNamed && { clusterIdentity: newClusterIdentity(runtime) }),
       clusterVersion,
     };
     if (isPersistent) await makeDirectory(directory, disk);
     const identity = new Identity(directory, disk, config, content);
+    identity.#ownDamage = damage;
+    identity.#isTentative = damage !== null;
+    identity.damageFound = damage === null ? 0 : 1;
     await identity.#save(content);
     return identity;
   }
@@ -183,13 +203,17 @@ export class Identity {
     return this.#change(async () => {
       const next = nextState(this.#state, event);
       if (next === null) return;
+      const isRepaired = this.isDamaged && takesPart(next);
+      if (isRepaired) await this.#moveAside();
+      const { damaged: _, ...repaired } = this.#content;
       const content: Content = {
-        ...withState(this.#content, next),
+        ...withState(isRepaired ? repaired : this.#content, next),
         ...(instanceId && { format: 2, instanceId }),
         ...(clusterIdentity && { clusterIdentity }),
         ...(clusterVersion !== undefined && { clusterVersion }),
       };
       await this.#save(content, event);
+      if (isRepaired) this.#onRepaired();
     });
   }
 
@@ -264,6 +288,75 @@ export class Identity {
     return null;
   }
 
+  /** Whether this node has started with damaged files, and its cluster has yet to replace it. */
+  get isDamaged(): boolean {
+    return this.#content.damaged !== undefined;
+  }
+
+  get damagedGroups(): readonly string[] {
+    return this.#content.damaged ?? [];
+  }
+
+  /** Describes the damage that was known before any log was opened. */
+  get damage(): string {
+    return this.#ownDamage ?? `an earlier start has found damage in the groups ${this.damagedGroups.join(", ")}`;
+  }
+
+  /** Gives up the files of a group, and with them the incarnation. Nothing changes on disk before `beginRepair`. */
+  noteDamage(group: string, runtime: Runtime): Promise<void> {
+    return this.#change(async () => {
+      const { [group]: _, ...groups } = this.#content.groups ?? {};
+      const incarnation = this.isDamaged ? this.incarnation : randomIncarnation(runtime);
+      const damaged = [...this.damagedGroups, group];
+      this.#content = { ...this.#content, incarnation, admitted: false, groups, damaged };
+      this.#state = this.#firstState();
+      this.#isTentative = true;
+      this.damageFound++;
+      delete this.#newest[group];
+    });
+  }
+
+  /**
+   * Persists the new incarnation of a damaged node, before the node asks to be replaced. Until then, a node whose files become
+   * readable again starts as it was, so a passing fault of most disks does no harm. A damaged node.json stays until the cluster
+   * has replaced the node, and a crash before that only leads to yet another incarnation.
+   * @throws as `advance`
+   */
+  async beginRepair(): Promise<void> {
+    if (this.#isTentative && this.#ownDamage === null) await this.#change(() => this.#persist());
+  }
+
+  async #persist(): Promise<void> {
+    await this.#write(this.#content);
+    this.#isTentative = false;
+  }
+
+  /** Each step can be repeated. Until the last one has ended, a restart finds the node damaged. */
+  async #moveAside(): Promise<void> {
+    if (this.#ownDamage !== null) await moveIdentityAside(this.directory, this.#disk);
+    this.#ownDamage = null;
+    if (this.#isTentative) await this.#persist();
+    await moveLogsAside(this.directory, this.damagedGroups, this.#disk);
+  }
+
+  /**
+   * Reads node.json back, and resolves to whether it was damaged and is now replaced. It also adds the checksum to a file that an
+   * earlier release has written.
+   * @throws as `advance`
+   */
+  scrub(): Promise<boolean> {
+    return this.#change(async () => {
+      const text = await readText(this.directory, this.#disk);
+      if (text === encode(this.#content)) return false;
+      const isDamaged = text !== this.#text;
+      if (isDamaged) this.damageFound++;
+      // Keep a copy instead of renaming the file, so that no crash leaves the directory without a node.json.
+      if (isDamaged && text) await keepIdentity(this.directory, text, this.#disk);
+      await this.#write(this.#content);
+      return isDamaged;
+    });
+  }
+
   /** Returns the recorded incarnation (data directory id) of node `id`, or null if the two nodes have not met. */
   incarnationOf(id: number): string | null {
     return this.#content.peers[id]?.incarnation ?? null;
@@ -297,45 +390,16 @@ export class Identity {
 
   /** Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it. */
   async #save(content: Content, event?: MemberEvent): Promise<void> {
-    if (this.isPersistent) {
-      await write(this.directory, content, this.#disk);
-    }
+    if (this.isPersistent && !this.#isTentative) await this.#write(content);
     this.#content = content;
     if (event !== undefined) this.observe(event);
     this.onChange();
   }
-}
 
-/** One node of a cluster that a restore creates. */
-export interface RestoredNode {
-  readonly clusterId: string;
-  /** The same for all nodes, and new for each restore. Make it with `randomIncarnation`. */
-  readonly instanceId: string;
-  readonly clusterIdentity?: string;
-  /** The address of each node, by id. */
-  readonly addresses?: Readonly<Record<string, string>>;
-  readonly engine: string;
-  readonly myid: number;
-  /** All nodes, this one included. */
-  readonly members: readonly { readonly id: number; readonly incarnation: string }[];
-}
-
-/**
- * Writes the node.json of a restored node, which may vote and knows its peers. Call it after the groups' logs are written to
- * `directory`: it records them, and a directory with logs but without the file does not start.
- * @throws DiskFullError, DiskFailedError
- */
-export async function writeRestoredIdentity(directory: string, node: RestoredNode, disk: Disk): Promise<void> {
-  const { engine, myid, members, ...cluster } = node;
-  const peers: Record<string, KnownPeer> = {};
-  for (const { id, incarnation } of members) peers[id] = { incarnation, metFresh: false };
-  const { incarnation } = peers[myid] as KnownPeer;
-  delete peers[myid];
-  const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
-  await makeDirectory(directory, disk);
-  const groups = await oldestLogs(directory, disk);
-  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MEMBERS_VERSION };
-  await write(directory, { format: 2, ...cluster, ...own }, disk);
+  async #write(content: Content): Promise<void> {
+    await write(this.directory, content, this.#disk);
+    this.#text = encode(content);
+  }
 }
 
 export function randomIncarnation(runtime: Runtime): string {

@@ -13,6 +13,7 @@ import type { AdmissionPeer, Meeting } from "../identity/admission.js";
 import { MEMBERS_VERSION } from "../identity/identity.js";
 import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
+import { UnavailableError } from "../protocol/unavailable.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
 import { addedAt, mayBeAdded, needsListing, takesPart, wasRefused } from "./member-state.js";
 import { askContacts, reportsOfIntended, type Report } from "./reports.js";
@@ -43,6 +44,8 @@ export class Joining {
   readonly #reported = new Map<number, string>();
   readonly #logged = new Set<string>();
   #requestedAtMs = -Infinity;
+  /** Whether a majority of the voters has answered this damaged node, with their data. */
+  #hasFoundCluster = false;
   /** The identity of the cluster that an empty node was told to join. */
   #expected: string | null = null;
 
@@ -142,10 +145,11 @@ export class Joining {
 
   /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
   async #consult(founders: readonly AdmissionPeer[], tryPersist: Persist): Promise<Round> {
-    const { state } = this.#options.identity;
+    const { identity } = this.#options;
+    const { state } = identity;
     const view = await this.#look();
     if (view === null) {
-      if (!needsListing(state)) return { peers: founders, instanceId: null };
+      if (!needsListing(state) && !identity.isDamaged) return { peers: founders, instanceId: null };
       this.#logOnce("info", "waiting for a member of the cluster to answer");
       return null;
     }
@@ -157,6 +161,10 @@ export class Joining {
     if (isChanged && namesExactly(newest, self)) {
       await this.#enter(view, tryPersist);
       return null;
+    }
+    if (identity.isDamaged) {
+      if (!this.#hasMajority(view) || !(await tryPersist(() => identity.beginRepair()))) return null;
+      this.#hasFoundCluster = true;
     }
     const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
     const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
@@ -218,12 +226,20 @@ export class Joining {
     this.#logOnce("info", `this node waits to be added; ${setup}run: ${command}`, String(change));
   }
 
-  async #requestReplacement({ reports, newest, silent }: View): Promise<void> {
-    const { config, peers, clock } = this.#options;
+  /** Whether the voters that have answered with their data are a majority. It logs if they cannot become one. */
+  #hasMajority({ reports, newest, silent }: View): boolean {
+    const { config } = this.#options;
     const voters = newest.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
     const intact = voters.filter((id) => reports.some(({ node }) => node.id === id));
     const hasMajority = new Members(voters, config.myid).isMajority(intact.length);
     if (silent === 0 && !hasMajority) this.#logOnce("error", LACKS_MAJORITY);
+    return hasMajority;
+  }
+
+  async #requestReplacement(view: View): Promise<void> {
+    const { config, peers, clock } = this.#options;
+    const { reports } = view;
+    this.#hasMajority(view);
     const nowMs = clock.now();
     if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
       return;
@@ -316,11 +332,13 @@ export class Joining {
 
   /**
    * Handles the RPC in which a peer announces the id of its data directory.
-   * @throws InvalidArgumentError if `id` is not a peer.
+   * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
   async meet(id: number, incarnation: string, replace: boolean): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
     const { state } = identity;
+    // This node may have forgotten its peers, so its reply could help empty nodes to begin a cluster in place of its own.
+    if (identity.isDamaged && !this.#hasFoundCluster) throw new UnavailableError("its files are damaged");
     const own = { incarnation: identity.incarnation, isRefused: wasRefused(state) };
     const reply = needsListing(state) ? { ...own, isJoining: true } : own;
     // A node that waits to be added knows nothing, and must not help to begin a cluster.

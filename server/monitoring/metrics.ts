@@ -104,6 +104,8 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
     (node) => (isLoneFounder(node) ? 1 : 0),
   ],
   kvraft_disk_free_bytes: ["free space for the data directory", (node) => node.freeDiskBytes ?? null],
+  kvraft_awaits_repair: ["1 while a node with damaged files waits to be replaced", (node) => (node.isDamaged ? 1 : 0)],
+  kvraft_node_damage_found: ["damage found at the start, or later in node.json", (node) => node.damageFound ?? null],
   kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],
   kvraft_memory_resident_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
   kvraft_memory_heap_bytes: ["used JavaScript heap of the process", () => getHeapStatistics().used_heap_size],

@@ -153,6 +153,10 @@ export interface NodeStatus {
   readonly persistent: boolean;
   /** The free space for the data directory, sampled every two seconds, or null if it is unknown. Release 0.2.0 omits it. */
   readonly freeDiskBytes?: number | null;
+  /** Whether the node has started with damaged files, and waits for its cluster to replace it. Release 0.2.0 omits it. */
+  readonly isDamaged?: boolean;
+  /** How often the node has found damage at its start, or later in node.json. Release 0.2.0 omits it. */
+  readonly damageFound?: number;
   readonly engine: string;
   /** How far the node is on its way into or out of the cluster. Release 0.2.0 omits it. */
   readonly memberState?: MemberStateName;
@@ -197,7 +201,8 @@ export function notReady(status: NodeStatus): string[] {
   const reasons: string[] = [];
   if (status.isRemoved) return ["the node was removed from the cluster"];
   if (status.isClosing) reasons.push("the node is closing");
-  if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
+  if (status.isDamaged) reasons.push("the node has damaged files, and waits for a majority to replace it");
+  else if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
   reasons.push(...Object.entries(status.groups).flatMap(([name, group]) => problemOf(name, group) ?? []));
   // A program does not know of an unlisted system group, so that group is named only if it is the sole problem.
   const hidden = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);

@@ -283,6 +283,9 @@ describe("corruption", () => {
     inWorld(async (world) => {
       await threeRecords(world);
       world.machine.flipBit(SEGMENT, 8, 3);
+      await expect(world.open()).rejects.toThrow(/damaged at byte 8: the version in its header is damaged/);
+      // A later release would also write another checksum.
+      world.machine.flipBit(SEGMENT, 28, 0);
       await expect(world.open()).rejects.toThrow(/format version 10, but this program knows versions up to 2/);
       await expect(world.open()).rejects.toMatchObject({ code: "FORMAT_TOO_NEW", version: 10 });
     }));

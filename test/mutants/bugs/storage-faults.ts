@@ -70,8 +70,8 @@ export const storageFaultMutants: readonly Mutant[] = [
     edits: [
       [
         "storage/files.ts",
-        "await this.retryable(() => discard().catch(ignoreAbsence));",
-        "await discard().catch(ignoreAbsence);",
+        "await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));",
+        "await this.disk.remove(this.pathOf(name)).catch(ignoreAbsence);",
       ],
     ],
     scripts: ["test/storage/shortages.test.ts"],

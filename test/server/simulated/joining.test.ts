@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { writeRestoredIdentity } from "../../../server/identity/identity.js";
+import { writeRestoredIdentity } from "../../../server/identity/restored-identity.js";
 import type { Logger } from "../../../server/index.js";
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";

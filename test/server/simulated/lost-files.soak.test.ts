@@ -56,11 +56,10 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
         for (const id of [1, 2]) cluster.crash(id);
         const file = lose(cluster, 2);
         await cluster.start(3);
-        const remove = isAll ? "" : `move ${directoryOf(2)} aside and `;
         const refused = await cluster.start(2).catch((error: Error) => error);
         expect(refused).toMatchObject({ code: "DATA_LOST", file });
         expect((refused as Error).message).toContain(`${file} is missing.`);
-        expect((refused as Error).message).toContain(`${remove}start this node once with --replace-lost-data`);
+        expect((refused as Error).message).toContain("start this node once with --replace-lost-data");
         if (isAll) expect((refused as Error).message).not.toContain("remove");
         // No read succeeds until node 1 is back, and then all data are present.
         const read = clerk.get("balance");
@@ -69,7 +68,6 @@ describe.each(ENGINE_NAMES)("a node that has lost files of its log (%s)", (engin
         await cluster.start(1);
         expect(await read).toBe("1000000");
         // Node 2 follows the advice in its error, and can form a majority with one other node again.
-        if (!isAll) cluster.machine(2).disk.lose(directoryOf(2));
         await cluster.start(2, { replaceLostData: true });
         await cluster.until(() => cluster.node(2).status().isAdmitted);
         await settled(cluster, 14);

@@ -41,7 +41,7 @@ describe("the identity of a node", () => {
       "is damaged",
       (cluster: NodeCluster) => cluster.machine(2).disk.flipBit("/data/node-2/node.json", 0, 0),
     ],
-  ])("%s: it does not start, and says what to remove", (_, what, harm) =>
+  ])("%s: it does not start, and says what to do", (_, what, harm) =>
     withNodes(async (cluster) => {
       await cluster.startAll();
       const { clerk } = cluster.connect();
@@ -53,9 +53,8 @@ describe("the identity of a node", () => {
       expect(refused).toMatchObject({ code: "WRONG_DIRECTORY" });
       expect(refused.message).toContain(`/data/node-2/node.json`);
       expect(refused.message).toContain(what);
-      expect(refused.message).toContain("move /data/node-2 aside and start this node once with --replace-lost-data");
+      expect(refused.message).toContain("start this node once with --replace-lost-data");
       await clerk.put("k", "w");
-      cluster.machine(2).disk.lose("/data/node-2");
       await cluster.start(2, { replaceLostData: true });
       await settled(cluster, 2);
       expect(cluster.failures).toEqual([]);
@@ -78,7 +77,7 @@ test("the removal of a damaged log is detected, also with an old node.json that 
     disk.flipBit(`${directoryOf(2)}/wal-0000000000000001.log`, 60, 0);
     const damaged = (await cluster.start(2).catch((error: Error) => error)) as Error;
     expect(damaged).toMatchObject({ code: "CORRUPT_LOG" });
-    expect(damaged.message).toContain(`move ${directoryOf(2)} aside and start this node once with --replace-lost-data`);
+    expect(damaged.message).toContain("start this node once with --replace-lost-data");
     disk.lose(directoryOf(2));
     await expect(cluster.start(2)).rejects.toMatchObject({ code: "DATA_LOST" });
     await cluster.start(2, { replaceLostData: true });

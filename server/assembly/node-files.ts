@@ -1,0 +1,118 @@
+// Opens the files of a node's groups, and repairs them with `replaceLostData`. A node that finds damage takes a new incarnation, and
+// starts the affected groups empty, on a storage that leaves their files alone. It then asks its cluster to replace it (joining.ts).
+// Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up.
+
+import type { Disk, Runtime } from "../../runtime/index.js";
+import { isDamage, type CorruptLogError } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import type { ResolvedNode } from "../config/config.js";
+import { engines } from "../group/engines.js";
+import { groupDirectory } from "../group/group.js";
+import { SCRUB_INTERVAL_MS } from "../group/scrubber.js";
+import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
+import type { Identity } from "../identity/identity.js";
+import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
+
+export interface NodeFilesOptions {
+  readonly config: ResolvedNode;
+  readonly identity: Identity;
+  readonly disk: Disk;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  readonly observerOf: (group: string) => GroupObserver | undefined;
+}
+
+const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
+
+export class NodeFiles {
+  readonly #options: NodeFilesOptions;
+  readonly #storages = new Map<string, GroupStorage>();
+
+  constructor(options: NodeFilesOptions) {
+    this.#options = options;
+  }
+
+  /** Returns a group's storage, or null if the node has no persistence. */
+  storageOf(group: string): GroupStorage | null {
+    return this.#storages.get(group) ?? null;
+  }
+
+  /** Call `closeExcept` even if this fails. @throws what `openStorage` throws; ConfigError if `replaceLostData` is a mistake. */
+  async open(groups: readonly string[]): Promise<void> {
+    const { config, identity, logger, runtime } = this.#options;
+    if (!config.enableDataPersistence) return;
+    const nothingLost = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
+    if (identity.isDamaged) logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
+    // Wait for all groups even if one fails, so that those that did open can be closed.
+    const results = await Promise.allSettled(groups.map((group) => this.#open(group)));
+    for (const result of results) if (result.status === "rejected") throw result.reason as Error;
+    if (nothingLost !== null && !identity.isDamaged) throw nothingLost;
+  }
+
+  async #open(group: string): Promise<void> {
+    const { config, identity, logger, runtime } = this.#options;
+    const options = this.#optionsOf(group);
+    if (!identity.damagedGroups.includes(group)) {
+      try {
+        this.#storages.set(group, await GroupStorage.open(options));
+        return;
+      } catch (error) {
+        if (!config.replaceLostData || !isDamage(error)) throw error;
+        const { file, offset, reason } = error as CorruptLogError;
+        const what =
+          error.code === "DATA_LOST" ? `${file} is missing` : `${file} is damaged at byte ${offset}: ${reason}`;
+        logger.error({ group, file }, `${what}; ${OUTLOOK}`);
+        await identity.noteDamage(group, runtime);
+      }
+    }
+    this.#storages.set(group, await GroupStorage.defer(options));
+  }
+
+  #optionsOf(group: string): GroupStorageOptions {
+    const { config, disk, identity, logger, observerOf, runtime } = this.#options;
+    const observer = observerOf(group);
+    return {
+      group,
+      dir: groupDirectory(config.dataDir, config.myid, group),
+      witness: () => identity.witnessOf(group),
+      upgrade: (old) => engines[config.engine].upgrade(old, identity.founders),
+      disk: observer === undefined ? disk : timedDisk(disk, runtime.clock, observer),
+      runtime,
+      logger,
+    };
+  }
+
+  /** Finishes the repair of a damaged node, and then scrubs node.json. Resolves when `signal` is aborted. @throws DiskFailedError */
+  async maintain(signal: AbortSignal): Promise<void> {
+    const { identity, logger, runtime } = this.#options;
+    if (!identity.isPersistent) return;
+    try {
+      if (identity.isDamaged) {
+        await identity.repaired;
+        await Promise.all(Array.from(this.#storages.values(), (storage) => storage.beginAnew(signal)));
+        logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
+      }
+      while (!signal.aborted) {
+        await this.#scrubIdentity();
+        await runtime.clock.sleep(SCRUB_INTERVAL_MS, signal);
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  async #scrubIdentity(): Promise<void> {
+    const { identity, logger } = this.#options;
+    const dir = identity.directory;
+    try {
+      if (await identity.scrub()) logger.error({ dir }, "node.json was damaged and is replaced; check the disk");
+    } catch (err) {
+      logger.warn({ dir, err }, "a scrub or repair of node.json has failed; retrying");
+    }
+  }
+
+  /** Closes the storages that no group has taken over. */
+  async closeExcept(groups: ReadonlyMap<string, unknown>): Promise<void> {
+    for (const [group, { durable }] of this.#storages) if (!groups.has(group)) await durable.close();
+  }
+}

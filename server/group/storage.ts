@@ -1,0 +1,82 @@
+import { poll, type Disk, type Runtime } from "../../runtime/index.js";
+import { DeferredStorage, DiskFullError, openStorage } from "../../storage/index.js";
+import type { DurableStorage, LogWitness, StorageHealth, StoredState } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import { describeRecovery } from "./status.js";
+
+const RETRY_MS = 500;
+
+export interface GroupStorageOptions {
+  readonly group: string;
+  readonly dir: string;
+  /** Returns the record of the newest log file outside the group's directory, by which the loss of that file is detected. */
+  readonly witness: () => LogWitness;
+  readonly upgrade: (old: StoredState) => StoredState;
+  readonly disk: Disk;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+}
+
+/** The log and the snapshots of one group on disk. It is opened before its group, because damage changes how all groups start. */
+export class GroupStorage {
+  /** Called when a write finds no space. */
+  onFull: () => void = () => {};
+  readonly #options: GroupStorageOptions;
+  #durable: DurableStorage | undefined;
+
+  private constructor(options: GroupStorageOptions) {
+    this.#options = options;
+  }
+
+  /** @throws what `openStorage` throws. */
+  static async open(options: GroupStorageOptions): Promise<GroupStorage> {
+    const storage = new GroupStorage(options);
+    storage.#durable = await storage.#open();
+    return storage;
+  }
+
+  /** Returns an empty storage that leaves the directory's files alone until `beginAnew`. @throws DirectoryLockedError */
+  static async defer(options: GroupStorageOptions): Promise<GroupStorage> {
+    const { dir, disk } = options;
+    const storage = new GroupStorage(options);
+    await disk.makeDirectory(dir, true);
+    storage.#durable = new DeferredStorage(dir, await disk.lock(dir));
+    return storage;
+  }
+
+  get dir(): string {
+    return this.#options.dir;
+  }
+
+  get durable(): DurableStorage {
+    return this.#durable as DurableStorage;
+  }
+
+  /** Gives a deferred storage its new log, once the damaged files are out of the way. It waits for space. @throws DiskFailedError */
+  async beginAnew(signal: AbortSignal): Promise<void> {
+    const { durable } = this;
+    if (!(durable instanceof DeferredStorage)) return;
+    await poll(this.#options.runtime.clock, { intervalMs: RETRY_MS, signal }, async () => {
+      try {
+        await durable.open(() => this.#open());
+        return true;
+      } catch (error) {
+        if (error instanceof DiskFullError) return false;
+        throw error;
+      }
+    });
+  }
+
+  async #open(): Promise<DurableStorage> {
+    const { group, dir, disk, logger, runtime, upgrade, witness } = this.#options;
+    const onHealth = (health: StorageHealth): void => {
+      if (health.state === "ok") logger.info({ group }, "the disk has space again");
+      else logger.error({ group, err: health.error }, `the disk is ${health.state}`);
+      if (health.state === "full") this.onFull();
+    };
+    const durable = await openStorage({ dir, witness: witness(), runtime, upgrade, disk, onHealth });
+    const recovered = describeRecovery(durable.recovery);
+    if (recovered !== null) logger.warn({ group, dir }, recovered);
+    return durable;
+  }
+}

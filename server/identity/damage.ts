@@ -1,0 +1,34 @@
+// Moves the files of a node that has started with damaged data aside. They keep their directory, and get a name that no release reads.
+
+import { join } from "node:path";
+
+import type { Disk } from "../../runtime/index.js";
+import { Directory, DiskFailedError, DiskFullError, isDiskFull } from "../../storage/index.js";
+import { FILE, isLogFile } from "./identity-file.js";
+
+/** Moves the logs and snapshots of these groups aside. A call after a crash goes on. @throws DiskFullError, DiskFailedError */
+export async function moveLogsAside(directory: string, groups: readonly string[], disk: Disk): Promise<void> {
+  for (const group of groups) await moveAside(join(directory, group), isLogFile, disk);
+}
+
+/** @throws as `moveLogsAside` */
+export function moveIdentityAside(directory: string, disk: Disk): Promise<void> {
+  return moveAside(directory, (name) => name === FILE, disk);
+}
+
+/** Stores the text of a damaged node.json beside that file. @throws DiskFullError, or the disk's own error. */
+export async function keepIdentity(directory: string, text: string, disk: Disk): Promise<void> {
+  const files = new Directory(directory, disk);
+  const copy = await files.create((await files.damagedPrefixFor([FILE])) + FILE, [Buffer.from(text)]);
+  await copy.close();
+}
+
+async function moveAside(path: string, isMeant: (name: string) => boolean, disk: Disk): Promise<void> {
+  try {
+    await disk.makeDirectory(path, true);
+    await new Directory(path, disk).moveAside((await disk.list(path)).filter(isMeant).toSorted());
+  } catch (error) {
+    if (error instanceof DiskFullError) throw error;
+    throw isDiskFull(error) ? new DiskFullError(path, error) : new DiskFailedError(path, error);
+  }
+}

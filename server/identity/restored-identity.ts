@@ -1,0 +1,35 @@
+import type { Disk } from "../../runtime/index.js";
+import { makeDirectory, oldestLogs, write, type KnownPeer } from "./identity-file.js";
+import { MEMBERS_VERSION } from "./identity.js";
+
+/** One node of a cluster that a restore creates. */
+export interface RestoredNode {
+  readonly clusterId: string;
+  /** The same for all nodes, and new for each restore. Make it with `randomIncarnation`. */
+  readonly instanceId: string;
+  readonly clusterIdentity?: string;
+  /** The address of each node, by id. */
+  readonly addresses?: Readonly<Record<string, string>>;
+  readonly engine: string;
+  readonly myid: number;
+  /** All nodes, this one included. */
+  readonly members: readonly { readonly id: number; readonly incarnation: string }[];
+}
+
+/**
+ * Writes the node.json of a restored node, which may vote and knows its peers. Call it after the groups' logs are written to
+ * `directory`: it records them, and a directory with logs but without the file does not start.
+ * @throws DiskFullError, DiskFailedError
+ */
+export async function writeRestoredIdentity(directory: string, node: RestoredNode, disk: Disk): Promise<void> {
+  const { engine, myid, members, ...cluster } = node;
+  const peers: Record<string, KnownPeer> = {};
+  for (const { id, incarnation } of members) peers[id] = { incarnation, metFresh: false };
+  const { incarnation } = peers[myid] as KnownPeer;
+  delete peers[myid];
+  const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
+  await makeDirectory(directory, disk);
+  const groups = await oldestLogs(directory, disk);
+  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MEMBERS_VERSION };
+  await write(directory, { format: 2, ...cluster, ...own }, disk);
+}

@@ -1,0 +1,113 @@
+import { assert, SnapshotBlob, type DiskLock } from "../runtime/index.js";
+import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
+import { StorageClosedError, type CorruptLogError } from "./errors.js";
+import { EMPTY, type StorageWrite, type StoredState } from "./types.js";
+
+const NOTHING: StorageStats = {
+  health: "ok",
+  logBytes: 0,
+  segments: 0,
+  snapshotIndex: 0,
+  snapshotBytes: 0,
+  isSavingSnapshot: false,
+  syncs: 0,
+  writes: 0,
+  largestGroup: 0,
+  lastSyncMs: 0,
+  slowestSyncMs: 0,
+  waitingWrites: 0,
+  busyBytes: 0,
+  oldestWaitMs: 0,
+};
+
+/**
+ * An empty storage for a directory whose damaged files must stay where they are for now. It only holds the directory's lock.
+ * Writes wait until `open` has created a new log there.
+ */
+export class DeferredStorage implements DurableStorage {
+  readonly recovery: RecoveryReport = { cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false };
+  onDamage?: (error: CorruptLogError) => void;
+  readonly #dir: string;
+  #lock: DiskLock | null;
+  #inner: DurableStorage | null = null;
+  #opening: Promise<unknown> = Promise.resolve();
+  #waiting: Parameters<DurableStorage["write"]>[] = [];
+  #isClosed = false;
+
+  constructor(dir: string, lock: DiskLock) {
+    this.#dir = dir;
+    this.#lock = lock;
+  }
+
+  /** Continues with the storage that `openEmpty` resolves to. @throws what that throws; the call can then be repeated. */
+  open(openEmpty: () => Promise<DurableStorage>): Promise<void> {
+    const opened = this.#isClosed ? Promise.resolve() : this.#open(openEmpty);
+    this.#opening = opened.catch(() => {});
+    return opened;
+  }
+
+  async #open(openEmpty: () => Promise<DurableStorage>): Promise<void> {
+    await this.#unlock();
+    const inner = await openEmpty();
+    this.#inner = inner;
+    const { head, snapshot, rows } = inner.load();
+    assert(head === null && snapshot === null && rows.length === 0, () => `${this.#dir} still holds a log`);
+    inner.onDamage = (error) => this.onDamage?.(error);
+    for (const [write, done] of this.#waiting.splice(0)) inner.write(write, done);
+  }
+
+  get health(): StorageHealth {
+    return this.#inner?.health ?? { state: "ok" };
+  }
+
+  load(): StoredState {
+    return EMPTY;
+  }
+
+  readSnapshot(): null {
+    return null;
+  }
+
+  stateSize(): number {
+    return this.#inner?.stateSize() ?? 0;
+  }
+
+  stats(): StorageStats {
+    return this.#inner?.stats() ?? NOTHING;
+  }
+
+  async scrub(pace: (bytes: number) => Promise<void>): Promise<void> {
+    await this.#inner?.scrub?.(pace);
+  }
+
+  write(write: StorageWrite, done: (error: Error | null) => void): void {
+    if (this.#inner !== null) this.#inner.write(write, done);
+    else if (this.#isClosed) done(new StorageClosedError(this.#dir));
+    else this.#waiting.push([write, done]);
+  }
+
+  async take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+    if (this.#inner?.take !== undefined) return this.#inner.take(index, chunks);
+    const parts: Uint8Array[] = [];
+    for await (const chunk of chunks) parts.push(chunk.slice());
+    return new SnapshotBlob(parts);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#opening;
+    for (const [, done] of this.#waiting.splice(0)) done(new StorageClosedError(this.#dir));
+    await this.#inner?.close();
+    await this.#unlock();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #unlock(): Promise<void> {
+    const lock = this.#lock;
+    this.#lock = null;
+    await lock?.release();
+  }
+}
