@@ -73,22 +73,25 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #removeReporter: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
+  readonly #onBadSnapshot: ReplicaOptions<Q, A, S>["onBadSnapshot"];
   readonly #observer: ReplicaObserver<Q, A, S> | undefined;
 
   constructor(engine: Engine<Q, A, S>, options: ReplicaOptions<Q, A, S>) {
-    const { incarnation, isJoining, runtime } = options;
+    const { incarnation, isJoining, sendsChecksums, runtime } = options;
     const { me, ids } = idsOf(options);
     this.id = me;
     this.#runtime = runtime;
     this.#storage = options.persister;
     this.#onFailure = options.onFailure;
     this.#onFollowerDataLoss = options.onFollowerDataLoss ?? options.onAmnesia;
+    this.#onBadSnapshot = options.onBadSnapshot;
     this.#observer = options.observer;
     const coreOptions = {
       me,
       members: ids,
       incarnation,
       isJoining,
+      sendsChecksums,
       config: resolveReplicaConfig(options.config),
       random: forkRandom(runtime.random, `${engine.name.toLowerCase()} ${me}`),
       stored: this.#storage.load(),
@@ -194,6 +197,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #compact(index: number, data: SnapshotBlob): void {
     if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
     data.release();
+  }
+
+  withholdSnapshots(index: number): void {
+    this.#core.withholdSnapshots?.(index);
   }
 
   readBarrier(options: CallOptions = {}): Promise<void> {
@@ -309,6 +316,9 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         break;
       case "amnesia":
         this.#onFollowerDataLoss?.(effect.server, effect.index);
+        break;
+      case "badSnapshot":
+        this.#onBadSnapshot?.(effect.server, effect.index);
         break;
     }
   }

@@ -62,6 +62,10 @@ export interface LogOptions extends MemberOptions {
   readonly onFollowerDataLoss?: (server: number, index: number) => void;
   /** @deprecated Use `onFollowerDataLoss`. */
   readonly onAmnesia?: (server: number, index: number) => void;
+  /** @internal Whether all servers understand a checksum in the messages of a snapshot. Default: no. */
+  readonly sendsChecksums?: () => boolean;
+  /** @internal Called when the snapshot up to `index` from `server` has arrived with a wrong checksum. It is transferred again. */
+  readonly onBadSnapshot?: (server: number, index: number) => void;
 }
 
 export interface ReplicaOptions<

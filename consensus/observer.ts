@@ -114,6 +114,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     return this.#observe({ type: "compact", index }, () => this.#core.compact(now, index, data));
   }
 
+  withholdSnapshots(index: number): void {
+    this.#core.withholdSnapshots?.(index);
+  }
+
   transfer(now: number, target?: number): boolean {
     return this.#observe({ type: "transfer", target }, () => this.#core.transfer(now, target));
   }

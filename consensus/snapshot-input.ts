@@ -1,5 +1,6 @@
 // Checks and collects the snapshots that a service hands to its log.
 import { concatBytes, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
+import { checksum } from "../storage/index.js";
 
 /** `takenIndex` is the highest index that applyCh has delivered. @throws InvalidArgumentError */
 export function checkSnapshotIndex(index: number, takenIndex: number): void {
@@ -22,6 +23,10 @@ export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBl
 
 export async function collect(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
   const buffers: Uint8Array[] = [];
-  for await (const chunk of chunks) buffers.push(concatBytes([chunk]));
-  return new SnapshotBlob(buffers);
+  let crc = 0;
+  for await (const chunk of chunks) {
+    buffers.push(concatBytes([chunk]));
+    if (chunk.length > 0) crc = checksum(chunk, crc);
+  }
+  return Object.assign(new SnapshotBlob(buffers), { checksum: crc });
 }

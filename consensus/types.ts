@@ -53,6 +53,11 @@ export interface ReplicatedLog {
    * @throws DiskFullError if the disk is full (nothing has changed; retry later), or any error that `chunks` throws.
    */
   saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /**
+   * @internal Sends no snapshot up to `index` to another server any more, because the service has found its state wrong. A server
+   * that needs one waits for a later snapshot, or gets one elsewhere.
+   */
+  withholdSnapshots?(index: number): void;
   /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
   readonly service: Service;
   kill(): void;

@@ -5,6 +5,8 @@ import { assert } from "./errors.js";
 export interface BlobFile {
   /** False once the file has been closed and cannot be read any more. */
   readonly isOpen: boolean;
+  /** The CRC-32 of the bytes that were written to the file. */
+  readonly checksum?: number;
   read(offset: number, length: number): Promise<Uint8Array>;
 }
 
@@ -14,6 +16,8 @@ export interface BlobFile {
  */
 export class SnapshotBlob {
   readonly length: number;
+  /** The CRC-32 that was computed when the bytes were produced, if there is one. */
+  checksum: number | undefined;
   #chunks: readonly Uint8Array[] | null;
   /** The offset at which each chunk begins, computed on first use. */
   #starts: readonly number[] = [];
@@ -66,6 +70,7 @@ export class SnapshotBlob {
   /** Records that `file` holds the bytes, and drops them from memory if `release` has been called. */
   movedTo(file: BlobFile): void {
     this.#file = file;
+    this.checksum ??= file.checksum;
     if (this.#isReleased) this.#chunks = null;
   }
 

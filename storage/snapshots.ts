@@ -1,4 +1,4 @@
-import { SnapshotBlob, decode, encode, type DiskFile } from "../runtime/index.js";
+import { assert, SnapshotBlob, decode, encode, type DiskFile } from "../runtime/index.js";
 import { CorruptLogError } from "./errors.js";
 import { NewFile, CHUNK_BYTES, type Directory } from "./files.js";
 import {
@@ -100,6 +100,9 @@ export class Snapshots {
     const taken = this.#taken.find((one) => one.data === data);
     const file = taken ?? (await receive(this.#directory, index, chunksOf(data), ""));
     try {
+      // A snapshot from another server has waited in memory since its checksum was verified.
+      const isIntact = (data.checksum ?? file.file.checksum) === file.file.checksum;
+      assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
       await file.finish(about);
     } catch (error) {
       if (taken === undefined) await file.abandon();

@@ -93,7 +93,7 @@ export function message<const Type extends string, P extends Fields>(
   };
 }
 
-/** Combines named fields into one field, which is sent as an array. Fields at the end that are undefined are left out. */
+/** Combines named fields into one field, which is sent as an array. A field that is undefined is left out at the end, and null elsewhere. */
 export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
   const named = Object.entries(fields);
   const read: Field<ValuesOf<P>> = (value, name) => {
@@ -108,7 +108,7 @@ export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
   read.write = (values: Readonly<Record<string, unknown>>) => {
     const wire = named.map(([key, field]) => (field.write === undefined ? values[key] : field.write(values[key])));
     while (wire.length > 0 && wire.at(-1) === undefined) wire.pop();
-    return wire;
+    return wire.includes(undefined) ? wire.map((value) => value ?? null) : wire;
   };
   return read;
 }
@@ -131,6 +131,11 @@ const MAX_COUNT = 2 ** 47;
 export function count(value: unknown, name: string): number {
   if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0 && value <= MAX_COUNT) return value;
   throw new BadMessageError(`${name} must be an integer from 0 to ${MAX_COUNT}, got ${formatValue(value)}`);
+}
+
+/** Validates a number that a message may end without. */
+export function optionalCount(value: unknown, name: string): number | undefined {
+  return value === undefined ? value : count(value, name);
 }
 
 /** Validates an index or a ballot, which starts at 1. */
@@ -168,9 +173,9 @@ export function list(value: unknown, name: string): readonly unknown[] {
 export const members: Field<readonly number[]> = (value) =>
   Array.isArray(value) && value.length === 0 ? [] : checkMembers(value);
 
-/** The whole list of a snapshot. It must be the last field: at generation 0 it is left out, as in cluster version 1. */
+/** The whole list of a snapshot. It is undefined at generation 0. Below cluster version 3 it must then be left out, not null. */
 export const memberList: Field<MemberList | undefined> = (value) =>
-  value === undefined ? value : unpackMembers(value);
+  value === undefined || value === null ? undefined : unpackMembers(value);
 memberList.write = (value) => value && packMembers(value);
 
 /** Formats a received value for an error. `String()` alone can throw on an untrusted object. */

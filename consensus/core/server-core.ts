@@ -300,6 +300,10 @@ export class ServerCore<
     return true;
   }
 
+  withholdSnapshots(index: number): void {
+    this.state.withheldIndex = Math.max(this.state.withheldIndex, index);
+  }
+
   // ---- reads (dissertation §6.4) ------------------------------------------------------------------------------------------
 
   read(now: number, read: number): boolean {

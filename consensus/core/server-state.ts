@@ -1,4 +1,4 @@
-import { assert, type Random } from "../../runtime/index.js";
+import { assert, type Random, type SnapshotBlob } from "../../runtime/index.js";
 import type { Row, StorageWrite, StoredSnapshot } from "../../storage/index.js";
 import { CommitNotices } from "./commit-notices.js";
 import type { ReplicaConfig } from "./config.js";
@@ -52,6 +52,9 @@ export abstract class ServerState<
   leader: number | null = null;
   commitIndex: number;
   incomingSnapshot: IncomingSnapshot | null = null;
+  /** The service has found that its snapshots up to this index may be wrong, so no other server gets them. */
+  withheldIndex = 0;
+  readonly #sendsChecksums: (() => boolean) | undefined;
   /** The time at which the election timer fires. A message from the leader or a granted vote resets it. */
   electionDeadline = 0;
   /** The time of the last message from a leader, for leader stickiness (dissertation §4.2.3). */
@@ -102,6 +105,7 @@ export abstract class ServerState<
     this.config = options.config;
     this.random = options.random;
     this.now = options.now;
+    this.#sendsChecksums = options.sendsChecksums;
     [this.term, this.votedFor] = (head ?? [0, null]) as [number, number | null];
     this.snapshot = snapshot && snapshotOf(snapshot, options.members);
     this.log = makeLog(this.snapshot, this.term);
@@ -319,6 +323,25 @@ export abstract class ServerState<
     const known = this.incomingSnapshot;
     if (known?.source === source && known.index === index) return known;
     return (this.incomingSnapshot = new IncomingSnapshot(source, index, size));
+  }
+
+  /** Ends a transfer whose last chunk has arrived from server `from`. Returns null if the snapshot was damaged on its way. */
+  takeIncoming(from: number, checksum: number | undefined): SnapshotBlob | null {
+    const incoming = this.incomingSnapshot as IncomingSnapshot;
+    this.incomingSnapshot = null;
+    const data = incoming.verified(checksum);
+    if (data === null) this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
+    return data;
+  }
+
+  /** Returns the field of a message with which the receiver can verify this snapshot, if the message may have it. */
+  checksumOf({ data: { checksum } }: Snapshot): { readonly checksum?: number } {
+    return checksum !== undefined && this.#sendsChecksums?.() === true ? { checksum } : {};
+  }
+
+  /** Whether the snapshot can still be sent to another server. */
+  canSend(snapshot: Snapshot): boolean {
+    return snapshot.index > this.withheldIndex && !snapshot.data.isGone;
   }
 
   advanceCommit(index: number): void {

@@ -1,4 +1,5 @@
-import type { SnapshotBlob } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
+import { checksum } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
 import type { ServerLog, Slice, Snapshot } from "./types.js";
 
@@ -10,6 +11,7 @@ export class IncomingSnapshot {
   readonly size: number;
   readonly parts: Uint8Array[] = [];
   received = 0;
+  #checksum = 0;
   /** Out-of-order chunks, by offset. */
   readonly #outOfOrder = new Map<number, Uint8Array>();
 
@@ -39,8 +41,15 @@ export class IncomingSnapshot {
       this.#outOfOrder.delete(this.received);
       this.parts.push(next);
       this.received += next.length;
+      if (next.length > 0) this.#checksum = checksum(next, this.#checksum);
     }
     return true;
+  }
+
+  /** Returns the whole snapshot, or null if it does not have the sender's checksum. Older releases send none. */
+  verified(expected: number | undefined): SnapshotBlob | null {
+    if (expected !== undefined && expected !== this.#checksum) return null;
+    return Object.assign(new SnapshotBlob(this.parts), { checksum: this.#checksum });
   }
 }
 

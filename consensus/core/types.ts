@@ -45,6 +45,8 @@ export interface CoreOptions {
   readonly incarnation?: string | undefined;
   /** If true, `members` is ignored. See `LogOptions.isJoining`. */
   readonly isJoining?: boolean | (() => boolean) | undefined;
+  /** See `LogOptions.sendsChecksums`. */
+  readonly sendsChecksums?: (() => boolean) | undefined;
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;
@@ -122,6 +124,8 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
   | { readonly type: "readLost"; readonly reads: readonly number[] }
   /** A follower lacks entries, up to `index`, that it had acknowledged to this leader: it has lost data. */
   | { readonly type: "amnesia"; readonly server: number; readonly index: number }
+  /** The snapshot up to `index` that `server` sent did not have its checksum. It was discarded, and is transferred again. */
+  | { readonly type: "badSnapshot"; readonly server: number; readonly index: number }
   /** Term, role or known leader changed. */
   | { readonly type: "state" }
   /** A leadership transfer ended. */
@@ -267,6 +271,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   flush(now: number): void;
   /** Compacts the log with `data`, the service's state as of `index`. Returns false if a snapshot already covers `index`. */
   compact(now: number, index: number, data: SnapshotBlob): boolean;
+  /** See `ReplicatedLog.withholdSnapshots`. */
+  withholdSnapshots?(index: number): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
   transfer(now: number, target?: number): boolean;
   stepDown(now: number): void;

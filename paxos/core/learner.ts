@@ -1,4 +1,4 @@
-import { assert, SnapshotBlob } from "../../runtime/index.js";
+import { assert } from "../../runtime/index.js";
 import { chunkAt, type Chunk, type IncomingSnapshot, type Snapshot } from "../../consensus/core/index.js";
 import { maybeCommit } from "./commit.js";
 import type { PaxosState } from "./state.js";
@@ -105,17 +105,20 @@ export function handleLearn(state: PaxosState, request: number, message: Learn):
     const chosen = log.votesFrom(from, commitIndex, maxBytes);
     return state.reply(request, { type: "learnReply", seq, commitIndex, chosen, snapshot: null });
   }
-  const { snapshot, slice } = chunkFor(state, message);
-  state.reply(request, { type: "learnReply", seq, commitIndex, chosen: [], snapshot }, slice);
+  const empty = { type: "learnReply", seq, commitIndex, chosen: [], snapshot: null } as const;
+  // An empty reply sends the learner to the next server.
+  if (state.snapshotIndex <= state.withheldIndex) return state.reply(request, empty);
+  const { slice, ...fields } = chunkFor(state, message);
+  state.reply(request, { ...empty, ...fields }, slice);
 }
 
 function chunkFor(
   state: PaxosState,
   { offset, sender, snapshotIndex }: Learn,
-): { readonly snapshot: SnapshotChunk; readonly slice: Chunk["slice"] } {
+): { readonly snapshot: SnapshotChunk; readonly checksum?: number; readonly slice: Chunk["slice"] } {
   const served = state.served.get(sender)?.snapshot;
   // Finish a transfer in progress even if there is a newer snapshot. Otherwise the learner might never get a complete one.
-  const isInProgress = offset > 0 && served?.index === snapshotIndex && !served.data.isGone;
+  const isInProgress = offset > 0 && served?.index === snapshotIndex && state.canSend(served);
   const found = isInProgress ? served : state.snapshot;
   assert(found !== null, "values were compacted but there is no snapshot");
   state.served.set(sender, { snapshot: found, at: state.now });
@@ -125,14 +128,15 @@ function chunkFor(
   const { data, slice } = chunkAt(found.data, start, state.config.snapshotChunkBytes);
   const ballot = state.log.lastIncludedBallot;
   const changed = memberList && { memberList, membersIndex };
-  return { snapshot: { index, term, members, ballot, size, offset: start, data, ...changed }, slice };
+  const snapshot = { index, term, members, ballot, size, offset: start, data, ...changed };
+  return { snapshot, ...state.checksumOf(found), slice };
 }
 
 export function handleLearnReply(state: PaxosState, from: number, message: LearnReply): void {
   if (!state.learnRequests.isInflight(message.seq)) return;
   const before = state.commitIndex;
   if (message.snapshot !== null) {
-    if (!receiveChunk(state, from, message.seq, message.snapshot)) return tryNextSource(state);
+    if (!receiveChunk(state, from, message, message.snapshot)) return tryNextSource(state);
   } else {
     state.learnRequests.restartAt(0);
     takeChosen(state, message.chosen);
@@ -174,8 +178,8 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
   if (index > state.commitIndex) state.advanceCommit(index);
 }
 
-/** Stores the snapshot chunk that request `seq` returned, and installs a complete snapshot. Returns false if it is useless. */
-function receiveChunk(state: PaxosState, from: number, seq: number, chunk: SnapshotChunk): boolean {
+/** Stores the snapshot chunk of a reply, and installs a complete snapshot. Returns false if it is useless. */
+function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnReply, chunk: SnapshotChunk): boolean {
   const { ballot, data, index, memberList, members, membersIndex, offset, size, term } = chunk;
   const { incomingSnapshot: before, learnRequests } = state;
   if (index <= state.commitIndex) {
@@ -189,11 +193,12 @@ function receiveChunk(state: PaxosState, from: number, seq: number, chunk: Snaps
   learnRequests.acknowledgeChunk(seq, incoming.received);
   state.learnFailures = 0;
   if (!incoming.isWhole) return true;
-  state.incomingSnapshot = null;
+  const whole = state.takeIncoming(from, checksum);
   learnRequests.restartAt(0);
+  if (whole === null) return false;
   state.observeTerm(ballot);
   const changed = memberList && { memberList, membersIndex };
-  install(state, { index, term, data: new SnapshotBlob(incoming.parts), members, ...changed }, ballot);
+  install(state, { index, term, data: whole, members, ...changed }, ballot);
   return true;
 }
 

@@ -9,6 +9,7 @@ import {
   memberList,
   members,
   message,
+  optionalCount,
   orNull,
   packMembers,
   positive,
@@ -60,7 +61,7 @@ votes.write = (sent) =>
  * The instance of the sender's newest chosen entry of members. It is the last field, and is left out until the members have
  * changed, so that the message stays that of cluster version 1.
  */
-const membersIndex: Field<number | undefined> = (value, name) => (value === undefined ? value : count(value, name));
+const membersIndex: Field<number | undefined> = optionalCount;
 
 /** Phase 2a for consecutive instances, with the leader's commit index. Without entries it is a heartbeat. */
 export interface Accept {
@@ -221,6 +222,8 @@ const learnReply = message("learnReply", {
   chosen: votes,
   /** A snapshot chunk, sent instead of `chosen` if the requested values have been compacted. */
   snapshot: orNull(chunk),
+  /** The CRC-32 of the whole snapshot, from cluster version 3 on. */
+  checksum: optionalCount,
 });
 
 /** Leadership transfer: the leader tells the receiver to start phase 1 at once. */

@@ -1,4 +1,3 @@
-import { SnapshotBlob } from "../../runtime/index.js";
 import { RefusedMessageError } from "../../consensus/core/index.js";
 import type { RaftState } from "./state.js";
 import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot } from "./messages.js";
@@ -99,13 +98,13 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
   // The term identifies the sender, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   incoming.add(offset, data, state.config.maxInflightBytes);
-  const { isWhole, parts, received } = incoming;
-  if (isWhole) {
-    state.incomingSnapshot = null;
-    const about = { members, ...(memberList && { memberList }) };
-    install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: new SnapshotBlob(parts), ...about });
-  }
-  replySnapshot(state, request, message, received, isWhole);
+  if (!incoming.isWhole) return replySnapshot(state, request, message, incoming.received, false);
+  const whole = state.takeIncoming(message.leader, message.checksum);
+  // Offset 0 makes the leader begin again, as it does after a restart of this server.
+  if (whole === null) return replySnapshot(state, request, message, 0, false);
+  const about = { members, ...(memberList && { memberList }) };
+  install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: whole, ...about });
+  replySnapshot(state, request, message, incoming.received, true);
 }
 
 function install(state: RaftState, snapshot: Snapshot): void {

@@ -151,22 +151,24 @@ export function maybeCommit(state: RaftState): void {
   state.advanceCommit(index);
 }
 
-/** Sends the next InstallSnapshot chunk (Figure 13, but pipelined). Returns false if the last one is already in flight. */
+/** Sends the next InstallSnapshot chunk (Figure 13, but pipelined). Returns false if there is none to send. */
 function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolean {
   const { me, now, term } = state;
-  // Switch to the newest snapshot if the follower has received nothing yet, or if the old one has been deleted.
-  if ((progress.offset === 0 && progress.snapshot !== state.snapshot) || progress.snapshot?.data.isGone) {
+  if (state.snapshotIndex <= state.withheldIndex) return false;
+  assert(progress.snapshot !== null, "a follower in state snapshot has no snapshot to send");
+  // Switch to the newest snapshot if the follower has received nothing yet, or if the old one cannot be sent any more.
+  if ((progress.offset === 0 && progress.snapshot !== state.snapshot) || !state.canSend(progress.snapshot)) {
     progress.becomeSnapshot(state.snapshot as Snapshot);
   }
   const { nextOffset: offset, snapshot } = progress;
-  assert(snapshot !== null, "a follower in state snapshot has no snapshot to send");
   const { index: lastIncludedIndex, term: lastIncludedTerm, members, memberList } = snapshot;
   const size = snapshot.data.length;
   if (offset === size && progress.inflightMessages > 0) return false;
   const { data, slice, length } = chunkAt(snapshot.data, offset, state.config.snapshotChunkBytes);
   const seq = state.nextSeq();
   const chunk = { lastIncludedIndex, lastIncludedTerm, members, size, offset, data, ...(memberList && { memberList }) };
-  state.send(progress.id, { type: "installSnapshot", term, leader: me, seq, ...chunk }, 0, slice);
+  const message = { type: "installSnapshot", term, leader: me, seq, ...chunk, ...state.checksumOf(snapshot) } as const;
+  state.send(progress.id, message, 0, slice);
   progress.sentChunk(seq, length, now);
   return true;
 }

@@ -9,6 +9,7 @@ import {
   memberList,
   members,
   message,
+  optionalCount,
   upTo,
   Wire,
   type Entry,
@@ -152,6 +153,8 @@ const installSnapshot = message("installSnapshot", {
   offset: upTo("size"),
   data: bytes,
   memberList,
+  /** The CRC-32 of the whole snapshot, from cluster version 3 on. */
+  checksum: optionalCount,
 });
 
 const installSnapshotReply = message("installSnapshotReply", {
