@@ -12,6 +12,7 @@ export const EntryKind = {
   plain: 4,
   settings: 5,
   bundle: 6,
+  compare: 7,
   rules: "kvraft rules",
 } as const;
 
@@ -35,6 +36,8 @@ export type Entry<C> =
   | readonly [kind: typeof EntryKind.bundle, batches: readonly Batch<C>[]]
   /** A no-op. In the read mode "log", queries wait until it is applied. */
   | readonly [kind: typeof EntryKind.pass]
+  /** Makes each replica hash its state, and changes nothing. It is urgent if an operator waits for it. It needs cluster version 3. */
+  | readonly [kind: typeof EntryKind.compare, isUrgent: boolean]
   /** A command without a session, proposed by the server itself or written by release 0.1. */
   | readonly [kind: typeof EntryKind.plain, command: C]
   /** Advances the log time to the leader's value, and sets the size limits for later entries. */
@@ -53,6 +56,7 @@ export const RulesEntryAt = { rules: 1 } as const;
 export const EndEntryAt = { session: 1, token: 2 } as const;
 export const OpenEntryAt = { token: 1, maxSessions: 2 } as const;
 export const BundleEntryAt = { batches: 1 } as const;
+export const CompareEntryAt = { isUrgent: 1 } as const;
 export const PlainEntryAt = { command: 1 } as const;
 
 /**

@@ -84,6 +84,14 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    */
   readonly hasStableSnapshots?: boolean;
   /**
+   * Lets the nodes of a cluster compare their replicas. Returns bytes that describe the state, and are identical on all correct
+   * replicas once concatenated. `snapshot` need not promise that, for example if it writes a Map in insertion order. The same
+   * rules apply as for `snapshot`, including `hasStableSnapshots`. Default: the replicas are not compared.
+   * @example
+   * canonicalSnapshot() { return [Buffer.from(JSON.stringify([...this.accounts].sort()))]; }
+   */
+  canonicalSnapshot?(): Iterable<Uint8Array>;
+  /**
    * Replaces the whole state with the chunks that `snapshot` returned. For a large state, iterate with `for await`, which
    * yields to the event loop. No other method is called until the restore has finished.
    */

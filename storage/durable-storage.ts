@@ -69,6 +69,8 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   stats(): StorageStats;
   /** @internal Reads all files back, and reports damage to `onDamage`. It awaits `pace` after each read, and ends if that rejects. */
   scrub?(pace: (bytes: number) => Promise<void>): Promise<void>;
+  /** @internal Treats all present files as damaged, because the state that they hold has turned out wrong. */
+  condemn?(): void;
   /** @internal Called once for each damaged file. The file is moved aside once a later write and snapshot have replaced it. */
   onDamage?: (error: CorruptLogError) => void;
   /**

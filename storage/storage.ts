@@ -3,7 +3,7 @@ import { Contents, sizeOfRow } from "./contents.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogError } from "./errors.js";
 import type { Directory } from "./files.js";
-import { segmentName } from "./format.js";
+import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
 import { encodeArrival, encodeWrites } from "./records.js";
 import { scrub, type Pace } from "./scrub.js";
@@ -142,6 +142,13 @@ export class WalStorage implements DurableStorage {
     // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after the snapshot.
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
+  }
+
+  condemn(): void {
+    const { newest } = this.#snapshots;
+    if (newest !== null) this.#directory.damaged.add(snapshotName(newest.index));
+    for (const { sequence } of this.#wal.segments) this.#directory.damaged.add(segmentName(sequence));
+    this.#rotateSoon = true;
   }
 
   #busyBytes(): number {

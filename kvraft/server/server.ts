@@ -63,6 +63,7 @@ export const OPTION_NAMES = Object.keys({
   onFailure: 0,
   onFollowerDataLoss: 0,
   onAmnesia: 0,
+  onBadSnapshot: 0,
   endOf: 0,
   incarnation: 0,
   isJoining: 0,

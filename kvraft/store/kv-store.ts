@@ -16,6 +16,7 @@ import {
 import type { QueryResult, Query, ReadResult, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
+import { canonicalChunks } from "./canonical.js";
 import { Changeset, isRemoval, type Step } from "./changeset.js";
 import { Fanout } from "./fanout.js";
 import { History } from "./history.js";
@@ -255,6 +256,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     const { oldest, changes } = this.#history.newest(historyBytes);
     const header = headerOf(this.#keys, this.#revision, oldest, this.#clusterVersion);
     return encodeChunks(header, leases.snapshot(), items.copy(this.#revision).scan(), changes);
+  }
+
+  /** Returns a copy-on-write view of all that replicas must agree on. The history is not part of that. */
+  canonicalSnapshot(): Iterable<Uint8Array> {
+    return canonicalChunks(this.#keys, this.#revision, this.#clusterVersion);
   }
 
   restore(chunks: Iterable<Uint8Array>): void | Promise<void> {

@@ -368,6 +368,16 @@ export const nodeSettings = {
   /** The key/value group that etcd's API serves. Default: the first in `groups`. */
   etcdGroup: setting(nameCheck, undefined, "<name>", "group that etcd's API serves (default: the first)"),
   /**
+   * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of the
+   * replicas' states. 0 turns both off.
+   */
+  verifyInterval: setting(
+    integer(0, 2 ** 31 - 1, "milliseconds"),
+    600_000,
+    "<ms>",
+    "pause between scrubs, and between comparisons of replicas",
+  ),
+  /**
    * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in flight. 0 to
    * 60000.
    */

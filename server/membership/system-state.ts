@@ -123,6 +123,11 @@ export class SystemState extends UserStore {
     return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers]), ...identity, ...receipts];
   }
 
+  override canonicalSnapshot(): Uint8Array[] {
+    const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#receipts]];
+    return [...super.canonicalSnapshot(), encode(own)];
+  }
+
   override restore(chunks: Iterable<Uint8Array>): void {
     const [users, target, firstMembers, identity, receipts] = [...chunks];
     this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string | null);

@@ -106,6 +106,10 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     return [encode(this.list())];
   }
 
+  canonicalSnapshot(): Uint8Array[] {
+    return [encode(this.list().map(setUser))];
+  }
+
   restore(chunks: Iterable<Uint8Array>): void {
     const before = this.#users;
     const users = [...chunks].flatMap((chunk) => decode(chunk) as UserRecord[]);

@@ -83,6 +83,7 @@ const SERVICE_OPTIONS = [
   "onFailure",
   "onFollowerDataLoss",
   "onAmnesia",
+  "onBadSnapshot",
   "engine",
   "name",
   "stateMachine",

@@ -111,10 +111,11 @@ export class Proposer<C, R> {
     return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.#log, error));
   }
 
-  /** Returns the refusal if this server has failed or is not the leader, and otherwise null. It avoids the cost of an Error. */
+  /** Returns the refusal if this server has failed, rebuilds its state or is not the leader, and otherwise null. It avoids the cost of an Error. */
   refuseUnlessLeader(): Reply | null {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.#log, failure);
+    if (this.#rsm.isRebuilding) return [Status.notLeader, this.#log.id, this.#rsm.otherLeader];
     return this.#log.getState().isLeader ? null : [Status.notLeader, this.#log.id, this.#log.leaderHint()];
   }
 }

@@ -1,8 +1,8 @@
 // The replicated state machine layer: it connects a consensus log (Raft or Paxos) to a state machine.
 //
 // `submit` proposes an entry and registers a waiter under its log index. One apply loop consumes the committed entries and
-// snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also compacts the log by
-// taking snapshots, and applies backpressure when too many proposed bytes are pending.
+// snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also compacts the log
+// (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too many proposed bytes are pending.
 
 import {
   assert,
@@ -22,8 +22,10 @@ import { NotLeaderError } from "../../consensus/index.js";
 import type { ApplyMsg, BasicLog, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
-import { joinChunks, SnapshotChunks, streamChunks } from "../snapshot-chunks.js";
+import { SnapshotChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
+import { Compaction } from "./compaction.js";
+import { Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
 
 /** Creates one server of a replicated log, as `makeRaft` and `makePaxos` do. */
 export type MakeLog = (options: LogOptions) => BasicLog;
@@ -53,6 +55,8 @@ export interface ServerOptions {
   readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
   /** @deprecated Use `onFollowerDataLoss`. */
   readonly onAmnesia?: NonNullable<LogOptions["onFollowerDataLoss"]>;
+  /** @internal */
+  readonly onBadSnapshot?: NonNullable<LogOptions["onBadSnapshot"]>;
   /** Makes the replicated log. Default: `makeRaft`. */
   readonly engine?: MakeLog;
 }
@@ -65,11 +69,7 @@ interface Waiter<R> {
   readonly reject: (error: Error) => void;
 }
 
-/** A snapshot starts at this fraction of the target log size, leaving room for unapplied entries, which cannot be compacted. */
-const SNAPSHOT_AT = 0.75;
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
-/** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
-const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
 /** The most pending proposals of an earlier term that are rejected per event-loop tick. Each needs a costly stack trace. */
 const REJECT_SLICE = 512;
 /** Disk errors are not state machine failures. The log handles them: it stops the server, or waits for free space. */
@@ -82,9 +82,7 @@ export class Rsm<E, R> {
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
   readonly #rejections: TimeSlicer;
-  readonly #maxRaftState: number;
-  readonly #growsWithState: boolean;
-  readonly #maxLogEntries: number;
+  readonly #compaction: Compaction;
   readonly #maxPendingBytes: number;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #stopListening: () => void;
@@ -100,23 +98,16 @@ export class Rsm<E, R> {
   #lastApplied = 0;
   /** @internal Called after each run of applied entries, and after a snapshot was installed. */
   onApplied: (() => void) | undefined;
-  /** The smallest size of the log since the last snapshot, and the size of that snapshot. */
-  #minLogBytes = 0;
-  #snapshotBytes = 0;
-  /** Entries applied since the last snapshot began. */
-  #newEntries = 0;
-  /** If the log was still large after the last snapshot, the index at which to take another one. Otherwise Infinity. */
-  #backlogEnd = Infinity;
-  #saving: Promise<void> | null = null;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
+  #rebuild: Rebuild | null = null;
   #failure: Error | null = null;
 
   /**
    * Starts a server of the log that applies its entries to `machine`.
    * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
    */
-  constructor(machine: Replicated<E, R>, options: ServerOptions) {
+  constructor(machine: Replicated<E, R>, options: ServerOptions & Pick<LogOptions, "sendsChecksums">) {
     const { servers: peers, persister, maxRaftState, engine = makeRaft } = options;
     if (maxRaftState !== -1 && !(maxRaftState > 0)) {
       throw new InvalidArgumentError(
@@ -126,15 +117,13 @@ export class Rsm<E, R> {
     this.#machine = machine;
     this.#runtime = options.runtime;
     this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
-    this.#growsWithState = options.growsWithState ?? false;
-    this.#maxRaftState = maxRaftState;
-    this.#maxLogEntries = options.maxLogEntries ?? Infinity;
+    this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
     this.#onFailure = options.onFailure;
     const { snapshot } = persister.load();
     if (snapshot !== null) {
       this.#lastApplied = snapshot.index;
-      this.#snapshotBytes = snapshot.data.length;
+      this.#compaction.onRestored(snapshot.index, snapshot.data.length);
       this.#restoring = this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with") ?? null;
       // Avoid an unhandled rejection: the apply loop and pending reads await this promise and get its error.
       this.#restoring?.catch(() => {});
@@ -155,9 +144,20 @@ export class Rsm<E, R> {
     return { entries: this.#waiters.size, bytes: this.#pendingBytes };
   }
 
-  /** Whether the state machine is restoring a snapshot. It must not be queried meanwhile. */
+  /** Whether the state machine is restoring a snapshot, or is being rebuilt. It must not be queried meanwhile. */
   get isRestoring(): boolean {
-    return this.#restoring !== null;
+    return this.#restoring !== null || this.#rebuild !== null;
+  }
+
+  /** @internal See `rebuild`. */
+  get isRebuilding(): boolean {
+    return this.#rebuild !== null;
+  }
+
+  /** @internal The leader, unless that is this server. A server that is being rebuilt may lead for a moment, but serves nothing. */
+  get otherLeader(): number | null {
+    const leader = this.log.leaderHint();
+    return leader === this.log.id ? null : leader;
   }
 
   /** The error that stopped the state machine, or null while it is running. */
@@ -174,6 +174,7 @@ export class Rsm<E, R> {
    */
   submit(entry: E): Promise<R> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
+    if (this.#rebuild !== null) return Promise.reject(new NotLeaderError(this.otherLeader));
     if (this.#isOverloaded()) return Promise.reject(new OverloadedError(this.#pendingBytes, this.#maxPendingBytes));
     return new Promise((resolve, reject) => {
       try {
@@ -198,9 +199,10 @@ export class Rsm<E, R> {
    */
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
     checkOptions("read", options, CALL_OPTIONS);
-    await this.log.readBarrier(options);
+    if (this.#rebuild === null) await this.log.readBarrier(options);
     if (this.#restoring !== null) await this.#restoring;
     if (this.#failure) throw this.#failure;
+    if (this.#rebuild !== null) throw new NotLeaderError(this.otherLeader);
     return query();
   }
 
@@ -220,35 +222,33 @@ export class Rsm<E, R> {
    */
   async snapshot(): Promise<void> {
     if (this.#failure) throw this.#failure;
-    const index = this.#lastApplied;
-    // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
-    if (this.#saving !== null) await this.#saving;
-    // The last snapshot already covers everything applied, so a new one is not needed.
-    if (index <= this.log.status().lastIncludedIndex) return;
-    this.#saving ??= this.#save().finally(() => (this.#saving = null));
-    await this.#saving;
-    this.#snapshotIfCaughtUp();
+    await this.#compaction.snapshot();
   }
 
-  async #save(): Promise<void> {
-    this.#backlogEnd = Infinity;
-    this.#newEntries = 0;
-    const index = this.#lastApplied;
-    const machine = this.#machine;
-    const chunks = machine.snapshot();
-    const stream = machine.hasStableSnapshots
-      ? streamChunks(chunks, this.#runtime, machine.pieceBytes)
-      : joinChunks(chunks);
-    this.#snapshotBytes = 0;
-    await this.log.saveSnapshot(index, this.#counted(stream));
-    this.#minLogBytes = this.log.stateSize();
-    if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.log.status().lastIndex;
+  /**
+   * @internal Replaces a wrong state by a copy of another server's. Until then this server applies, proposes and answers nothing,
+   * but it still votes and stores entries. It never sends a snapshot of the wrong state, so take a new one afterwards. The promise
+   * stays pending if the server stops.
+   */
+  rebuild(source: RebuildSource): Promise<void> {
+    this.#rebuild ??= new Rebuild(this.#replaceState(source), () => (this.#rebuild = null));
+    for (const [index] of this.#waiters) this.#reject(index, true);
+    return this.#rebuild.done;
   }
 
-  async *#counted(buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    for await (const buffer of buffers) {
-      this.#snapshotBytes += buffer.length;
-      yield buffer;
+  async #replaceState(source: RebuildSource): Promise<number> {
+    const withhold = (): void => this.log.withholdSnapshots?.(this.#lastApplied);
+    try {
+      withhold();
+      // A restore in progress must end first, and the apply loop must have seen that.
+      while (this.#restoring !== null) await this.#restoring;
+      withhold();
+      const copy = await source(this.#lastApplied);
+      if (copy !== null) await this.#install(copy);
+      return copy?.index ?? Infinity;
+    } catch (error) {
+      if (this.#failure === null) this.#fail(error as Error);
+      return Infinity;
     }
   }
 
@@ -265,14 +265,16 @@ export class Rsm<E, R> {
       const { applyCh } = this.log;
       for await (const first of applyCh) {
         for (let message: ApplyMsg | undefined = first; message !== undefined; message = applyCh.poll?.()) {
+          if (this.#rebuild !== null && (await this.#rebuild.covers(message.index))) continue;
           assert(
             message.index > this.#lastApplied,
             () => `entry ${message?.index} was delivered out of order, after entry ${this.#lastApplied}`,
           );
           if (message.type === "command") this.#apply(message);
-          else await this.#install(message);
+          else
+            await this.#install({ index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) });
         }
-        this.#snapshotIfCaughtUp();
+        this.#compaction.snapshotIfCaughtUp();
         this.onApplied?.();
       }
       this.#rejectAll(new StoppedError("this server was stopped"));
@@ -292,19 +294,17 @@ export class Rsm<E, R> {
     }
     this.#lastApplied = message.index;
     if (this.#waiters.size > 0) this.#resolve(message.index, message.term, result);
-    if (this.#maxRaftState > 0) this.#snapshotIfLarge();
+    this.#compaction.snapshotIfLarge();
   }
 
-  async #install(message: ApplyMsg & { type: "snapshot" }): Promise<void> {
-    const data = message.data ?? new SnapshotBlob([message.snapshot]);
-    this.#restoring = this.#restore(data, message.index, `the snapshot up to entry ${message.index}`) ?? null;
+  async #install({ index: last, data }: StateCopy): Promise<void> {
+    this.#restoring = this.#restore(data, last, `the snapshot up to entry ${last}`) ?? null;
     await this.#restoring;
     this.#restoring = null;
-    this.#lastApplied = message.index;
-    this.#snapshotBytes = data.length;
-    if (this.#backlogEnd <= message.index) this.#backlogEnd = Infinity;
+    this.#lastApplied = last;
+    this.#compaction.onRestored(last, data.length);
     // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
-    for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);
+    for (const [index] of this.#waiters) if (index <= last) this.#reject(index, true);
   }
 
   /** Restores a snapshot. Returns a promise only if the state machine restores asynchronously. */
@@ -347,38 +347,12 @@ export class Rsm<E, R> {
     return this.#pendingBytes >= this.#maxPendingBytes && this.log.getState().isLeader;
   }
 
-  #snapshotIfLarge(): void {
-    const bytes = this.log.stateSize();
-    if (bytes < this.#minLogBytes) this.#minLogBytes = bytes;
-    if (this.#isLarge(bytes, this.#minLogBytes)) this.#beginSnapshot();
-    if (++this.#newEntries >= this.#maxLogEntries) this.#beginSnapshot();
-  }
-
-  /**
-   * Takes a follow-up snapshot once a lagging server has applied its backlog. Its previous snapshot could compact only the entries
-   * applied by then, and left the log large.
-   */
-  #snapshotIfCaughtUp(): void {
-    if (this.#backlogEnd === Infinity) return;
-    const { appliedIndex, killed } = this.log.status();
-    if (appliedIndex >= this.#backlogEnd && !killed && !this.isRestoring) this.#beginSnapshot();
-  }
-
-  /** Returns whether a log that has grown from `fromBytes` to `bytes` is worth a snapshot. */
-  #isLarge(bytes: number, fromBytes: number): boolean {
-    const limit = this.#maxRaftState;
-    const step = Math.max(limit * SNAPSHOT_STEP, this.#growsWithState ? this.#snapshotBytes : 0);
-    return limit > 0 && bytes >= Math.max(limit * SNAPSHOT_AT, fromBytes + step);
-  }
-
   #beginSnapshot(): void {
-    if (this.#saving !== null) return;
     this.snapshot().catch((cause: unknown) => {
       if (!DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
         this.#fail(failed(`take a snapshot up to entry ${this.#lastApplied}`, cause));
       }
-      // Retry the failed snapshot only when the log has grown again.
-      this.#minLogBytes = this.log.stateSize();
+      this.#compaction.onFailed();
     });
   }
 

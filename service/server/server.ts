@@ -20,11 +20,12 @@ import { Proposer } from "./proposer.js";
 import { QueryHandler } from "./queries.js";
 import { authorize, refuseTooNew, replyToError } from "./refusals.js";
 import { Registrar } from "./registrar.js";
+import type { RebuildSource } from "./rebuild.js";
 import { Rsm } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
 import { NO_LIMITS } from "../state-machine.js";
 import type { StateLimits, StateMachine } from "../state-machine.js";
-import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
+import { CLUSTER_VERSION, CLUSTER_VERSION_3, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
 import type { Versions } from "../versions.js";
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
@@ -33,6 +34,8 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 /** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
 const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
+
+type StateView = "snapshot" | "hasStableSnapshots" | "canonicalSnapshot" | "isComparable" | "onCompare";
 
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {
@@ -73,7 +76,8 @@ export class ReplicatedService<C, R, Q, A> {
     this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(old && { old }) });
     // §8: the no-op at the start of a term lets a new leader answer reads, and commit what it inherits, at once.
     const config = { ...options.config, noopOnElection: true };
-    this.#rsm = new Rsm(watch?.(this.#state) ?? this.#state, { ...options, config });
+    const sendsChecksums = (): boolean => this.#state.clusterVersion >= CLUSTER_VERSION_3;
+    this.#rsm = new Rsm(watch?.(this.#state) ?? this.#state, { ...options, config, sendsChecksums });
     this.raft = this.#rsm.log;
     const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
     this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
@@ -193,8 +197,24 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   /** @internal The replicated state. A backup takes its snapshot inside `read`, without writing it to disk. */
-  get state(): Pick<Sessions<C, R>, "snapshot" | "hasStableSnapshots"> {
+  get state(): Pick<Sessions<C, R>, StateView> {
     return this.#state;
+  }
+
+  /** @internal Makes every replica hash its state, and resolves to the index of that log entry. Rejects as `Rsm.submit` does. */
+  async compare(isUrgent: boolean): Promise<number> {
+    const [index] = (await this.#rsm.submit([EntryKind.compare, isUrgent])) as [number];
+    return index;
+  }
+
+  /** @internal See `Rsm.rebuild`. */
+  get isRebuilding(): boolean {
+    return this.#rsm.isRebuilding;
+  }
+
+  /** @internal See `Rsm.rebuild`. */
+  rebuild(source: RebuildSource): Promise<void> {
+    return this.#rsm.rebuild(source);
   }
 
   /** @internal See `Rsm.onApplied`. */

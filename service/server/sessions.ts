@@ -12,6 +12,7 @@ import {
   BatchAt,
   BundleEntryAt,
   clusterTag,
+  CompareEntryAt,
   EndEntryAt,
   EntryKind,
   OpenEntryAt,
@@ -106,6 +107,8 @@ const RESULTS_PER_CHUNK = 32_768;
  * can create an unused session, but never revive an old one.
  */
 export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
+  /** @internal Called while an entry is applied that asks the replicas to compare their states. */
+  onCompare: ((index: number, isUrgent: boolean) => void) | undefined;
   readonly #machine: StateMachine<C, R>;
   readonly #newestVersion: number;
   readonly #old: OldFormat<C>;
@@ -182,6 +185,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
           : null;
       case EntryKind.pass:
         return [];
+      case EntryKind.compare:
+        this.onCompare?.(index, entry[CompareEntryAt.isUrgent]);
+        return [index];
       case EntryKind.plain:
         this.#machine.apply(entry[PlainEntryAt.command], context);
         return [];
@@ -291,9 +297,23 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** Captures the state at the time of the call. It must not be a generator, which would read the state only when iterated. */
   snapshot(): Iterable<Uint8Array> {
+    return this.#withSessions(snapshotOf(this.#machine));
+  }
+
+  /** @internal Whether the state machine has a `canonicalSnapshot`. */
+  get isComparable(): boolean {
+    return this.#machine.canonicalSnapshot !== undefined;
+  }
+
+  /** @internal Like `snapshot`, but with the same bytes on all replicas. */
+  canonicalSnapshot(): Iterable<Uint8Array> {
+    return this.#withSessions(this.#machine.canonicalSnapshot?.() ?? []);
+  }
+
+  #withSessions(state: Iterable<Uint8Array>): Iterable<Uint8Array> {
     const chunks = chunksOf(this.#sessions);
     const header: Header = [this.#machineVersion, chunks.length, this.#timeMs, ...writtenLimits(this.#limits)];
-    return allChunks(encode([...clusterTag(this.#clusterVersion), ...header]), chunks, snapshotOf(this.#machine));
+    return allChunks(encode([...clusterTag(this.#clusterVersion), ...header]), chunks, state);
   }
 
   restore(chunks: SnapshotChunks): void | Promise<void> {

@@ -74,6 +74,8 @@ export function describeEntry(entry: KvEntry): string {
       return describeSlot(entry[PlainEntryAt.command]);
     case EntryKind.pass:
       return "reads wait for this";
+    case EntryKind.compare:
+      return "replicas compare their states";
     case EntryKind.rules:
       return entry.length === 2
         ? `rules ${entry[RulesEntryAt.rules]} begin`

@@ -1,0 +1,220 @@
+// Compares the replicas of one group.
+//
+// The leader logs an entry, periodically or for an operator. Each replica hashes a copy-on-write view of its state at that entry,
+// and then asks the other voters for their digests. Each judges only itself, so a wrong leader has no more say than a follower.
+
+import type { ReplicatedLog } from "../../consensus/index.js";
+import { makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
+import { InvalidArgumentError, isCount, KvraftError, withDeadline } from "../../runtime/index.js";
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3, type ReplicatedService } from "../../service/internal.js";
+import type { Logger } from "../../transport/index.js";
+import { majorityDigest, REPLICA_SERVICE, verdictOn, type ComparisonStatus } from "../protocol/comparison.js";
+import { digestOf } from "./digest.js";
+
+/** The fraction of the thread's time that hashing takes in the background, and while an operator waits. */
+const BACKGROUND_SHARE = 1 / 64;
+const URGENT_SHARE = 1 / 4;
+/** A slow replica can still be compared this many comparisons later. */
+const KEPT_DIGESTS = 16;
+const CALL_TIMEOUT_MS = 2000;
+const MIN_POLL_MS = 50;
+const MAX_POLL_MS = 2000;
+
+/** `isPending` says that the replica has no digest for the entry yet, but will have one. */
+type DigestReply = readonly [digest: string | null, isPending: boolean];
+
+/** What the replicas have said about one entry. */
+export interface Digests {
+  /** By node id. */
+  readonly digests: ReadonlyMap<number, string>;
+  readonly voters: readonly number[];
+  /** The voters that have the digest of a majority. It is empty if there is no such digest. */
+  readonly majority: readonly number[];
+  /** Whether a voter is still working on its digest, and whether one has not answered. */
+  readonly isPending: boolean;
+  readonly isSilent: boolean;
+}
+
+export interface ComparerOptions {
+  readonly group: string;
+  readonly myid: number;
+  readonly replica: ReplicatedService<never, unknown, never, unknown>;
+  /** Returns the endpoint of a member's replica, including this node's own. */
+  readonly endOf: (id: number) => ClientEnd | undefined;
+  /** The pause between two comparisons. 0 leaves only those that an operator asks for. */
+  readonly intervalMs: number;
+  /** Reads the node's files back at once, and resolves to the number of damaged ones. */
+  readonly scrub: () => Promise<number>;
+  /** Called when a majority contradicts this replica. */
+  readonly onDiverged: (index: number, majority: readonly number[]) => void;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+type Comparison = { -readonly [Field in keyof ComparisonStatus]: ComparisonStatus[Field] };
+
+export class Comparer {
+  readonly service: Service;
+  readonly #options: ComparerOptions;
+  readonly #log: ReplicatedLog;
+  #latest: Comparison | null = null;
+  /** Ends the work on the latest comparison. */
+  #cancel = new AbortController();
+  /** This replica's recent digests, by index. */
+  readonly #digests = new Map<number, string>();
+  #timer: TimerHandle | undefined;
+  #isStopped = false;
+
+  constructor(options: ComparerOptions) {
+    this.#options = options;
+    this.#log = options.replica.raft;
+    options.replica.state.onCompare = (index, isUrgent) => this.#onEntry(index, isUrgent);
+    this.service = makeService(REPLICA_SERVICE, {
+      Compare: async () => [await this.#propose(true)],
+      Digest: (args) => {
+        const [index] = Array.isArray(args) ? (args as unknown[]) : [];
+        if (!isCount(index)) throw new InvalidArgumentError("malformed request: expected a log index");
+        return this.#digestAt(index);
+      },
+    });
+    this.#schedule();
+  }
+
+  status(): ComparisonStatus | null {
+    return this.#latest && { ...this.#latest };
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancel.abort();
+    this.#schedule();
+  }
+
+  /** Asks the leader for an urgent comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
+  async request(): Promise<number | null> {
+    const leader = this.#log.leaderHint();
+    const [index = null] = (leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [])) ?? [];
+    return index;
+  }
+
+  /** Asks the voters for their digests of the entry `index` until `isEnough` returns true. @throws the signal's reason */
+  async collect(index: number, signal: AbortSignal, isEnough: (found: Digests) => boolean): Promise<Digests> {
+    const digests = new Map<number, string>();
+    for (let pauseMs = MIN_POLL_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_POLL_MS)) {
+      const voters = this.#log.members().committed.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+      const ask = async (id: number): Promise<DigestReply | null> => {
+        const reply = await this.#call<DigestReply>(id, "Digest", [index]);
+        if (typeof reply?.[0] === "string") digests.set(id, reply[0]);
+        return reply;
+      };
+      const replies = await Promise.all(voters.filter((id) => !digests.has(id)).map(ask));
+      signal.throwIfAborted();
+      const common = majorityDigest(digests, voters);
+      const majority = voters.filter((id) => common !== undefined && digests.get(id) === common);
+      const isPending = replies.some((reply) => reply?.[1] === true);
+      const found = { digests, voters, majority, isPending, isSilent: replies.includes(null) };
+      if (isEnough(found)) return found;
+      await this.#options.clock.sleep(pauseMs, signal);
+    }
+  }
+
+  #call<T>(id: number, method: string, args: unknown): Promise<T | null> {
+    const { clock, endOf } = this.#options;
+    const reply = endOf(id)?.call<T>(`${REPLICA_SERVICE}.${method}`, args) ?? Promise.resolve(null);
+    return withDeadline(clock, method, { timeoutMs: CALL_TIMEOUT_MS }, reply).catch(() => null);
+  }
+
+  #digestAt(index: number): DigestReply {
+    const { replica } = this.#options;
+    const digest = this.#digests.get(index) ?? null;
+    const isHashing = this.#latest?.index === index && !this.#latest.isDone;
+    const isBehind = replica.lastApplied < index && !replica.isRebuilding;
+    return [digest, digest === null && (isHashing || isBehind)];
+  }
+
+  /** Restarts the timer after which this node begins a comparison if it leads. */
+  #schedule(): void {
+    const { clock, intervalMs, replica } = this.#options;
+    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    if (intervalMs === 0 || this.#isStopped || !replica.state.isComparable) return;
+    this.#timer = clock.setTimeout(() => {
+      this.#schedule();
+      const hasOthers = this.#log.members().committed.members.length > 1;
+      if (hasOthers && this.#latest?.isDone !== false) void this.#propose(false);
+    }, intervalMs);
+  }
+
+  /** Resolves to null if this node does not lead, or if a node of an older release might not know the entry. */
+  async #propose(isUrgent: boolean): Promise<number | null> {
+    const { replica } = this.#options;
+    if (!this.#log.getState().isLeader || replica.versions.cluster < CLUSTER_VERSION_3) return null;
+    try {
+      return await replica.compare(isUrgent);
+    } catch (error) {
+      if (error instanceof KvraftError) return null;
+      throw error;
+    }
+  }
+
+  /** Runs inside `apply`, where the state is exactly that of the entry. */
+  #onEntry(index: number, isUrgent: boolean): void {
+    const { group, logger, replica } = this.#options;
+    // A slow replica skips a comparison, or it would never finish one. While it replays its log, only the last one matters.
+    if (this.#isStopped || (!isUrgent && this.#latest?.isDone === false && replica.isCaughtUp)) return;
+    this.#cancel.abort();
+    const { signal } = (this.#cancel = new AbortController());
+    const comparison = { index, digest: null, bytes: 0, isDone: false, damagedFiles: 0, verdict: null };
+    this.#latest = comparison;
+    this.#compare(comparison, isUrgent, signal).catch((err: unknown) => {
+      comparison.isDone = true;
+      if (!signal.aborted) logger.error({ group, index, err }, "this replica could not hash its state");
+    });
+  }
+
+  async #compare(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<void> {
+    const { replica, scrub } = this.#options;
+    const hashing = replica.state.isComparable ? this.#hash(comparison, isUrgent, signal) : null;
+    const finish = async (): Promise<void> => {
+      await hashing;
+      if (isUrgent) comparison.damagedFiles = await scrub();
+      comparison.isDone = true;
+      this.#schedule();
+    };
+    await Promise.all([finish(), hashing?.then((digest) => this.#judge(comparison, digest, signal))]);
+  }
+
+  async #hash(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<string> {
+    const { clock, replica } = this.#options;
+    const onProgress = (bytes: number): void => {
+      comparison.bytes = bytes;
+      // The heap may not hold the view of the old state beside a new one.
+      if (replica.isRestoring) this.#cancel.abort();
+    };
+    const paced = isUrgent ? URGENT_SHARE : BACKGROUND_SHARE;
+    const share = replica.state.hasStableSnapshots ? paced : 1;
+    const digest = await digestOf(replica.state.canonicalSnapshot(), { clock, signal, share, onProgress });
+    comparison.digest = digest;
+    this.#digests.set(comparison.index, digest);
+    if (this.#digests.size > KEPT_DIGESTS) this.#digests.delete(Math.min(...this.#digests.keys()));
+    return digest;
+  }
+
+  /** Polls the voters until a majority agrees, or none can add anything. A voter that returns may still replay the entry. */
+  async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
+    const { group, logger, onDiverged } = this.#options;
+    const { index } = comparison;
+    const { majority } = await this.collect(index, signal, ({ digests, voters, isPending, isSilent }) => {
+      const verdict = verdictOn(digest, digests, voters);
+      const isFinal = verdict === "agrees" || verdict === "differs";
+      if (!isFinal && isPending) return false;
+      if (verdict === "conflict" && comparison.verdict !== verdict) {
+        const what = `the replicas differ at entry ${index}, and no majority agrees, so none is rebuilt`;
+        logger.error({ group, index }, `${what}; start all voters, and run "kvraft verify"`);
+      }
+      comparison.verdict = verdict;
+      return isFinal || !isSilent;
+    });
+    if (comparison.verdict === "differs") onDiverged(index, majority);
+  }
+}

@@ -1,0 +1,146 @@
+// Replaces the state of a replica that a majority has contradicted.
+//
+// The replica stops serving at once, but goes on voting and storing entries, so the group keeps its majority. It copies the state
+// from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of that copy is durable,
+// because a restart would otherwise serve the wrong state again.
+
+import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import type { ReplicatedService, StateCopy } from "../../service/internal.js";
+import type { Directory } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import type { Comparer } from "./comparer.js";
+
+/** The marker lists the nodes of the majority, separated by commas. */
+export const DIVERGED_FILE = "diverged";
+const MIN_RETRY_MS = 100;
+const MAX_RETRY_MS = 5000;
+const LEADER_POLL_MS = 100;
+/** A search for a majority that waits only for silent voters starts over after this time, with a new comparison. */
+const SEARCH_MS = 60_000;
+
+/** Returns the nodes that the marker in a group's directory names, or null if there is no marker. */
+export async function readMarker(directory: Directory): Promise<number[] | null> {
+  if (!(await directory.disk.list(directory.path)).includes(DIVERGED_FILE)) return null;
+  // Without these ids, the replica finds a majority by a new comparison.
+  const text = await directory.read(DIVERGED_FILE).then(
+    (bytes) => new TextDecoder().decode(bytes),
+    () => "",
+  );
+  return /^\d+(,\d+)*$/.test(text) ? text.split(",").map(Number) : [];
+}
+
+export interface RebuilderOptions {
+  readonly group: string;
+  readonly myid: number;
+  readonly replica: ReplicatedService<never, unknown, never, unknown>;
+  readonly comparer: Comparer;
+  /** The group's directory, or null without persistence. */
+  readonly directory: Directory | null;
+  /** Copies the group's state from this node, if it leads. @throws KvraftError */
+  readonly copyFrom: (id: number, signal: AbortSignal) => Promise<StateCopy>;
+  /** Asks the leader for a log entry without an effect. */
+  readonly logNoop: () => Promise<unknown>;
+  /** Resolves once a snapshot of the present state has replaced all of the group's files, which are kept aside. */
+  readonly replaceFiles: () => Promise<void>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+export class Rebuilder {
+  /** The rebuilds that have begun since the node started. */
+  count = 0;
+  readonly #options: RebuilderOptions;
+  readonly #stopped = new AbortController();
+  /** The voters whose state a majority has confirmed. */
+  #trusted: readonly number[] = [];
+  /** The marker's writes and removals, which must not overtake each other. */
+  #marking: Promise<void> = Promise.resolve();
+
+  constructor(options: RebuilderOptions) {
+    this.#options = options;
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  /** Stops serving, and rebuilds the state. `majority` are the nodes that are known to be right, and `why` is for the log. */
+  begin(majority: readonly number[], why: string): void {
+    const { group, logger, replica } = this.#options;
+    if (replica.isRebuilding) return;
+    logger.error({ group }, `${why}; it serves nothing until it has copied the state of the majority`);
+    this.#trusted = majority;
+    this.#rebuild(++this.count).catch(this.#report);
+  }
+
+  async #rebuild(number: number): Promise<void> {
+    const { group, logger, replaceFiles, replica } = this.#options;
+    const rebuilt = replica.rebuild((after) => this.#fetch(after));
+    const bytes = new TextEncoder().encode(this.#trusted.join(","));
+    this.#mark(async (directory) => (await directory.create(DIVERGED_FILE, [bytes])).close());
+    await Promise.all([rebuilt, this.#avoidLeading()]);
+    logger.warn({ group }, "this replica has the state of the majority, and serves again; check this machine's memory");
+    await replaceFiles();
+    if (number === this.count) this.#mark((directory) => directory.remove([DIVERGED_FILE]));
+  }
+
+  #mark(change: (directory: Directory) => Promise<void>): void {
+    const { directory } = this.#options;
+    if (directory === null || this.#stopped.signal.aborted) return;
+    this.#marking = this.#marking.then(() => change(directory)).catch(this.#report);
+  }
+
+  /** Hands leadership on at once. The replica may still win an election, because its log may be the only complete one. */
+  async #avoidLeading(): Promise<void> {
+    const { clock, replica } = this.#options;
+    const { raft } = replica;
+    await poll(clock, { intervalMs: LEADER_POLL_MS, signal: this.#stopped.signal }, async () => {
+      if (!replica.isRebuilding) return true;
+      const isHeir = ({ id, active, isVoter }: { id: number; active: boolean; isVoter?: boolean }): boolean =>
+        active && isVoter !== false && this.#trusted.includes(id);
+      const heir = raft.status().followers.find(isHeir)?.id;
+      if (raft.getState().isLeader) await raft.transferLeadership(heir).catch(() => raft.stepDown());
+      return false;
+    });
+  }
+
+  async #fetch(after: number): Promise<StateCopy | null> {
+    const { signal } = this.#stopped;
+    for (let pauseMs = MIN_RETRY_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, MAX_RETRY_MS)) {
+      const copy = await this.#tryLeader().catch(this.#report);
+      if (copy && copy.index > after && !signal.aborted) return copy;
+      await this.#options.clock.sleep(pauseMs, signal).catch(() => {});
+    }
+    return null;
+  }
+
+  async #tryLeader(): Promise<StateCopy | undefined> {
+    const { copyFrom, logNoop, myid, replica } = this.#options;
+    const leader = replica.raft.leaderHint();
+    if (leader === null || leader === myid) return undefined;
+    if (!this.#trusted.includes(leader)) await this.#findMajority();
+    if (!this.#trusted.includes(leader)) return undefined;
+    // In an idle group, the copy would be no later than the snapshots of the wrong state.
+    await logNoop();
+    return copyFrom(leader, this.#stopped.signal);
+  }
+
+  /** Has the other replicas compare their states again, because the leader took no part in the last comparison, or was wrong too. */
+  async #findMajority(): Promise<void> {
+    const { clock, comparer } = this.#options;
+    const index = await comparer.request();
+    if (index === null) return;
+    const deadlineMs = clock.now() + SEARCH_MS;
+    const { majority } = await comparer.collect(index, this.#stopped.signal, (found) => {
+      const mayGrow = found.isPending || (found.isSilent && found.majority.length === 0 && clock.now() < deadlineMs);
+      return !mayGrow;
+    });
+    if (majority.length > 0) this.#trusted = majority;
+  }
+
+  readonly #report = (err: unknown): undefined => {
+    if (this.#stopped.signal.aborted) return;
+    const { group, logger } = this.#options;
+    logger[err instanceof KvraftError ? "warn" : "error"]({ group, err }, "a step of the rebuild has failed");
+  };
+}

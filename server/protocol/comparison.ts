@@ -1,0 +1,41 @@
+// What nodes and clients know about a comparison of replicas. The dashboard shares this module, so it must not use Node.js APIs.
+
+/** The service with which the replicas of one group compare their states. Only peers may call it. */
+export const REPLICA_SERVICE = "Replica";
+
+/**
+ * The outcome of a comparison for one replica.
+ * - `agrees`: a majority of the voters have the same state as this replica.
+ * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and rebuilds.
+ * - `conflict`: some replicas differ, and no majority says which are right. Nothing is changed.
+ * - `unconfirmed`: no replica is known to differ, but too few have answered for a majority.
+ */
+export type Verdict = "agrees" | "differs" | "conflict" | "unconfirmed";
+
+/** A replica's part in its latest comparison. */
+export interface ComparisonStatus {
+  /** The index of the log entry at which the replicas compare their states. */
+  readonly index: number;
+  /** The checksum of the state. It is null while it is being computed, and if the state machine has no `canonicalSnapshot`. */
+  readonly digest: string | null;
+  /** The bytes that have been hashed so far. */
+  readonly bytes: number;
+  /** Whether the replica has finished hashing its state and, if an operator asked for the comparison, scrubbing its files. */
+  readonly isDone: boolean;
+  /** The damaged files that this scrub has found. */
+  readonly damagedFiles: number;
+  /** It is null until the other replicas have been asked. */
+  readonly verdict: Verdict | null;
+}
+
+/** Returns the digest that a majority of the voters have, if there is one. `digests` is by node id. */
+export function majorityDigest(digests: ReadonlyMap<number, string>, voters: readonly number[]): string | undefined {
+  const found = voters.flatMap((id) => digests.get(id) ?? []);
+  return found.find((digest) => 2 * found.filter((other) => other === digest).length > voters.length);
+}
+
+export function verdictOn(digest: string, digests: ReadonlyMap<number, string>, voters: readonly number[]): Verdict {
+  const majority = majorityDigest(digests, voters);
+  if (majority !== undefined) return majority === digest ? "agrees" : "differs";
+  return [...digests.values()].every((other) => other === digest) ? "unconfirmed" : "conflict";
+}

@@ -1,0 +1,128 @@
+// Log compaction: decides when a server takes a snapshot, and streams it to the log.
+
+import type { ReplicatedLog } from "../../consensus/index.js";
+import type { Runtime } from "../../runtime/index.js";
+import { joinChunks, streamChunks } from "../snapshot-chunks.js";
+import type { Replicated } from "../state-machine.js";
+
+/** A snapshot starts at this fraction of the target log size, leaving room for unapplied entries, which cannot be compacted. */
+const SNAPSHOT_AT = 0.75;
+/** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
+const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
+
+/** The settings are those of `ServerOptions`. */
+interface CompactionOptions {
+  readonly maxRaftState: number;
+  readonly growsWithState?: boolean;
+  readonly maxLogEntries?: number;
+  readonly runtime: Runtime;
+}
+
+/** The server whose log is compacted. */
+interface Compacted {
+  readonly log: ReplicatedLog;
+  readonly lastApplied: number;
+  readonly isRestoring: boolean;
+}
+
+export class Compaction {
+  readonly #server: Compacted;
+  readonly #machine: Replicated<never, unknown>;
+  readonly #options: CompactionOptions;
+  readonly #begin: () => void;
+  /** The smallest size of the log since the last snapshot, and the size of that snapshot. */
+  #minLogBytes = 0;
+  #snapshotBytes = 0;
+  /** Entries applied since the last snapshot began. */
+  #newEntries = 0;
+  /** If the log was still large after the last snapshot, the index at which to take another one. Otherwise Infinity. */
+  #backlogEnd = Infinity;
+  #saving: Promise<void> | null = null;
+
+  /** `begin` is called when a snapshot is due, and must call `snapshot`. */
+  constructor(server: Compacted, machine: Replicated<never, unknown>, options: CompactionOptions, begin: () => void) {
+    this.#server = server;
+    this.#machine = machine;
+    this.#options = options;
+    this.#begin = begin;
+  }
+
+  get #log(): ReplicatedLog {
+    return this.#server.log;
+  }
+
+  /** See `Rsm.snapshot`. */
+  async snapshot(): Promise<void> {
+    const index = this.#server.lastApplied;
+    // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
+    if (this.#saving !== null) await this.#saving;
+    // The last snapshot already covers everything applied, so a new one is not needed. One follows each rebuild, too.
+    if (index <= this.#log.status().lastIncludedIndex || this.#server.isRestoring) return;
+    this.#saving ??= this.#save().finally(() => (this.#saving = null));
+    await this.#saving;
+    this.snapshotIfCaughtUp();
+  }
+
+  async #save(): Promise<void> {
+    this.#backlogEnd = Infinity;
+    this.#newEntries = 0;
+    const index = this.#server.lastApplied;
+    const machine = this.#machine;
+    const chunks = machine.snapshot();
+    const stream = machine.hasStableSnapshots
+      ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes)
+      : joinChunks(chunks);
+    this.#snapshotBytes = 0;
+    await this.#log.saveSnapshot(index, this.#counted(stream));
+    this.#minLogBytes = this.#log.stateSize();
+    if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.#log.status().lastIndex;
+  }
+
+  async *#counted(buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const buffer of buffers) {
+      this.#snapshotBytes += buffer.length;
+      yield buffer;
+    }
+  }
+
+  /** Notes that the state was restored from a snapshot of this size. */
+  onRestored(index: number, bytes: number): void {
+    this.#snapshotBytes = bytes;
+    if (this.#backlogEnd <= index) this.#backlogEnd = Infinity;
+  }
+
+  /** Notes that a snapshot has failed. It is retried only when the log has grown again. */
+  onFailed(): void {
+    this.#minLogBytes = this.#log.stateSize();
+  }
+
+  /** Call this after each applied entry. */
+  snapshotIfLarge(): void {
+    if (this.#options.maxRaftState <= 0) return;
+    const bytes = this.#log.stateSize();
+    if (bytes < this.#minLogBytes) this.#minLogBytes = bytes;
+    if (this.#isLarge(bytes, this.#minLogBytes)) this.#beginSnapshot();
+    if (++this.#newEntries >= (this.#options.maxLogEntries ?? Infinity)) this.#beginSnapshot();
+  }
+
+  /**
+   * Takes a follow-up snapshot once a lagging server has applied its backlog. Its previous snapshot could compact only the entries
+   * applied by then, and left the log large.
+   */
+  snapshotIfCaughtUp(): void {
+    if (this.#backlogEnd === Infinity) return;
+    const { appliedIndex, killed } = this.#log.status();
+    if (appliedIndex >= this.#backlogEnd && !killed && !this.#server.isRestoring) this.#beginSnapshot();
+  }
+
+  /** Returns whether a log that has grown from `fromBytes` to `bytes` is worth a snapshot. */
+  #isLarge(bytes: number, fromBytes: number): boolean {
+    const { maxRaftState: limit, growsWithState } = this.#options;
+    const step = Math.max(limit * SNAPSHOT_STEP, growsWithState ? this.#snapshotBytes : 0);
+    return limit > 0 && bytes >= Math.max(limit * SNAPSHOT_AT, fromBytes + step);
+  }
+
+  #beginSnapshot(): void {
+    if (this.#saving === null) this.#begin();
+  }
+}

@@ -1,0 +1,39 @@
+import type { SnapshotBlob } from "../../runtime/index.js";
+
+/** Another server's state after the entry `index`, in the format of a snapshot. */
+export interface StateCopy {
+  readonly index: number;
+  readonly data: SnapshotBlob;
+}
+
+/** Resolves to a copy from beyond the entry `after`, however long that takes, or to null if the server is stopping. */
+export type RebuildSource = (after: number) => Promise<StateCopy | null>;
+
+/**
+ * The replacement of a server's state by a copy, as the apply loop sees it. The loop first waits for the copy. The server's own log
+ * is untouched, so the loop then passes over the entries that the copy already contains.
+ */
+export class Rebuild {
+  /** Resolves once the state is replaced, and the log has reached it. */
+  readonly done: Promise<void>;
+  readonly #index: Promise<number>;
+  readonly #onDone: () => void;
+  #resolve = (): void => {};
+
+  /** `restored` resolves to the index of the copy once it is in place, or to Infinity if there will be none. */
+  constructor(restored: Promise<number>, onDone: () => void) {
+    this.#index = restored;
+    this.#onDone = onDone;
+    this.done = new Promise((resolve) => (this.#resolve = resolve));
+  }
+
+  /** Resolves to whether the copy contains the log's next message, which has this index. */
+  async covers(index: number): Promise<boolean> {
+    const last = await this.#index;
+    if (index >= last) {
+      this.#onDone();
+      this.#resolve();
+    }
+    return index <= last;
+  }
+}
