@@ -10,7 +10,7 @@ export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";
 export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type ShardQuery } from "./protocol.js";
 export { GroupStore } from "./server/group-store.js";
-export { highestNumberIn, SavedStore, type NewStore } from "./server/rebase.js";
+export { highestNumberIn, outlineOf, SavedStore, type NewStore, type SavedGroup } from "./server/rebase.js";
 export { ShardServer as NodeShardServer } from "./server/server.js";
 export type { Slot } from "./server/slot.js";
 export { DropAt, EnrollAt, ExportQueryAt, FreezeAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";

@@ -1,5 +1,6 @@
 import { concatBytes, type Clock } from "../../runtime/index.js";
 import { joinChunks } from "../../service/internal.js";
+import { continueCrc } from "./format.js";
 import type { Piece } from "./protocol.js";
 
 /** The most bytes in one reply. */
@@ -22,6 +23,7 @@ export class Capture {
   readonly #clock: Clock;
   readonly #pieceBytes: number;
   #rest: Uint8Array = new Uint8Array(0);
+  #crc = 0;
 
   constructor(state: Capturable, clock: Clock, pieceBytes: number) {
     const chunks = state.snapshot();
@@ -38,15 +40,16 @@ export class Capture {
     do {
       if (this.#rest.length === 0) {
         const { value } = this.#buffers.next();
-        if (value === undefined) return { bytes: concatBytes(taken), isLast: true };
+        if (value === undefined) return { bytes: concatBytes(taken), isLast: true, crc: this.#crc };
         this.#rest = value;
       }
       const slice = this.#rest.subarray(0, room);
       this.#rest = this.#rest.subarray(slice.length);
       taken.push(slice);
+      this.#crc = continueCrc(this.#crc, slice);
       room -= slice.length;
     } while (room > 0 && (this.#rest.length > 0 || this.#clock.now() < end));
-    return { bytes: concatBytes(taken), isLast: false };
+    return { bytes: concatBytes(taken), isLast: false, crc: this.#crc };
   }
 
   /** Lets a state machine's generator run its `finally` blocks. */

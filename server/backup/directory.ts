@@ -23,9 +23,9 @@ import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.
 import { engines } from "../group/engines.js";
 import { WrongDirectoryError } from "../identity/identity.js";
 import { UNFINISHED } from "../identity/identity-file.js";
-import { PIECE_BYTES } from "./capture.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
+import { bytesOf, partsOfGroup } from "./parts.js";
 
 /**
  * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that was taken
@@ -60,7 +60,6 @@ interface NodeFile {
 const NODE_FILE = "node.json";
 /** Format 2 is that of a restored cluster. It only adds the id of the instance. */
 const NODE_FORMATS: readonly unknown[] = [1, 2];
-const ENTRY_OVERHEAD_BYTES = 16;
 const HOPELESS = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
 const names = listOf(nonEmpty, "group names");
 
@@ -127,16 +126,12 @@ async function* partsOf(
       for (const { name, snapshot, entries } of groups) {
         const index = snapshot?.index ?? 0;
         const term = (snapshot?.about[0] as number | undefined) ?? 0;
-        yield { type: "group", group: { name, kind: kinds.get(name) as GroupKind, index, term } };
-        for await (const bytes of piecesOf(snapshot)) {
+        const group = { name, kind: kinds.get(name) as GroupKind, index, term };
+        for await (const part of partsOfGroup({ ...group, snapshot: snapshot?.data ?? null, entries })) {
           check();
-          progress(name, bytes.length, total);
-          yield { type: "snapshot", bytes };
-        }
-        for (const batch of batchesOf(entries)) {
-          check();
-          progress(name, bytesOf(batch), total);
-          yield { type: "entries", entries: batch };
+          if (part.type === "snapshot") progress(name, part.bytes.length, total);
+          if (part.type === "entries") progress(name, bytesOf(part.entries), total);
+          yield part;
         }
       }
     }
@@ -203,11 +198,6 @@ async function readCluster(
   return { clusterId: node.clusterId, clusterIdentity: node.clusterIdentity, engine, groups };
 }
 
-async function* piecesOf(snapshot: StoredState["snapshot"]): AsyncGenerator<Uint8Array> {
-  if (snapshot === null) return;
-  for (let at = 0; at < snapshot.data.length; at += PIECE_BYTES) yield await snapshot.data.read(at, PIECE_BYTES);
-}
-
 /** Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be the lost one. */
 function withoutStale(state: StoredState): StoredState {
   const term = Number(state.snapshot?.about[0] ?? 0);
@@ -220,21 +210,6 @@ function entriesOf({ rows }: StoredState): BackupEntry[] {
   const hole = rows.findIndex((row) => row === undefined);
   // Paxos stores the ballot of the vote before the entry's three fields.
   return (hole < 0 ? rows : rows.slice(0, hole)).map((row) => (row as Row).slice(-3) as unknown as BackupEntry);
-}
-
-const bytesOf = (entries: readonly BackupEntry[]): number =>
-  entries.reduce((sum, [, , data]) => sum + data.length + ENTRY_OVERHEAD_BYTES, 0);
-
-function* batchesOf(entries: readonly BackupEntry[]): Generator<readonly BackupEntry[]> {
-  let first = 0;
-  let bytes = 0;
-  for (const [i, entry] of entries.entries()) {
-    bytes += bytesOf([entry]);
-    if (bytes < PIECE_BYTES && i < entries.length - 1) continue;
-    yield entries.slice(first, i + 1);
-    first = i + 1;
-    bytes = 0;
-  }
 }
 
 async function list(dir: string): Promise<string[]> {

@@ -99,7 +99,8 @@ export async function* writeBackup(
 }
 
 /** zlib resets the CRC if an empty buffer has no memory behind it. */
-const continueCrc = (crc: number, payload: Uint8Array): number => (payload.length === 0 ? crc : crc32(payload, crc));
+export const continueCrc = (crc: number, payload: Uint8Array): number =>
+  payload.length === 0 ? crc : crc32(payload, crc);
 
 function preamble(format: number): Uint8Array {
   const bytes = new Uint8Array(PREAMBLE_BYTES);
@@ -308,24 +309,39 @@ export interface Backup extends BackupCluster {
   readonly others: readonly BackupCluster[];
 }
 
+interface BackupVisitor {
+  onCluster(header: BackupHeader): void;
+  onGroup(group: BackupGroup): void | Promise<void>;
+}
+
+/** Reads a backup, and holds one group at a time. The backup is known to be whole only when this resolves. @throws BackupFileError */
+export async function visitBackup(source: BackupBytes, visitor: BackupVisitor): Promise<void> {
+  let found: { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] } | undefined;
+  const finishGroup = async (): Promise<void> => {
+    if (found === undefined) return;
+    const { group, chunks, entries } = found;
+    found = undefined;
+    await visitor.onGroup({ ...group, snapshot: chunks.length === 0 ? null : new SnapshotBlob(chunks), entries });
+  };
+  for await (const part of readParts(source)) {
+    if (part.type === "snapshot") found?.chunks.push(part.bytes);
+    else if (part.type === "entries") for (const entry of part.entries) found?.entries.push(entry);
+    else {
+      await finishGroup();
+      if (part.type === "header") visitor.onCluster(part.header);
+      else found = { group: part.group, chunks: [], entries: [] };
+    }
+  }
+  await finishGroup();
+}
+
 /** Reads a backup into memory. It resolves only if the backup is whole. @throws BackupFileError */
 export async function readBackup(source: BackupBytes): Promise<Backup> {
-  type Found = { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] }[];
-  const clusters: { header: BackupHeader; found: Found }[] = [];
-  let found: Found = [];
-  for await (const part of readParts(source)) {
-    if (part.type === "header") clusters.push({ header: part.header, found: (found = []) });
-    else if (part.type === "group") found.push({ group: part.group, chunks: [], entries: [] });
-    else if (part.type === "snapshot") found.at(-1)?.chunks.push(part.bytes);
-    else for (const entry of part.entries) found.at(-1)?.entries.push(entry);
-  }
-  const [first, ...others] = clusters.map((cluster) => ({
-    header: cluster.header,
-    groups: cluster.found.map(({ group, chunks, entries }) => ({
-      ...group,
-      snapshot: chunks.length === 0 ? null : new SnapshotBlob(chunks),
-      entries,
-    })),
-  }));
+  const clusters: { header: BackupHeader; groups: BackupGroup[] }[] = [];
+  await visitBackup(source, {
+    onCluster: (header) => void clusters.push({ header, groups: [] }),
+    onGroup: (group) => void clusters.at(-1)?.groups.push(group),
+  });
+  const [first, ...others] = clusters;
   return { ...(first as BackupCluster), others };
 }

@@ -9,15 +9,8 @@ import {
   type CallOptions,
 } from "../../runtime/index.js";
 import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
-import {
-  chunksOf,
-  readBackup,
-  type BackupBytes,
-  type BackupGroup,
-  type BackupHeader,
-  type GroupKind,
-} from "./format.js";
-import { Replayed, type ReplayedCluster } from "./replayed.js";
+import { chunksOf, type BackupBytes, type BackupHeader, type GroupKind } from "./format.js";
+import { Replayed, type GroupSummary, type ReplayedCluster } from "./replayed.js";
 
 /** The contents of one group of a backup, as a restore would find them. */
 export interface InspectedGroup {
@@ -65,7 +58,7 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
 }
 
 /**
- * Checks a backup and describes it. It loads the stores and the users as a restore does, so it needs as much memory.
+ * Checks a backup and describes it. It loads one group at a time, as a restore does, and writes nothing.
  * @throws BackupFileError, TimeoutError, AbortError
  * @example
  * const { createdAtMs, groups } = await inspectBackup(createReadStream("kvraft.backup"));
@@ -90,7 +83,7 @@ export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promis
       yield chunk;
     }
   }
-  const replayed = await Replayed.of(await readBackup(hashed()));
+  const replayed = await Replayed.of(hashed());
   const { users, sharded, problem } = replayed;
   const [first, ...others] = replayed.clusters;
   const groupsOf = (cluster: ReplayedCluster): InspectedGroup[] =>
@@ -112,18 +105,17 @@ export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promis
   };
 }
 
-function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: BackupGroup): InspectedGroup {
-  const { name, kind, index, snapshot, entries } = group;
-  const sizes = { lastIndex: index + entries.length, snapshotBytes: snapshot?.length ?? 0, entries: entries.length };
-  const found = stores.find((each) => each.name === name);
-  if (found === undefined) return { name, kind, ...sizes, store: null };
-  const inspected = { name, kind, ...sizes, store: replayed.contentsOf(found) };
+function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: GroupSummary): InspectedGroup {
+  const found = stores.find((each) => each.name === group.name);
+  if (found === undefined) return { ...group, store: null };
+  const { bytes: _, ...store } = replayed.contentsOf(found);
+  const inspected = { ...group, store };
   const { enrollment, mapOf, slots } = found.store;
   if (enrollment === null && !mapOf) return inspected;
   const isCovered = !replayed.isForeign(found);
   const kept = replayed.sharded?.shardsOf(found.store) ?? [];
   const held = [...slots].filter(([shard, { state }]) => shard !== MAP_SHARD && state === "serving");
-  const shards = (isCovered ? kept : held).map(([shard]) => shard).sort((a, b) => a - b);
+  const shards = (isCovered ? kept : held.map(([shard]) => shard)).sort((a, b) => a - b);
   return {
     ...inspected,
     sharding: { name: enrollment?.member[ShardMemberAt.name] ?? null, hasMap: Boolean(mapOf), isCovered, shards },

@@ -16,7 +16,7 @@ import { randomToken } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { BackupError } from "./errors.js";
-import { writeBackup, type BackupPart } from "./format.js";
+import { continueCrc, writeBackup, type BackupPart } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type BackupOptions } from "./options.js";
 import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type PlannedGroup } from "./protocol.js";
 import { IDLE_MS } from "./sender.js";
@@ -209,12 +209,17 @@ class Download {
       throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
     if (role !== undefined) store?.onCaptured(name, role);
     yield { type: "group", group: { name, kind, index, term } };
-    for (let next = 0, isLast = false; !isLast; next++) {
+    for (let next = 0, crc = 0, isLast = false; !isLast; next++) {
       const piece = await this.#pull(id, next);
+      // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. That shows damage on the way.
+      const expected = piece.crc ?? continueCrc(crc, (await this.#pull(id, next)).bytes);
       isLast = piece.isLast;
       if (isLast) await this.#release();
       this.#progress(name, piece.bytes.length, this.#totalBytes);
       yield { type: "snapshot", bytes: piece.bytes };
+      // The file's own checksum has been computed by now, so the bytes were never without one.
+      crc = continueCrc(crc, piece.bytes);
+      if (crc !== expected) throw damagedInTransit(id, name);
     }
   }
 
@@ -315,6 +320,12 @@ function unlessOnlyShards(plan: Plan): Plan {
   const what = `this cluster is group ${JSON.stringify(member[ShardMemberAt.name])} of a sharded store, and cannot be restored alone`;
   const advice = `back up the whole store from the cluster with the shard map${mapAddress ? ` (${mapAddress})` : ""}`;
   throw new BackupError("BACKUP_UNSUPPORTED", `${what}; ${advice}`);
+}
+
+function damagedInTransit(id: number, group: string): BackupError {
+  const what = `group "${group}" has arrived from node ${id} with a wrong checksum`;
+  const advice = "take the backup again, and if that fails too, check the memory and the network of both machines";
+  return new BackupError("BACKUP_INTERRUPTED", `${what}; ${advice}`);
 }
 
 function unsupported(id: number): BackupError {

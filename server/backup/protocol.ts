@@ -42,6 +42,8 @@ export interface Opened {
 export interface Piece {
   readonly bytes: Uint8Array;
   readonly isLast: boolean;
+  /** The CRC-32 of the capture up to the end of this piece, computed as the state is encoded. Release 0.2.0 sends none. */
+  readonly crc?: number;
 }
 
 /** Errors are sent as data, so that their code reaches the caller. */

@@ -1,25 +1,120 @@
-// Loads all clusters of a backup, and relates their key/value groups to a sharded store. Restore and inspection share this.
+// The first pass over a backup: it replays one group at a time, keeps a summary of each, and relates the key/value groups to a
+// sharded store. Restore, inspection and the refill of a lost shard group share this.
 
 import type { KvStore } from "../../kvraft/internal.js";
-import { groupName, SavedStore, ShardMemberAt } from "../../shards/internal.js";
+import { groupName, highestNumberIn, MAP_SHARD, outlineOf, SavedStore, ShardMemberAt } from "../../shards/internal.js";
+import type { SavedGroup } from "../../shards/internal.js";
+import { USERS_GROUP } from "../config/settings.js";
 import { BackupFileError } from "./errors.js";
-import type { Backup, BackupCluster } from "./format.js";
-import { jobsOf, replayStore, replaySystem, type FirstState, type Job, type ReplayedStore } from "./restore-groups.js";
+import { visitBackup, type BackupBytes, type BackupGroup, type BackupHeader, type GroupKind } from "./format.js";
+import { jobsOf, keepCustom, replayStore, replaySystem, unlessMalformed } from "./restore-groups.js";
+import type { FirstState, Job, LoadedStore } from "./restore-groups.js";
+import type { Spool, Spooled } from "./spool.js";
 
-export interface ReplayedCluster extends BackupCluster {
+export interface GroupSummary {
+  readonly name: string;
+  readonly kind: GroupKind;
+  readonly lastIndex: number;
+  readonly snapshotBytes: number;
+  readonly entries: number;
+}
+
+/** A key/value group of a backup, without its keys. */
+export interface ReplayedStore {
+  readonly name: string;
+  readonly store: SavedGroup;
+  readonly clusterVersion: number;
+  /** The highest revision, version or epoch that the group has given out. */
+  readonly highestNumber: number;
+  readonly plain: StoreContents;
+  readonly shards: ReadonlyMap<number, StoreContents>;
+  /** Loads the group again. It is null if the group was not spooled. */
+  readonly load: (() => Promise<LoadedStore>) | null;
+}
+
+export interface ReplayedCluster {
+  readonly header: BackupHeader;
+  readonly groups: readonly GroupSummary[];
   readonly stores: readonly ReplayedStore[];
+  /** Loads each spooled group with a program's own state machine. */
+  readonly customs: readonly (() => Promise<FirstState>)[];
   readonly system: { readonly state: FirstState; readonly users: readonly string[] } | null;
   /** The cluster's groups that have joined the sharded store, by their names in it. */
   readonly members: ReadonlyMap<string, ReplayedStore>;
 }
 
-/** The contents of a key/value group, summed over the shards that a restore keeps. */
+/** The contents of a plain store, of a shard, or of all that a restore keeps of a key/value group. */
 export interface StoreContents {
   readonly keys: number;
+  readonly bytes: number;
   readonly leases: number;
   /** In a group with shards, the highest of their revisions. */
   readonly revision: number;
   readonly jobs: readonly Job[];
+}
+
+/** Says which groups are needed again. */
+export interface SecondPass {
+  readonly spool: Spool;
+  /** Selects key/value groups. Default: all groups are needed, of any kind. */
+  readonly needs?: (group: SavedGroup) => boolean;
+}
+
+/** Collects the summaries of one cluster's groups. */
+class ClusterReader implements Omit<ReplayedCluster, "members"> {
+  readonly header: BackupHeader;
+  readonly groups: GroupSummary[] = [];
+  readonly stores: ReplayedStore[] = [];
+  readonly customs: (() => Promise<FirstState>)[] = [];
+  system: ReplayedCluster["system"] = null;
+
+  constructor(header: BackupHeader) {
+    this.header = header;
+  }
+
+  async add(group: BackupGroup, again: SecondPass | undefined, isFirstCluster: boolean): Promise<void> {
+    const { name, kind, index, snapshot, entries } = group;
+    const sizes = { lastIndex: index + entries.length, snapshotBytes: snapshot?.length ?? 0, entries: entries.length };
+    this.groups.push({ name, kind, ...sizes });
+    const { isSharded, groups: names } = this.header;
+    // The only group with data need not make room for another.
+    const isOnly = isFirstCluster && !isSharded && names.every((each) => each === name || each === USERS_GROUP);
+    if (kind === "system") this.system ??= await replaySystem(group);
+    else if (kind === "kv") {
+      const loaded = await replayStore(group);
+      const summary = unlessMalformed(name, () => summarize(loaded));
+      let load: ReplayedStore["load"] = null;
+      if (again !== undefined && again.needs?.(summary.store) !== false)
+        load = isOnly ? kept(loaded) : reloaded(await again.spool.add(this.header, group), replayStore);
+      this.stores.push({ name, ...summary, load });
+    } else if (again !== undefined && again.needs === undefined) {
+      const state = await keepCustom(group);
+      this.customs.push(isOnly ? kept(state) : reloaded(await again.spool.add(this.header, group), keepCustom));
+    }
+  }
+}
+
+// These closures are made outside `add`, whose variables they would otherwise keep in memory.
+function kept<T>(value: T): () => Promise<T> {
+  return () => Promise.resolve(value);
+}
+
+function reloaded<T>(spooled: Spooled, replay: (group: BackupGroup) => Promise<T>): () => Promise<T> {
+  return () => spooled().then(replay);
+}
+
+function summarize({ store, clusterVersion }: LoadedStore): Omit<ReplayedStore, "name" | "load"> {
+  const shards = new Map<number, StoreContents>();
+  for (const [shard, slot] of store.slots)
+    if (slot.store && shard !== MAP_SHARD) shards.set(shard, measure(slot.store));
+  const highestNumber = highestNumberIn(store);
+  if (!Number.isSafeInteger(highestNumber)) throw new Error(`${highestNumber} is no revision`);
+  return { store: outlineOf(store), clusterVersion, highestNumber, plain: measure(store), shards };
+}
+
+function measure(store: KvStore): StoreContents {
+  const { size: keys, bytes, leases, revision } = store;
+  return { keys, bytes, leases: leases.size, revision, jobs: jobsOf(store) };
 }
 
 export class Replayed {
@@ -28,15 +123,13 @@ export class Replayed {
   /** Null unless the first cluster holds a shard map. */
   readonly sharded: SavedStore | null;
 
-  /** @throws BackupFileError */
-  static async of(backup: Backup): Promise<Replayed> {
-    const clusters: Omit<ReplayedCluster, "members">[] = [];
-    for (const { header, groups } of [backup, ...backup.others]) {
-      const stores: ReplayedStore[] = [];
-      for (const group of groups) if (group.kind === "kv") stores.push(await replayStore(group));
-      const system = groups.find(({ kind }) => kind === "system");
-      clusters.push({ header, groups, stores, system: system === undefined ? null : await replaySystem(system) });
-    }
+  /** Reads a backup to its end. @throws BackupFileError, and the errors of the spool. */
+  static async of(backup: BackupBytes, again?: SecondPass): Promise<Replayed> {
+    const clusters: ClusterReader[] = [];
+    await visitBackup(backup, {
+      onCluster: (header) => void clusters.push(new ClusterReader(header)),
+      onGroup: (group) => clusters.at(-1)?.add(group, again, clusters.length === 1),
+    });
     try {
       return new Replayed(clusters);
     } catch (cause) {
@@ -72,13 +165,15 @@ export class Replayed {
     return !isOwn && (store.enrollment !== null || Boolean(store.mapOf));
   }
 
-  contentsOf({ store }: ReplayedStore): StoreContents {
-    const stores: KvStore[] = [store, ...(this.sharded?.shardsOf(store).map(([, each]) => each) ?? [])];
+  contentsOf({ store, plain, shards }: ReplayedStore): StoreContents {
+    const all = [plain, ...(this.sharded?.shardsOf(store).flatMap((shard) => shards.get(shard) ?? []) ?? [])];
+    const sum = (field: "keys" | "bytes" | "leases"): number => all.reduce((total, each) => total + each[field], 0);
     return {
-      keys: stores.reduce((sum, { size }) => sum + size, 0),
-      leases: stores.reduce((sum, { leases }) => sum + leases.size, 0),
-      revision: Math.max(...stores.map(({ revision }) => revision)),
-      jobs: stores.flatMap(jobsOf),
+      keys: sum("keys"),
+      bytes: sum("bytes"),
+      leases: sum("leases"),
+      revision: Math.max(...all.map(({ revision }) => revision)),
+      jobs: all.flatMap(({ jobs }) => jobs),
     };
   }
 

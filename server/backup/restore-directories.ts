@@ -34,7 +34,8 @@ export interface NewCluster {
   readonly clusterIdentity: string;
   /** The address of each node, by id. It is empty for the one node of `openStore`. */
   readonly addresses: Readonly<Record<string, string>>;
-  readonly groups: readonly FirstState[];
+  /** Loads each group. Only one is in memory at a time. */
+  readonly groups: readonly (() => Promise<FirstState>)[];
 }
 
 export interface WriteContext {
@@ -45,6 +46,7 @@ export interface WriteContext {
 }
 
 const IDENTITY = "node.json";
+export const RETRY_ADVICE = "then run the restore again";
 
 export const nodeDirectory = (dataDir: string, id: number): string => join(dataDir, `node-${id}`);
 
@@ -122,7 +124,7 @@ export async function writeClusters(clusters: readonly NewCluster[], context: Wr
     });
   } catch (error) {
     const cause = error instanceof DiskFullError ? error.cause : error;
-    if (isDiskFull(cause)) throw new DiskFullError(dataDir, cause, "then run the restore again");
+    if (isDiskFull(cause)) throw new DiskFullError(dataDir, cause, RETRY_ADVICE);
     throw error instanceof KvraftError ? error : new DiskFailedError(dataDir, error);
   } finally {
     for (const lock of locks) await lock.release();
@@ -142,8 +144,7 @@ async function fill(
   }
   for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
   for (const cluster of clusters) {
-    for (const path of directoriesOf(cluster))
-      for (const group of cluster.groups) await writeGroup({ ...cluster, ...context }, join(path, group.name), group);
+    for (const load of cluster.groups) await writeToAll({ ...cluster, ...context }, load);
   }
   context.checkCancelled();
   for (const { dataDir, ids, groups: _, ...cluster } of clusters) {
@@ -164,6 +165,12 @@ async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string)
   for (const file of (await filesIn(path, disk)).filter(isUnwanted)) {
     await new Directory(dirname(join(path, file)), disk).remove([basename(file)]);
   }
+}
+
+async function writeToAll(cluster: NewCluster & WriteContext, load: () => Promise<FirstState>): Promise<void> {
+  cluster.checkCancelled();
+  const group = await load();
+  for (const path of directoriesOf(cluster)) await writeGroup(cluster, join(path, group.name), group);
 }
 
 async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group: FirstState): Promise<void> {

@@ -37,23 +37,50 @@ async function replay<C, R>(group: BackupGroup, sessions: Sessions<C, R>): Promi
     }
     return sessions;
   } catch (error) {
-    const why = `group "${group.name}" of the backup cannot be read: ${(error as Error).message}`;
-    // The checksums have passed, so a broken invariant means a format that this release does not know.
-    if (error instanceof InvariantError) throw new BackupFileError("BACKUP_TOO_NEW", why);
-    throw new BackupFileError("BACKUP_DAMAGED", `${why}; use another backup`);
+    throw unreadable(group.name, error);
   }
 }
 
+/** Runs code that reads a replayed group. A state that has decoded may still be malformed. @throws BackupFileError */
+export function unlessMalformed<T>(name: string, read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    throw unreadable(name, error);
+  }
+}
+
+function unreadable(name: string, cause: unknown): BackupFileError {
+  const { message } = cause as Error;
+  const why = `group "${name}" of the backup cannot be read: ${message}`;
+  // The checksums have passed, so a broken invariant that names no damage means a format that this release does not know.
+  if (cause instanceof InvariantError && !message.includes("is damaged"))
+    return new BackupFileError("BACKUP_TOO_NEW", why, { cause });
+  return new BackupFileError("BACKUP_DAMAGED", `${why}; use another backup`, { cause });
+}
+
 /** Returns a state that is one snapshot without sessions, so that a request of the old cluster is never applied in the new one. */
-function compacted(group: BackupGroup, snapshot: Iterable<Uint8Array>, state: () => Iterable<Uint8Array>): FirstState {
-  const { header } = splitSessions(snapshot);
+function compacted(
+  { name, lastIndex }: { readonly name: string; readonly lastIndex: number },
+  sessions: { snapshot(): Iterable<Uint8Array> },
+  state: () => Iterable<Uint8Array>,
+): FirstState {
+  const { header } = unlessMalformed(name, () => splitSessions(sessions.snapshot()));
   function* chunks(): Generator<Uint8Array> {
     yield header;
-    yield* state();
+    try {
+      yield* state();
+    } catch (error) {
+      throw unreadable(name, error);
+    }
   }
-  const index = Math.max(1, group.index + group.entries.length);
-  return { name: group.name, index, term: FIRST_TERM, snapshot: () => framed(chunks()), entries: [] };
+  return { name, index: Math.max(1, lastIndex), term: FIRST_TERM, snapshot: () => framed(chunks()), entries: [] };
 }
+
+const endOf = ({ name, index, entries }: BackupGroup): Parameters<typeof compacted>[0] => ({
+  name,
+  lastIndex: index + entries.length,
+});
 
 /** Like `joinChunks`, but holds only one chunk at a time. */
 function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
@@ -63,23 +90,22 @@ function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   yield end;
 }
 
-/** A key/value group of a backup. */
-export interface ReplayedStore {
-  readonly name: string;
+/** A key/value group of a backup, in memory. */
+export interface LoadedStore {
   readonly store: GroupStore;
   readonly clusterVersion: number;
   /** Returns the group's first state, in which `state` is the snapshot of the store. */
   beginWith(state: () => Iterable<Uint8Array>): FirstState;
 }
 
-export async function replayStore(group: BackupGroup): Promise<ReplayedStore> {
+export async function replayStore(group: BackupGroup): Promise<LoadedStore> {
   const store = new GroupStore(0);
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
+  const end = endOf(group);
   return {
-    name: group.name,
     store,
     clusterVersion: sessions.clusterVersion,
-    beginWith: (state) => compacted(group, sessions.snapshot(), state),
+    beginWith: (state) => compacted(end, sessions, state),
   };
 }
 
@@ -106,9 +132,11 @@ export const progressKeysOf = (store: KvStore): Set<string> =>
 export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
   const system = new SystemState();
   const sessions = await replay(group, new Sessions(system));
-  system.forgetMembers();
-  const users = system.list().map(({ name }) => name);
-  return { state: compacted(group, sessions.snapshot(), () => system.snapshot()), users };
+  const users = unlessMalformed(group.name, () => {
+    system.forgetMembers();
+    return system.list().map(({ name }) => name);
+  });
+  return { state: compacted(endOf(group), sessions, () => system.snapshot()), users };
 }
 
 /** Stands in for a program's state machine while the sessions of its group are replayed. */

@@ -16,7 +16,7 @@ import {
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import { highestNumberIn, type NewStore } from "../../shards/internal.js";
+import type { NewStore } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
 import { ConfigError, configured } from "../config/error.js";
@@ -25,11 +25,13 @@ import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
 import { floorAt } from "./floor.js";
-import { readBackup, type BackupBytes, type BackupHeader } from "./format.js";
+import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
-import { checkEmpty, nodeDirectory, writeClusters, type NewCluster } from "./restore-directories.js";
-import { keepCustom, progressKeysOf, type FirstState } from "./restore-groups.js";
+import { checkEmpty, nodeDirectory, RETRY_ADVICE, writeClusters } from "./restore-directories.js";
+import type { NewCluster, WriteContext } from "./restore-directories.js";
+import { progressKeysOf, type FirstState, type LoadedStore } from "./restore-groups.js";
 import { groupsAt, placeClusters, serversOf, type Destination, type PlacedCluster } from "./restore-shards.js";
+import { Spool } from "./spool.js";
 
 /** The options of `restore`. */
 export interface RestoreOptions extends CallOptions {
@@ -115,9 +117,9 @@ const MAX_SKEW_MS = 60_000;
 
 /**
  * Makes a new cluster from a backup, offline: writes `dataDir/node-ID` for every node. Its size, ids and engine may differ from
- * the old cluster's. Revisions, versions and fencing tokens continue above all that the old cluster has given out. The backup is
- * read into memory and checked before anything is written, and a restore that fails removes what it wrote. The backup of a sharded
- * store makes all of its clusters at once, and needs `shardGroups`.
+ * the old cluster's. Revisions, versions and fencing tokens continue above all that the old cluster has given out. The whole backup
+ * is checked before a node is written, and a restore that fails removes what it wrote. One group is in memory at a time, and the others
+ * wait in a temporary file in `dataDir`. The backup of a sharded store makes all of its clusters at once, and needs `shardGroups`.
  *
  * @example
  * import { createReadStream } from "node:fs";
@@ -129,7 +131,7 @@ const MAX_SKEW_MS = 60_000;
 export async function restore(backup: BackupBytes, options: RestoreOptions): Promise<RestoreReport> {
   // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
-  const { above, skipMissedJobs, trial, ...chosen } = configured(() => resolveOptions(options));
+  const chosen = configured(() => resolveOptions(options));
   const { runtime = realRuntime(), disk = nodeDisk, signal, timeoutMs = Infinity } = options;
   const { clock } = runtime;
   const deadline = clock.now() + timeoutMs;
@@ -142,22 +144,33 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   checkCancelled();
   await checkEmpty([{ dataDir: chosen.dataDir, ids: idsOf(chosen.nodes) }], disk);
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
-  const file = await withDeadline(clock, "restore", limits, readBackup(backup)).catch((error: unknown) => {
-    // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
-    checkCancelled();
-    throw error;
-  });
+  const directory = nodeDirectory(chosen.dataDir, idsOf(chosen.nodes)[0] as number);
+  const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
+  try {
+    const reading = Replayed.of(backup, { spool });
+    const replayed = await withDeadline(clock, "restore", limits, reading).catch((error: unknown) => {
+      // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
+      checkCancelled();
+      throw error;
+    });
+    return await write(replayed, chosen, { runtime, disk, checkCancelled });
+  } finally {
+    await spool.close();
+  }
+}
 
-  const { header } = file;
-  const replayed = await Replayed.of(file);
+async function write(replayed: Replayed, chosen: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
+  const { above, skipMissedJobs, trial } = chosen;
+  const { runtime, checkCancelled } = context;
+  const { header } = replayed.clusters[0];
   const { problem, sharded } = replayed;
   if (problem !== null) throw new BackupFileError("BACKUP_INCOMPLETE", problem);
   const placed = placeClusters(replayed, chosen);
   const stores = replayed.clusters.flatMap((cluster) => cluster.stores);
-  const nowMs = Math.floor(runtime.timeOfDay?.() ?? clock.now());
-  const known = Math.max(above, ...stores.map(({ store }) => highestNumberIn(store)));
+  const nowMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+  const known = Math.max(above ?? 0, ...stores.map(({ highestNumber }) => highestNumber));
   const floor = floorAt(nowMs, known, Math.max(0, ...stores.map(({ clusterVersion }) => clusterVersion)));
-  if (nowMs < header.createdAtMs - MAX_SKEW_MS && options.above === undefined) throw clockBehind(header, nowMs);
+  if (nowMs < header.createdAtMs - MAX_SKEW_MS && above === undefined) throw clockBehind(header, nowMs);
 
   const identities = placed.map(
     ({ cluster }) => (trial ? undefined : cluster.header.clusterIdentity) ?? newClusterIdentity(runtime),
@@ -172,7 +185,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   const clusters: NewCluster[] = [];
   for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
     const engine = chosen.engine ?? configured(() => nodeSettings.engine(cluster.header.engine, "engine"));
-    const groups = await firstStates(replayed, cluster, next);
+    const groups = firstStates(replayed, cluster, next);
     const kind = cluster.header.clusterIdentity === undefined ? "named" : "successor";
     clusters.push({
       dataDir,
@@ -186,7 +199,7 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
     });
   }
   checkCancelled();
-  await writeClusters(clusters, { runtime, disk, checkCancelled });
+  await writeClusters(clusters, context);
   const [first, ...others] = replayed.clusters.map((each, i) => describe(replayed, each, clusters[i] as NewCluster));
   return {
     backup: header,
@@ -202,15 +215,15 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
 
 const idsOf = (nodes: Destination["nodes"]): number[] => nodes?.map(({ id }) => id) ?? [1];
 
-async function firstStates({ sharded }: Replayed, cluster: ReplayedCluster, next: NewStore): Promise<FirstState[]> {
-  const states = cluster.system === null ? [] : [cluster.system.state];
-  for (const group of cluster.groups) if (group.kind === "custom") states.push(await keepCustom(group));
-  for (const { store, beginWith } of cluster.stores) {
-    states.push(
-      beginWith(() => sharded?.snapshotOf(store, next) ?? rebasedSnapshot(store, next.floor, next.droppedFrom(store))),
+function firstStates({ sharded }: Replayed, cluster: ReplayedCluster, next: NewStore): NewCluster["groups"] {
+  const { system, customs, stores } = cluster;
+  const ofStores = stores.map(({ store: outline, load }) => async (): Promise<FirstState> => {
+    const { store, beginWith } = (await load?.()) as LoadedStore;
+    return beginWith(
+      () => sharded?.snapshotOf(store, next, outline) ?? rebasedSnapshot(store, next.floor, next.droppedFrom(store)),
     );
-  }
-  return states;
+  });
+  return [...(system === null ? [] : [() => Promise.resolve(system.state)]), ...customs, ...ofStores];
 }
 
 function describe(
@@ -220,7 +233,7 @@ function describe(
 ): RestoredCluster {
   const { clusterId, clusterIdentity, engine, instanceId, dataDir, ids } = written;
   const shardGroups = Array.from(members, ([name, { name: group, store }]) => {
-    return { name, group, shards: replayed.sharded?.shardsOf(store).map(([shard]) => shard) ?? [] };
+    return { name, group, shards: replayed.sharded?.shardsOf(store) ?? [] };
   });
   const emptiedGroups = stores.filter((each) => replayed.isForeign(each)).map(({ name }) => name);
   return {
@@ -250,14 +263,14 @@ function clockBehind({ createdAtMs }: BackupHeader, nowMs: number): ConfigError 
 
 interface ResolvedOptions extends Destination {
   readonly engine: EngineName | undefined;
-  readonly above: number;
+  readonly above: number | undefined;
   readonly skipMissedJobs: boolean;
   readonly trial: boolean;
 }
 
 function resolveOptions(options: RestoreOptions): ResolvedOptions {
   checkOptions("restore", options, OPTIONS);
-  const { dataDir, nodes, shardGroups = {}, engine, clusterId, above = 0, skipMissedJobs = false } = options ?? {};
+  const { dataDir, nodes, shardGroups = {}, engine, clusterId, above, skipMissedJobs = false } = options ?? {};
   if (Object.prototype.toString.call(shardGroups) !== "[object Object]")
     throw mustBe("shardGroups", "an object with the nodes of each group", shardGroups);
   return {
@@ -268,7 +281,7 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
     ),
     engine: engine === undefined ? undefined : nodeSettings.engine(engine, "engine"),
     clusterId: clusterId === undefined ? undefined : nodeSettings.clusterId(clusterId, "clusterId"),
-    above: integer(0, MAX_FLOOR)(above, "above"),
+    above: above === undefined ? undefined : integer(0, MAX_FLOOR)(above, "above"),
     skipMissedJobs: boolean(skipMissedJobs, "skipMissedJobs"),
     trial: boolean(options.trial ?? false, "trial"),
   };

@@ -5,7 +5,7 @@
 // so the groups of either store also refuse the other's placements. The map is written anew, without any old address.
 
 import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
-import { leaveGroups, withoutIdentity, type ShardConfig, type ShardGroup } from "../config.js";
+import { checkConfig, leaveGroups, withoutIdentity, type ShardConfig, type ShardGroup } from "../config.js";
 import { CONFIG_KEY, CONFIGS, CURRENT_KEY, IDENTITIES, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
 import type { ShardMapState, StoreIdentity } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, ShardMemberAt } from "../protocol.js";
@@ -23,7 +23,18 @@ export interface NewStore extends StoreIdentity {
 interface Copy {
   readonly owner: string;
   readonly epoch: number;
-  readonly store: KvStore;
+}
+
+/** The parts of a group that decide which copy of a shard counts. */
+export type SavedGroup = Pick<GroupStore, "enrollment" | "mapOf" | "slots">;
+
+/** Returns a group with its map, but with an empty store in place of each shard's. So the outlines of all groups fit into memory. */
+export function outlineOf({ enrollment, mapOf, slots }: GroupStore): SavedGroup {
+  const empty = new KvStore();
+  const outlined = Array.from(slots, ([shard, { epoch, state, store }]) => {
+    return [shard, { epoch, state, ...(store && { store: shard === MAP_SHARD ? store : empty }) }] as const;
+  });
+  return { enrollment, mapOf, slots: new Map(outlined) };
 }
 
 /** Returns the highest revision, version or epoch that a group has given out, in its plain store, its map or its shards. */
@@ -34,21 +45,23 @@ export function highestNumberIn(group: GroupStore): number {
   return highest;
 }
 
-const servingIn = ({ slots }: GroupStore): number => [...slots.values()].filter((s) => s.state === "serving").length;
+const servingIn = ({ slots }: SavedGroup): number => [...slots.values()].filter((s) => s.state === "serving").length;
 
 /** A sharded store as the groups of a backup have it. */
 export class SavedStore {
   readonly state: ShardMapState;
   /** The groups of the backup that have joined the store, by their names in it. */
-  readonly members = new Map<string, GroupStore>();
+  readonly members = new Map<string, SavedGroup>();
   /** The newest whole copy of each shard. */
   readonly copies = new Map<number, Copy>();
   /** The shards that exist, but whose current copy is in none of the groups. */
   readonly missing: number[] = [];
-  readonly mapGroup: GroupStore;
+  readonly mapGroup: SavedGroup;
+  /** The configuration with the number `state.current`, if the map has it. */
+  readonly #reached: ShardConfig | undefined;
 
   /** Returns the store of the first group that holds a map with a configuration, or null if there is none. */
-  static find(groups: readonly GroupStore[]): SavedStore | null {
+  static find(groups: readonly SavedGroup[]): SavedStore | null {
     for (const group of groups) {
       const map = group.slots.get(MAP_SHARD)?.store;
       const state = map && stateOf([...map.entries()], map.revision);
@@ -57,9 +70,13 @@ export class SavedStore {
     return null;
   }
 
-  private constructor(state: ShardMapState, mapGroup: GroupStore, groups: readonly GroupStore[]) {
+  private constructor(state: ShardMapState, mapGroup: SavedGroup, groups: readonly SavedGroup[]) {
     this.state = state;
     this.mapGroup = mapGroup;
+    // A malformed map must fail here, and not while a restore writes.
+    checkConfig(state.config);
+    const [reached] = mapGroup.slots.get(MAP_SHARD)?.store?.query(CONFIGS + state.current) ?? [];
+    this.#reached = reached === undefined ? undefined : checkConfig(JSON.parse(String(reached)));
     for (const group of groups) {
       const [id, name = ""] = group.enrollment?.member ?? [];
       // A group that has left keeps its name, which another group may have taken since.
@@ -74,8 +91,7 @@ export class SavedStore {
         const slot = slots.get(shard);
         // A group drops a shard only after the next epoch has been published.
         if (slot?.state === "gone" && slot.epoch >= epoch) needed = Math.max(needed, slot.epoch + 1);
-        if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0))
-          newest = { owner: name, epoch: slot.epoch, store: slot.store };
+        if (slot?.store !== undefined && slot.epoch > (newest?.epoch ?? 0)) newest = { owner: name, epoch: slot.epoch };
       }
       if ((newest?.epoch ?? 0) < needed) this.missing.push(shard);
       else if (newest !== undefined) this.copies.set(shard, newest);
@@ -83,21 +99,24 @@ export class SavedStore {
   }
 
   /** Returns a group's name in the store, or undefined if it has not joined. */
-  nameOf(group: GroupStore): string | undefined {
+  nameOf(group: SavedGroup): string | undefined {
     const name = group.enrollment?.member[ShardMemberAt.name];
     return name !== undefined && this.members.get(name) === group ? name : undefined;
   }
 
   /** Returns the shards that a restore gives to a group. */
-  shardsOf(group: GroupStore): [shard: number, store: KvStore][] {
+  shardsOf(group: SavedGroup): number[] {
     const name = this.nameOf(group);
-    return [...this.copies].filter(([, { owner }]) => owner === name).map(([shard, { store }]) => [shard, store]);
+    return [...this.copies].filter(([, { owner }]) => owner === name).map(([shard]) => shard);
   }
 
-  /** Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its shards. */
-  snapshotOf(group: GroupStore, next: NewStore): Iterable<Uint8Array> {
+  /**
+   * Returns the snapshot with which a group begins in the new store. A group that is no part of the store loses its shards.
+   * `group` is the one that `find` was given, which may be the outline of `whole`.
+   */
+  snapshotOf(whole: GroupStore, next: NewStore, group: SavedGroup = whole): Iterable<Uint8Array> {
     const { id, floor, address } = next;
-    const plain = rebasedSnapshot(group, floor, next.droppedFrom(group));
+    const plain = rebasedSnapshot(whole, floor, next.droppedFrom(whole));
     const name = this.nameOf(group);
     if (name === undefined && group !== this.mapGroup) return plain;
     const slots = new Map<number, SavedSlot>();
@@ -105,7 +124,8 @@ export class SavedStore {
     if (name === undefined) return groupSnapshot(plain, null, slots);
     // With these slots the group refuses an old placement at once, instead of waiting for the shard to arrive.
     for (const { shard } of this.state.placements) slots.set(shard, { epoch: floor - 1, state: "gone" });
-    for (const [shard, store] of this.shardsOf(group)) {
+    for (const shard of this.shardsOf(group)) {
+      const store = whole.slots.get(shard)?.store as KvStore;
       const snapshot = (): Iterable<Uint8Array> => rebasedSnapshot(store, floor, next.droppedFrom(store));
       slots.set(shard, { epoch: floor, state: "serving", store: { snapshot } });
     }
@@ -134,8 +154,7 @@ export class SavedStore {
       groups: config.groups.flatMap(({ name }) => groups.get(name) ?? []),
     });
     const { config, current, placements } = this.state;
-    const [reached] = old.query(CONFIGS + current) ?? [];
-    if (reached !== undefined) put(CONFIGS + current, relocated(JSON.parse(String(reached)) as ShardConfig));
+    if (this.#reached !== undefined) put(CONFIGS + current, relocated(this.#reached));
     // A group that was joining, and is not in the backup, has no new address. So it leaves.
     const absent = config.groups.map(({ name }) => name).filter((name) => !groups.has(name));
     const newest = relocated(absent.length === 0 ? config : leaveGroups(config, absent));

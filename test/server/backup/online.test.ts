@@ -268,6 +268,28 @@ test(
 );
 
 test(
+  "a bit that flips on the way ends the backup, also if the node sends no checksum, as release 0.2.0",
+  story(async (cluster) => {
+    for (const isOld of [false, true]) {
+      const flipping = (flipped: number) => {
+        let pieces = 0;
+        return routeOf(cluster, async (_, call) => {
+          const reply = await call();
+          if (!reply?.value?.bytes) return reply;
+          const { bytes, isLast, crc } = reply.value;
+          const sent = ++pieces === flipped ? bytes.with(100, bytes[100] ^ 1) : bytes;
+          return { ok: true, value: { bytes: sent, isLast, ...(!isOld && { crc }) } };
+        });
+      };
+      expect(await contentsOf(onlineBackup(flipping(0)))).toEqual(DATA);
+      await expect(collect(onlineBackup(flipping(3)))).rejects.toThrow(
+        /has arrived from node \d with a wrong checksum/,
+      );
+    }
+  }),
+);
+
+test(
   "a leader of a release without backups is named",
   story(async (cluster, _, leader) => {
     for (const old of [[leader], cluster.ids]) {

@@ -1,0 +1,24 @@
+// Cuts a group that is in memory into the parts of a backup.
+
+import { PIECE_BYTES } from "./capture.js";
+import type { BackupEntry, BackupGroup, BackupPart } from "./format.js";
+
+const ENTRY_OVERHEAD_BYTES = 16;
+
+export const bytesOf = (entries: readonly BackupEntry[]): number =>
+  entries.reduce((sum, [, , data]) => sum + data.length + ENTRY_OVERHEAD_BYTES, 0);
+
+export async function* partsOfGroup({ snapshot, entries, ...group }: BackupGroup): AsyncGenerator<BackupPart> {
+  yield { type: "group", group };
+  for (let at = 0; snapshot !== null && at < snapshot.length; at += PIECE_BYTES)
+    yield { type: "snapshot", bytes: await snapshot.read(at, PIECE_BYTES) };
+  let first = 0;
+  let bytes = 0;
+  for (const [i, entry] of entries.entries()) {
+    bytes += bytesOf([entry]);
+    if (bytes < PIECE_BYTES && i < entries.length - 1) continue;
+    yield { type: "entries", entries: entries.slice(first, i + 1) };
+    first = i + 1;
+    bytes = 0;
+  }
+}

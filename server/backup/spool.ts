@@ -1,0 +1,114 @@
+// Holds the groups of a backup between two passes. A stream can be read only once, and the first group cannot be written before the
+// last one is known: the first revision and the owner of each shard depend on all of them.
+//
+// Small groups stay in memory. The others go to a temporary file, each as a backup of its own, so that checksums cover them there too.
+// The file is unlinked as soon as it is open, so even a killed process leaves nothing behind.
+
+import { dirname, join } from "node:path";
+
+import { KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
+import { randomToken } from "../../service/internal.js";
+import { DiskFailedError, DiskFullError, isDiskFull } from "../../storage/index.js";
+import { PIECE_BYTES } from "./capture.js";
+import { readBackup, writeBackup, type BackupGroup, type BackupHeader } from "./format.js";
+import { bytesOf, partsOfGroup } from "./parts.js";
+
+/** The most bytes of all groups that stay in memory. */
+const MEMORY_BYTES = 4 << 20;
+
+export interface SpoolOptions {
+  /** The file is made here, or in the nearest parent that exists. */
+  readonly directory: string;
+  readonly disk: Disk;
+  readonly runtime: Runtime;
+  /** The end of the error about a full disk. */
+  readonly retryAdvice: string;
+}
+
+/** Reads a group back. @throws BackupFileError, DiskFailedError */
+export type Spooled = () => Promise<BackupGroup>;
+
+export class Spool {
+  readonly #options: SpoolOptions;
+  #directory: string;
+  #file: Promise<DiskFile> | undefined;
+  #memoryBytes = 0;
+  #fileBytes = 0;
+  #isClosed = false;
+
+  constructor(options: SpoolOptions) {
+    this.#options = options;
+    this.#directory = options.directory;
+  }
+
+  /** @throws DiskFullError, DiskFailedError */
+  async add(header: BackupHeader, group: BackupGroup): Promise<Spooled> {
+    const bytes = (group.snapshot?.length ?? 0) + bytesOf(group.entries);
+    if (this.#memoryBytes + bytes <= MEMORY_BYTES) {
+      this.#memoryBytes += bytes;
+      return held(group);
+    }
+    const start = this.#fileBytes;
+    const parts = [{ type: "header", header: { ...header, groups: [group.name] } } as const];
+    try {
+      if (this.#isClosed) throw new KvraftError("ABORTED", "the backup is no longer needed");
+      const file = await (this.#file ??= this.#open());
+      for await (const chunk of writeBackup(concat(parts, partsOfGroup(group)))) {
+        for (let at = 0; at < chunk.length;) at += await file.write(chunk.subarray(at), this.#fileBytes + at);
+        this.#fileBytes += chunk.length;
+      }
+      return this.#reader(file, start, this.#fileBytes);
+    } catch (error) {
+      throw this.#explain(error);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#file?.then((file) => file.close()).catch(() => {});
+  }
+
+  /** It is a method of its own, because a closure in `add` would keep the group in memory. */
+  #reader(file: DiskFile, start: number, end: number): Spooled {
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      for (let at = start; at < end; at += PIECE_BYTES) yield await file.read(at, Math.min(PIECE_BYTES, end - at));
+    }
+    return () =>
+      readBackup(chunks()).then(
+        ({ groups }) => groups[0] as BackupGroup,
+        (error: unknown) => Promise.reject(new DiskFailedError(this.#directory, error)),
+      );
+  }
+
+  async #open(): Promise<DiskFile> {
+    const { disk, runtime } = this.#options;
+    const name = `kvraft-spool-${Buffer.from(randomToken(runtime)).toString("hex")}.tmp`;
+    for (; ; this.#directory = dirname(this.#directory)) {
+      const path = join(this.#directory, name);
+      const file = await disk.open(path, "create").catch((error: NodeJS.ErrnoException) => {
+        if (error.code !== "ENOENT" || dirname(this.#directory) === this.#directory) throw error;
+      });
+      if (file === undefined) continue;
+      await disk.remove(path).catch(async (error: unknown) => {
+        await file.close();
+        throw error;
+      });
+      return file;
+    }
+  }
+
+  #explain(error: unknown): unknown {
+    if (isDiskFull(error)) return new DiskFullError(this.#directory, error, this.#options.retryAdvice);
+    return error instanceof KvraftError ? error : new DiskFailedError(this.#directory, error);
+  }
+}
+
+const held =
+  (group: BackupGroup): Spooled =>
+  () =>
+    Promise.resolve(group);
+
+async function* concat<T>(first: Iterable<T>, second: AsyncIterable<T>): AsyncGenerator<T> {
+  yield* first;
+  yield* second;
+}
