@@ -24,6 +24,7 @@ import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
+import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
 import { nodeOf } from "./config/address-text.js";
 import { addressText } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
@@ -269,6 +270,22 @@ export class KvClient implements AsyncDisposable {
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
     return statusOf(await this.#call(node, "Snapshot", [this.#group], timeoutMs));
+  }
+
+  /**
+   * Has every node of this cluster hash its state and read its files back, and resolves to what they have found. Only operators may.
+   * A replica that a majority contradicts rebuilds itself, and a node replaces its damaged files.
+   * @throws VersionError below cluster version 3; RequestRefusedError, UnavailableError, TimeoutError, AbortError
+   * @example
+   * const { isIntact, replicas } = await client.verify();
+   */
+  verify(options?: VerifyOptions): Promise<Verification> {
+    const route: VerifyRoute = {
+      clock: this.#runtime.clock,
+      statuses: () => this.#statusOfCurrent(DEFAULT_TIMEOUT_MS),
+      begin: async () => (await this.#callAny("Verify", [], 2 * DEFAULT_TIMEOUT_MS)).comparisons!,
+    };
+    return verify(route, options);
   }
 
   /**

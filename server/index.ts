@@ -114,4 +114,6 @@ export {
 } from "../kvraft/internal.js";
 export { AlreadyShardedError, GroupInUseError, GroupLeftError, NotShardedError } from "../shards/internal.js";
 export { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type CallOptions } from "../runtime/index.js";
+export type { ReplicaVerification, Verification, VerifyOptions } from "./client/verification.js";
+export type { ComparisonStatus, Verdict } from "./protocol/comparison.js";
 export * from "./deprecated.js";

@@ -13,6 +13,7 @@ import type { ResolvedNode } from "./config/config.js";
 import { USERS_GROUP } from "./config/settings.js";
 import type { GroupClient } from "./group/client.js";
 import type { Group } from "./group/group.js";
+import { beginComparisons } from "./group/integrity.js";
 import { ClusterMembers } from "./membership/cluster-members.js";
 import type { MemberRequest } from "./membership/member-change.js";
 import type { MemberReply } from "./protocol/admin.js";
@@ -116,6 +117,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   /** @internal */
   get backups(): NodeBackups {
     return this.#parts.backups;
+  }
+
+  /** @internal For operators; see `KvClient.verify`. */
+  beginComparisons(): Promise<Record<string, number>> {
+    return beginComparisons(this.#parts.groups, this.#parts.runtime.clock);
   }
 
   /** @internal */

@@ -80,6 +80,10 @@ export class DeferredStorage implements DurableStorage {
     await this.#inner?.scrub?.(pace);
   }
 
+  condemn(): void {
+    this.#inner?.condemn?.();
+  }
+
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.#inner !== null) this.#inner.write(write, done);
     else if (this.#isClosed) done(new StorageClosedError(this.#dir));

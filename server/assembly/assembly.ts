@@ -123,6 +123,7 @@ export class Assembly implements NodeParts {
       config,
       clusterIdentity: () => this.identity.clusterIdentity,
       groups,
+      allGroups: this.groups,
       access,
       runtime,
       limits: this.#limits,
@@ -358,6 +359,10 @@ export class Assembly implements NodeParts {
         limits: stateLimitsOf(config, runtime),
         maxClusterVersion: config.maxClusterVersion,
         clusterView: this.#clusterView,
+      },
+      integrity: {
+        intervalMs: config.verifyInterval,
+        copyFrom: (id, signal) => this.backups.copyOf(group, id, signal),
       },
       state:
         stateMachine === undefined

@@ -8,7 +8,6 @@ import type { Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
 import { groupDirectory } from "../group/group.js";
-import { SCRUB_INTERVAL_MS } from "../group/scrubber.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import type { Identity } from "../identity/identity.js";
 import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
@@ -84,7 +83,7 @@ export class NodeFiles {
 
   /** Finishes the repair of a damaged node, and then scrubs node.json. Resolves when `signal` is aborted. @throws DiskFailedError */
   async maintain(signal: AbortSignal): Promise<void> {
-    const { identity, logger, runtime } = this.#options;
+    const { config, identity, logger, runtime } = this.#options;
     if (!identity.isPersistent) return;
     try {
       if (identity.isDamaged) {
@@ -94,7 +93,8 @@ export class NodeFiles {
       }
       while (!signal.aborted) {
         await this.#scrubIdentity();
-        await runtime.clock.sleep(SCRUB_INTERVAL_MS, signal);
+        if (config.verifyInterval === 0) return;
+        await runtime.clock.sleep(config.verifyInterval, signal);
       }
     } catch (error) {
       if (!signal.aborted) throw error;

@@ -25,13 +25,15 @@ export interface NodeActions {
   /** @throws NotLeaderError, TransferError */
   transferLeadership(group: string, target?: number): Promise<void>;
   snapshot(group: string): Promise<void>;
+  /** Begins a comparison of the replicas in every group, and returns the index of each one's entry. @throws UnavailableError */
+  beginComparisons(): Promise<Record<string, number>>;
 }
 
 /** Creates the admin service, which checks the caller of each RPC and passes it on to the node. */
 export function makeNodeService(node: NodeActions, access: Access): Service {
   const toReply = async (
     group: string | null,
-    act: () => Promise<{ users: readonly UserRecord[] } | { change: MemberReply } | { admission: Admission } | void>,
+    act: () => Promise<Omit<AdminReply & { ok: true }, "ok" | "status"> | void>,
   ): Promise<AdminReply> => {
     try {
       const result = (await act()) ?? {};
@@ -59,6 +61,10 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
         access.operate(caller, `take a snapshot of group ${group}`, () => node.snapshot(group)),
       );
     },
+    Verify: (_args: unknown, caller) =>
+      toReply(null, async () => ({
+        comparisons: await access.operate(caller, "verify the replicas", () => node.beginComparisons()),
+      })),
     Users: (_args: unknown, caller) =>
       toReply(null, async () => {
         await access.checkOperator(caller, "list the users");

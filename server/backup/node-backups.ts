@@ -1,15 +1,18 @@
 import { Server, type ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
-import { StoppedError } from "../../service/internal.js";
+import { StoppedError, type StateCopy } from "../../service/internal.js";
 import { resolveLimits, type TransportLimits } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { localEnd } from "../peers/local-end.js";
 import type { Peers } from "../peers/peers.js";
-import { onlineBackup } from "./online.js";
+import { downloadGroup, onlineBackup, type BackupRoute } from "./online.js";
 import type { BackupOptions } from "./options.js";
 import { BackupSender, type SenderOptions } from "./sender.js";
 
-export interface NodeBackupsOptions extends Pick<SenderOptions, "config" | "clusterIdentity" | "groups" | "access"> {
+export interface NodeBackupsOptions extends Pick<
+  SenderOptions,
+  "config" | "clusterIdentity" | "groups" | "allGroups" | "access"
+> {
   readonly runtime: Runtime;
   readonly limits: Partial<TransportLimits> | undefined;
   /** Returns the node's peers, which exist once it has started. */
@@ -32,19 +35,32 @@ export class NodeBackups extends BackupSender {
   }
 
   backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
+    const { config, peers } = this.#options;
+    return onlineBackup(
+      this.#routeTo(() => [config.myid, ...(peers()?.ids ?? [])]),
+      options,
+    );
+  }
+
+  /** Copies the state of one group from node `id`, which must lead it. @throws BackupError, AbortError */
+  copyOf(group: string, id: number, signal: AbortSignal): Promise<StateCopy> {
+    return downloadGroup(
+      this.#routeTo(() => [id]),
+      group,
+      signal,
+    );
+  }
+
+  #routeTo(ids: BackupRoute["ids"]): BackupRoute {
     const { runtime, config, peers } = this.#options;
     const endOf = (id: number): ClientEnd | undefined =>
       id === config.myid ? this.#local : peers()?.endsOf(NODE_GROUP).get(id);
-    return onlineBackup(
-      {
-        runtime,
-        ids: () => [config.myid, ...(peers()?.ids ?? [])],
-        call: (id, method, args) => endOf(id)?.call(method, args) ?? Promise.resolve(null),
-        fatalError: () =>
-          this.#isStopped ? new StoppedError("the node was closed before the backup completed") : null,
-      },
-      options,
-    );
+    return {
+      runtime,
+      ids,
+      call: (id, method, args) => endOf(id)?.call(method, args) ?? Promise.resolve(null),
+      fatalError: () => (this.#isStopped ? new StoppedError("the node was closed before the backup completed") : null),
+    };
   }
 
   override close(): void {

@@ -8,11 +8,12 @@ import {
   number,
   onAbort,
   refusal,
+  SnapshotBlob,
   watchDeadline,
   withDeadline,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { randomToken } from "../../service/internal.js";
+import { randomToken, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { BackupError } from "./errors.js";
@@ -65,6 +66,11 @@ export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): A
   return writeBackup(new Download(route, options).parts());
 }
 
+/** Copies one group's state from its leader into memory. @throws BackupError, or the signal's reason */
+export function downloadGroup(route: BackupRoute, group: string, signal: AbortSignal): Promise<StateCopy> {
+  return new Download(route, { requestTimeoutMs: 2 * ATTEMPT_MS }).copyOf(group, signal);
+}
+
 class Download {
   /** The route to the cluster that is being copied. */
   #route: BackupRoute;
@@ -104,6 +110,19 @@ class Download {
       else yield* this.#unlessStalled(this.#store(plan, map));
     } finally {
       stopWatching?.();
+      await this.#close();
+    }
+  }
+
+  async copyOf(group: string, signal: AbortSignal): Promise<StateCopy> {
+    const release = onAbort(signal, () => this.#cancel(signal.reason as Error));
+    try {
+      const [id, { index }] = await this.#capture(group);
+      const parts: Uint8Array[] = [];
+      for await (const bytes of this.#pieces(id, group)) parts.push(bytes);
+      return { index, data: new SnapshotBlob(parts) };
+    } finally {
+      release();
       await this.#close();
     }
   }
@@ -199,16 +218,21 @@ class Download {
   }
 
   async *#group({ name, kind, role: planned }: PlannedGroup, store: PausedStore | null): AsyncGenerator<BackupPart> {
-    this.#token = randomToken(this.#route.runtime);
-    const [id, { index, term, role }] = await this.#find<Opened>(
-      "Open",
-      [this.#token, name],
-      `group "${name}" has no leader`,
-    );
+    const [id, { index, term, role }] = await this.#capture(name);
     if (role !== undefined && planned === undefined && store === null)
       throw new BackupError("BACKUP_INTERRUPTED", `group "${name}" has become sharded; take the backup again`);
     if (role !== undefined) store?.onCaptured(name, role);
     yield { type: "group", group: { name, kind, index, term } };
+    for await (const bytes of this.#pieces(id, name)) yield { type: "snapshot", bytes };
+  }
+
+  /** Makes a group's leader capture its state, and returns that node. */
+  #capture(group: string): Promise<[id: number, opened: Opened]> {
+    this.#token = randomToken(this.#route.runtime);
+    return this.#find<Opened>("Open", [this.#token, group], `group "${group}" has no leader`);
+  }
+
+  async *#pieces(id: number, name: string): AsyncGenerator<Uint8Array> {
     for (let next = 0, crc = 0, isLast = false; !isLast; next++) {
       const piece = await this.#pull(id, next);
       // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. That shows damage on the way.
@@ -216,7 +240,7 @@ class Download {
       isLast = piece.isLast;
       if (isLast) await this.#release();
       this.#progress(name, piece.bytes.length, this.#totalBytes);
-      yield { type: "snapshot", bytes: piece.bytes };
+      yield piece.bytes;
       // The file's own checksum has been computed by now, so the bytes were never without one.
       crc = continueCrc(crc, piece.bytes);
       if (crc !== expected) throw damagedInTransit(id, name);

@@ -42,6 +42,8 @@ export interface SenderOptions {
   readonly config: { readonly myid: number; readonly clusterId: string; readonly engine: string };
   readonly clusterIdentity: () => string | null;
   readonly groups: ReadonlyMap<string, SendingGroup>;
+  /** Includes an unlisted system group, which is no part of a backup, but which a peer copies if its replica has diverged. */
+  readonly allGroups?: ReadonlyMap<string, SendingGroup>;
   readonly access: Pick<Access, "checkOperator" | "operate">;
   readonly clock: Clock;
   /** The size limit of a message to a client. */
@@ -118,8 +120,8 @@ export class BackupSender {
   }
 
   async #open(key: string, name: unknown, caller: Caller | undefined): Promise<Opened> {
-    const { groups, access, config } = this.#options;
-    const group = groups.get(name as string);
+    const { groups, allGroups = groups, access, config } = this.#options;
+    const group = allGroups.get(name as string);
     if (group === undefined) {
       throw new InvalidArgumentError(`node ${config.myid} lacks a group of the backup; give all nodes the same groups`);
     }

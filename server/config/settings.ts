@@ -32,6 +32,7 @@ export type EngineName = (typeof ENGINE_NAMES)[number];
 export const DEFAULT_ENGINE: EngineName = "raft";
 
 export const DEFAULT_DATA_DIR = "kvraft-data";
+export const VERIFY_INTERVAL_MS = 600_000;
 export const DEFAULT_GROUP = "kv";
 /** The reserved group name under which a node serves its admin RPCs; see admin.ts. */
 export const NODE_GROUP = "node";
@@ -373,7 +374,7 @@ export const nodeSettings = {
    */
   verifyInterval: setting(
     integer(0, 2 ** 31 - 1, "milliseconds"),
-    600_000,
+    VERIFY_INTERVAL_MS,
     "<ms>",
     "pause between scrubs, and between comparisons of replicas",
   ),

@@ -39,13 +39,13 @@ export interface Digests {
 export interface ComparerOptions {
   readonly group: string;
   readonly myid: number;
-  readonly replica: ReplicatedService<never, unknown, never, unknown>;
+  readonly replica: ReplicatedService<unknown, unknown, unknown, unknown>;
   /** Returns the endpoint of a member's replica, including this node's own. */
   readonly endOf: (id: number) => ClientEnd | undefined;
   /** The pause between two comparisons. 0 leaves only those that an operator asks for. */
   readonly intervalMs: number;
   /** Reads the node's files back at once, and resolves to the number of damaged ones. */
-  readonly scrub: () => Promise<number>;
+  readonly scrub: (onRead: (bytes: number) => void) => Promise<number>;
   /** Called when a majority contradicts this replica. */
   readonly onDiverged: (index: number, majority: readonly number[]) => void;
   readonly clock: Clock;
@@ -164,10 +164,19 @@ export class Comparer {
     if (this.#isStopped || (!isUrgent && this.#latest?.isDone === false && replica.isCaughtUp)) return;
     this.#cancel.abort();
     const { signal } = (this.#cancel = new AbortController());
-    const comparison = { index, digest: null, bytes: 0, isDone: false, damagedFiles: 0, verdict: null };
+    const comparison: Comparison = {
+      index,
+      digest: null,
+      bytes: 0,
+      isDone: false,
+      damagedFiles: 0,
+      failure: null,
+      verdict: null,
+    };
     this.#latest = comparison;
     this.#compare(comparison, isUrgent, signal).catch((err: unknown) => {
       comparison.isDone = true;
+      comparison.failure = signal.aborted ? "its state was replaced meanwhile" : `it has failed: ${String(err)}`;
       if (!signal.aborted) logger.error({ group, index, err }, "this replica could not hash its state");
     });
   }
@@ -177,7 +186,7 @@ export class Comparer {
     const hashing = replica.state.isComparable ? this.#hash(comparison, isUrgent, signal) : null;
     const finish = async (): Promise<void> => {
       await hashing;
-      if (isUrgent) comparison.damagedFiles = await scrub();
+      if (isUrgent) comparison.damagedFiles = await scrub((bytes) => (comparison.bytes += bytes));
       comparison.isDone = true;
       this.#schedule();
     };

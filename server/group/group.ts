@@ -6,7 +6,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../../labrpc/internal.js";
 import { Persister, type RaftConfig } from "../../raft/internal.js";
 import { KvraftError, withDeadline } from "../../runtime/index.js";
-import { Method, NEVER_OPENED, startService } from "../../service/internal.js";
+import { startService } from "../../service/internal.js";
 import type { Replicated, ReplicatedService } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { withWrite } from "../../storage/index.js";
@@ -17,8 +17,8 @@ import { forwarding } from "../peers/forward.js";
 import { localEnd } from "../peers/local-end.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { watchDisk } from "./disk-watch.js";
+import { Integrity } from "./integrity.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
-import { Scrubber, type ScrubberOptions } from "./scrubber.js";
 import { diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
 import { Resignation } from "./step-down.js";
 
@@ -65,6 +65,7 @@ export class Group {
   /** An in-process RPC endpoint for this node's replica of the group. */
   readonly localEnd: ClientEnd;
   readonly resignation: Resignation;
+  readonly integrity: Integrity;
   failure: Error | null = null;
   readonly #options: GroupOptions;
   readonly #durable: DurableStorage | null;
@@ -74,7 +75,6 @@ export class Group {
   /** The last term in which this node started an election. */
   #electionTerm = 0;
   #stopDiskWatch = (): void => {};
-  #scrubber: Scrubber | undefined;
   readonly #shardListeners = new Set<() => void>();
   readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
 
@@ -115,6 +115,7 @@ export class Group {
       config: { ...NETWORK, keptLogBytes, maxEntryBytes: maxFrameBytes - MESSAGE_BYTES, ...config },
       onFailure: (error: Error) => this.#onFailure(error),
       onFollowerDataLoss: (server: number, index: number) => this.#onFollowerDataLoss(server, index),
+      onBadSnapshot: (server: number, index: number) => this.integrity.onBadSnapshot(server, index),
       ...(watch && { watch: <E, R>(replicated: Replicated<E, R>) => watch.state(replicated) }),
     };
     if (state.kind === "kv") {
@@ -150,27 +151,19 @@ export class Group {
         () => durable.stats(),
         () => this.resignation.onHang(durable.stats().oldestWaitMs),
       );
-      this.#startScrubber(durable);
     }
-  }
-
-  #startScrubber(durable: DurableStorage): void {
-    const { name: group, runtime, logger, peers, service } = this.#options;
-    const logNoop = async (): Promise<unknown> => {
-      const end = this.isLeader ? this.localEnd : peers.ends.get(this.leader ?? -1);
-      return end?.call(`${this.service.service.name}.${Method.endSession}`, NEVER_OPENED);
-    };
-    const storage = durable as ScrubberOptions["storage"];
-    this.#scrubber = new Scrubber({
-      group,
-      storage,
-      replica: this.service,
-      takesSnapshots: service.maxRaftState !== -1,
-      logNoop,
+    this.integrity = new Integrity({
+      ...options.integrity,
+      group: name,
+      myid,
+      replica: this.service as AnyService,
+      storage: options.storage,
+      takesSnapshots: options.service.maxRaftState !== -1,
+      endOf: (id) => (id === myid ? this.localEnd : ends.get(id)),
       clock: runtime.clock,
       logger,
     });
-    durable.onDamage = (error) => this.#scrubber?.onDamage(error);
+    this.servers.peer.addService(this.integrity.service);
   }
 
   /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */
@@ -236,6 +229,7 @@ export class Group {
       kind: kv === null ? "custom" : "kv",
       failure: failure?.message ?? null,
       ...replicaStatus(service),
+      ...this.integrity.status(),
       members: this.raft.members().committed,
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
@@ -259,7 +253,7 @@ export class Group {
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;
     this.#stopDiskWatch();
-    this.#scrubber?.stop();
+    this.integrity.stop();
     this.service.kill();
     if (this.#durable === null) return;
     const late = (): Error => new CloseTimeoutError(this.#options.storage?.dir as string, diskTimeoutMs);
@@ -287,7 +281,7 @@ export class Group {
 
   #onFailure(error: Error): void {
     this.failure = error;
-    this.#scrubber?.stop();
+    this.integrity.stop();
     this.#options.listener.onFailure(this.name, error);
   }
 

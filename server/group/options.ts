@@ -9,6 +9,7 @@ import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { GroupObserver, GroupWatcher } from "../monitoring/observer.js";
 import type { Engine } from "./engines.js";
+import type { IntegritySettings } from "./integrity.js";
 import type { GroupStorage } from "./storage.js";
 
 /** A custom state machine with any types. */
@@ -90,6 +91,7 @@ export interface GroupOptions {
   readonly consensus: GroupEngineOptions;
   readonly peers: GroupPeerOptions;
   readonly service: GroupServiceOptions;
+  readonly integrity: IntegritySettings;
   readonly state: StoreOptions | CustomOptions;
 }
 

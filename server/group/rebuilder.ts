@@ -32,7 +32,7 @@ export async function readMarker(directory: Directory): Promise<number[] | null>
 export interface RebuilderOptions {
   readonly group: string;
   readonly myid: number;
-  readonly replica: ReplicatedService<never, unknown, never, unknown>;
+  readonly replica: ReplicatedService<unknown, unknown, unknown, unknown>;
   readonly comparer: Comparer;
   /** The group's directory, or null without persistence. */
   readonly directory: Directory | null;

@@ -1,10 +1,10 @@
-import { KvraftError, poll, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { KvraftError, MICROTASK, poll, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { CorruptLogError, DurableStorage } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 
-/** The pause between two scrubs of a group's files, and before the first, because a start has just read them. */
-export const SCRUB_INTERVAL_MS = 600_000;
-const SCRUB_BYTES_PER_MS = 8000;
+/** The rates of a scrub in the background, and while an operator waits. */
+const BACKGROUND_BYTES_PER_MS = 8000;
+const URGENT_BYTES_PER_MS = 200_000;
 /** A repair that has not worked is repeated with exponential backoff, because each attempt writes the whole state. */
 const MIN_RETRY_MS = 1000;
 const MAX_RETRY_MS = 60_000;
@@ -15,7 +15,9 @@ const POLL_MS = 50;
 
 export interface ScrubberOptions {
   readonly group: string;
-  readonly storage: Required<Pick<DurableStorage, "scrub" | "stats">>;
+  readonly storage: Required<Pick<DurableStorage, "scrub" | "condemn" | "stats">>;
+  /** The pause between two scrubs, and before the first, because a start has just read the files. 0 turns them off. */
+  readonly intervalMs: number;
   readonly replica: { readonly lastApplied: number; snapshot(): Promise<void> };
   /** False if the settings turn snapshots off. The state machine may then have none that works. */
   readonly takesSnapshots: boolean;
@@ -29,17 +31,17 @@ export interface ScrubberOptions {
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #stopped = new AbortController();
-  #timer: TimerHandle;
-  #isRepairing = false;
+  #timer: TimerHandle | undefined;
+  #repairing: Promise<void> | undefined;
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
-    this.#timer = this.#schedule();
+    this.#schedule();
   }
 
   stop(): void {
     this.#stopped.abort();
-    this.#options.clock.clearTimeout(this.#timer);
+    if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
   }
 
   onDamage({ file, offset, reason }: CorruptLogError): void {
@@ -50,25 +52,47 @@ export class Scrubber {
       return;
     }
     logger.error({ group, file }, `${what}; keep this node running while it replaces the file, and check the disk`);
-    if (this.#isRepairing) return;
-    this.#isRepairing = true;
-    this.#repair().catch(this.#report);
+    this.#startRepair().catch(this.#report);
   }
 
-  #schedule(): TimerHandle {
-    return this.#options.clock.setTimeout(() => void this.#scrub(), SCRUB_INTERVAL_MS);
+  /** Scrubs at once and quickly. Resolves to the number of damaged files, including those that were known before. */
+  async scrubNow(onRead: (bytes: number) => void): Promise<number> {
+    const { storage } = this.#options;
+    const { damagedFiles: known = 0, damagedFilesFound: before = 0 } = storage.stats();
+    await this.#scrub(URGENT_BYTES_PER_MS, onRead);
+    return known + (storage.stats().damagedFilesFound ?? 0) - before;
   }
 
-  async #scrub(): Promise<void> {
+  /** Replaces all files by a snapshot of the present state, and keeps them aside. @throws the reason of `stop` */
+  replaceAll(): Promise<void> {
+    this.#options.storage.condemn();
+    return this.#startRepair();
+  }
+
+  #schedule(): void {
+    const { clock, intervalMs } = this.#options;
+    if (intervalMs === 0 || this.#stopped.signal.aborted) return;
+    const scrub = (): Promise<void> => this.#scrub(BACKGROUND_BYTES_PER_MS).catch(this.#report);
+    this.#timer = clock.setTimeout(() => void scrub().then(() => this.#schedule()), intervalMs);
+  }
+
+  #scrub(bytesPerMs: number, onRead?: (bytes: number) => void): Promise<void> {
     const { clock, storage } = this.#options;
-    const { signal } = this.#stopped;
-    await storage.scrub((bytes) => clock.sleep(bytes / SCRUB_BYTES_PER_MS, signal)).catch(this.#report);
-    if (!signal.aborted) this.#timer = this.#schedule();
+    return storage.scrub((bytes) => {
+      onRead?.(bytes);
+      return clock.sleep(bytes / bytesPerMs, this.#stopped.signal);
+    });
+  }
+
+  #startRepair(): Promise<void> {
+    return (this.#repairing ??= this.#repair());
   }
 
   async #repair(): Promise<void> {
     const { clock, group, logger, storage } = this.#options;
     const { signal } = this.#stopped;
+    // Let the caller store this promise first, because it may be over at once.
+    await MICROTASK;
     const isRepaired = (): boolean => storage.stats().damagedFiles === 0;
     let noops = 1;
     for (let timeoutMs = MIN_RETRY_MS; !isRepaired(); timeoutMs = Math.min(2 * timeoutMs, MAX_RETRY_MS)) {
@@ -76,7 +100,7 @@ export class Scrubber {
       noops = Math.min(NOOP_GROWTH * noops, MAX_NOOPS);
       await poll(clock, { intervalMs: POLL_MS, timeoutMs, signal }, isRepaired);
     }
-    this.#isRepairing = false;
+    this.#repairing = undefined;
     logger.warn({ group }, 'the damaged files are replaced, and kept under names that begin with "damaged-"');
   }
 

@@ -1,7 +1,8 @@
 import { poll, type Disk, type Runtime } from "../../runtime/index.js";
-import { DeferredStorage, DiskFullError, openStorage } from "../../storage/index.js";
+import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
 import type { DurableStorage, LogWitness, StorageHealth, StoredState } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
+import { readMarker } from "./rebuilder.js";
 import { describeRecovery } from "./status.js";
 
 const RETRY_MS = 500;
@@ -21,6 +22,8 @@ export interface GroupStorageOptions {
 export class GroupStorage {
   /** Called when a write finds no space. */
   onFull: () => void = () => {};
+  /** If the replica had diverged when it stopped, the nodes that were found right. Otherwise null. */
+  divergedFrom: readonly number[] | null = null;
   readonly #options: GroupStorageOptions;
   #durable: DurableStorage | undefined;
 
@@ -32,6 +35,12 @@ export class GroupStorage {
   static async open(options: GroupStorageOptions): Promise<GroupStorage> {
     const storage = new GroupStorage(options);
     storage.#durable = await storage.#open();
+    try {
+      storage.divergedFrom = await readMarker(storage.directory);
+    } catch (error) {
+      await storage.durable.close();
+      throw error;
+    }
     return storage;
   }
 
@@ -46,6 +55,10 @@ export class GroupStorage {
 
   get dir(): string {
     return this.#options.dir;
+  }
+
+  get directory(): Directory {
+    return new Directory(this.dir, this.#options.disk);
   }
 
   get durable(): DurableStorage {

@@ -67,6 +67,20 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
     "damaged files found since the node started",
     (group) => group.disk?.damagedFilesFound ?? null,
   ],
+  kvraft_bad_snapshots: [
+    "snapshots that have arrived with a wrong checksum since the node started",
+    (group) => group.badSnapshots ?? null,
+  ],
+  kvraft_compared_index: [
+    "index of the latest comparison, once a majority has confirmed this replica's state there",
+    ({ comparison }) => (comparison?.verdict === "agrees" ? comparison.index : null),
+  ],
+  kvraft_replicas_conflict: [
+    "1 while the replicas differ, and no majority says which are right",
+    (group) => (group.comparison?.verdict === "conflict" ? 1 : 0),
+  ],
+  kvraft_rebuilding: ["1 while a replica that has diverged is being rebuilt", (group) => (group.isRebuilding ? 1 : 0)],
+  kvraft_rebuilds: ["times that the replica has diverged since the node started", (group) => group.rebuilds ?? null],
   kvraft_keys: ["keys in the store", (group) => group.store?.keys ?? null],
   kvraft_store_bytes: ["size of the keys and values, plus an overhead per key", (group) => group.store?.bytes ?? null],
   kvraft_store_fullness: [

@@ -24,6 +24,8 @@ export type AdminReply =
       readonly users?: readonly UserRecord[];
       readonly change?: MemberReply;
       readonly admission?: Admission;
+      /** By group, the index of the entry at which the replicas compare their states. */
+      readonly comparisons?: Readonly<Record<string, number>>;
     }
   | {
       readonly ok: false;

@@ -18,12 +18,14 @@ export interface ComparisonStatus {
   readonly index: number;
   /** The checksum of the state. It is null while it is being computed, and if the state machine has no `canonicalSnapshot`. */
   readonly digest: string | null;
-  /** The bytes that have been hashed so far. */
+  /** The bytes that have been hashed or read back so far. */
   readonly bytes: number;
   /** Whether the replica has finished hashing its state and, if an operator asked for the comparison, scrubbing its files. */
   readonly isDone: boolean;
   /** The damaged files that this scrub has found. */
   readonly damagedFiles: number;
+  /** The reason why the replica has given up, or null. */
+  readonly failure: string | null;
   /** It is null until the other replicas have been asked. */
   readonly verdict: Verdict | null;
 }

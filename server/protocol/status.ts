@@ -5,6 +5,7 @@ import type { StorageStats } from "../../storage/index.js";
 import type { EndState } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { MemberStateName } from "../membership/member-state.js";
+import type { ComparisonStatus } from "./comparison.js";
 
 /** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
 export interface StoreStatus {
@@ -65,6 +66,14 @@ export interface GroupStatus {
   readonly members?: MemberList;
   /** Whether the group has not reached the desired members yet. */
   readonly isChangingMembers?: boolean;
+  /** This replica's part in the latest comparison, or null if there was none. Release 0.2.0 omits this and the next three. */
+  readonly comparison?: ComparisonStatus | null;
+  /** Whether a majority has contradicted this replica, so that it serves nothing until it has copied their state. */
+  readonly isRebuilding?: boolean;
+  /** The rebuilds since the node started. */
+  readonly rebuilds?: number;
+  /** The snapshots that have arrived with a wrong checksum since the node started. */
+  readonly badSnapshots?: number;
   readonly term: number;
   readonly leader: number | null;
   readonly votedFor: number | null;
@@ -211,8 +220,9 @@ export function notReady(status: NodeStatus): string[] {
   return reasons.length === 0 && status.freeDiskBytes === 0 ? ["the disk is full"] : reasons;
 }
 
-function problemOf(name: string, { failure, leader, disk, isCaughtUp }: GroupStatus): string | null {
+function problemOf(name: string, { failure, leader, disk, isCaughtUp, isRebuilding }: GroupStatus): string | null {
   if (failure !== null) return `group ${name} has stopped: ${failure}`;
+  if (isRebuilding) return `group ${name} has diverged from the majority, and is being rebuilt`;
   if (leader === null) return `group ${name} knows no leader`;
   if (disk?.health === "full") return `group ${name}: the disk is full`;
   if (disk && disk.oldestWaitMs > diskPatienceMs(disk.busyBytes)) return `group ${name}: the disk hangs`;

@@ -15,6 +15,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["list watch txn", async () => (await import("./keys/keys.js")).keyCommands],
   ["lock elect", async () => (await import("./keys/lock.js")).lockCommands],
   ["status transfer snapshot", async () => (await import("./cluster/operate.js")).operateCommands],
+  ["verify", async () => (await import("./cluster/verify.js")).verifyCommand],
   ["member", async () => (await import("./cluster/member.js")).memberCommand],
   ["shards", async () => (await import("./shards/shards.js")).shardsCommand],
   ["user", async () => (await import("./cluster/user.js")).userCommand],

@@ -2,8 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
-import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { SCRUB_INTERVAL_MS } from "../../../server/group/scrubber.js";
+import { ENGINE_NAMES, VERIFY_INTERVAL_MS } from "../../../server/config/settings.js";
 import { openStore } from "../../../server/index.js";
 import { EntryKind } from "../../../service/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
@@ -60,7 +59,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         await net.runtime.clock.sleep(1000);
         await takeSnapshot(net, 2);
         for (const kind of ["snapshot", "wal"]) await damage(net.machine(2).disk, 2, kind);
-        net.machine(2).clock.change(1, SCRUB_INTERVAL_MS);
+        net.machine(2).clock.change(1, VERIFY_INTERVAL_MS);
         await net.runtime.clock.sleep(8000);
         expect(kvOf(net, 2).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 2 });
         net.crash(2, true);
@@ -82,7 +81,7 @@ test("a store in one process repairs its log, and says so once", () =>
     await store.put("account", VALUE);
     await store.put("later", "");
     const name = await damage(disk, 1, "wal");
-    await runtime.clock.sleep(SCRUB_INTERVAL_MS + 1000);
+    await runtime.clock.sleep(VERIFY_INTERVAL_MS + 1000);
     await store.close();
     expect(errors).toEqual([expect.stringContaining(`${name} is damaged at byte`)]);
     expect(await (await openStore(options)).get("account")).toBe(VALUE);
@@ -125,7 +124,7 @@ test("a former leader of an idle group replaces a segment with many truncated en
     for (const other of [2, 3]) pool.heal(1, other);
     await net.until(() => kvOf(net, 1).lastIndex < 200);
     await damage(net.machine(1).disk, 1, "wal");
-    net.machine(1).clock.change(1, SCRUB_INTERVAL_MS);
+    net.machine(1).clock.change(1, VERIFY_INTERVAL_MS);
     await pool.sleep(10_000);
     expect(kvOf(net, 1).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
   }));

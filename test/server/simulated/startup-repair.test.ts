@@ -2,7 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 
-import { SCRUB_INTERVAL_MS } from "../../../server/group/scrubber.js";
+import { VERIFY_INTERVAL_MS } from "../../../server/config/settings.js";
 import { decode, encode } from "../../../server/identity/identity-file.js";
 import { listener, withNodes } from "../../harness/sim/node-story.js";
 import { expectRepaired, filesOf, fill, HARMS, keptOf, REPAIR } from "./startup-repair.shared.js";
@@ -61,7 +61,7 @@ test("a running node replaces a damaged node.json", () =>
       await fill(net);
       await HARMS["a digit of node.json"](net, 1);
       const damaged = (await filesOf(net, 1))["/data/node-1/node.json"];
-      net.machine(1).clock.change(1, SCRUB_INTERVAL_MS);
+      net.machine(1).clock.change(1, VERIFY_INTERVAL_MS);
       await net.runtime.clock.sleep(1000);
       expect(net.node(1).status().damageFound).toBe(1);
       expect(await keptOf(net, 1)).toEqual([damaged]);

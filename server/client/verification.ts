@@ -1,0 +1,143 @@
+// The client's side of `kvraft verify`. It has each group's leader log a comparison, and then polls the nodes' statuses until every
+// replica has a verdict. The replicas judge and repair themselves, so a client that gives up changes nothing.
+
+import { checkOptions, CALL_OPTIONS, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../../service/internal.js";
+import type { Sample } from "../monitoring/rates.js";
+import type { Verdict } from "../protocol/comparison.js";
+import { allGroups, type GroupStatus } from "../protocol/status.js";
+
+/** The options of `KvClient.verify`. By default it takes as long as the replicas make progress. */
+export interface VerifyOptions extends CallOptions {
+  /** Called after each poll, with the bytes that all nodes together have hashed and read back so far. */
+  readonly onProgress?: ((progress: { readonly bytes: number }) => void) | undefined;
+}
+
+/** What a verification has found out about one group on one node. */
+export interface ReplicaVerification {
+  readonly node: number;
+  readonly group: string;
+  /**
+   * Besides a `Verdict`, this is `incomparable` for a state machine without `canonicalSnapshot`, whose files are still checked. It is
+   * `unchecked` if the replica took no part, and `reason` then says why.
+   */
+  readonly outcome: Verdict | "incomparable" | "unchecked";
+  readonly reason: string | null;
+  /** The log index at which the state was hashed, and its checksum there. */
+  readonly index: number | null;
+  readonly digest: string | null;
+  /** The damaged files that the node has found. It replaces them by itself. */
+  readonly damagedFiles: number;
+}
+
+/** The result of `KvClient.verify`. */
+export interface Verification {
+  /** Whether every replica was checked, agrees with a majority, and has no damaged file. */
+  readonly isIntact: boolean;
+  readonly replicas: readonly ReplicaVerification[];
+}
+
+export interface VerifyRoute {
+  readonly clock: Clock;
+  statuses(): Promise<readonly Sample[]>;
+  /** Begins the comparisons, and resolves to the index of each group's entry. */
+  begin(): Promise<Readonly<Record<string, number>>>;
+}
+
+const POLL_MS = 100;
+/** A replica that shows no progress for this long is given up. */
+const STALL_MS = 15_000;
+
+export async function verify(route: VerifyRoute, options: VerifyOptions = {}): Promise<Verification> {
+  checkOptions("verify", options, [...CALL_OPTIONS, "onProgress"]);
+  const { onProgress = () => {}, ...limits } = options;
+  const ended = new AbortController();
+  try {
+    return await withDeadline(route.clock, "verify", limits, run(route, onProgress, ended.signal));
+  } finally {
+    ended.abort();
+  }
+}
+
+async function run(
+  route: VerifyRoute,
+  onProgress: NonNullable<VerifyOptions["onProgress"]>,
+  signal: AbortSignal,
+): Promise<Verification> {
+  const { clock } = route;
+  const versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
+  if (versions.length > 0 && Math.max(...versions) < CLUSTER_VERSION_3) {
+    throw new VersionError(versionTooLow(CLUSTER_VERSION_3, Math.max(...versions), true));
+  }
+  signal.throwIfAborted();
+  const indexes = Object.entries(await route.begin());
+  const watches = new Map<string, ReplicaWatch>();
+  const replicas = await poll(clock, { intervalMs: POLL_MS, signal }, async () => {
+    const samples = await route.statuses();
+    const found = indexes.flatMap(([group, index]) =>
+      samples.map((sample) => {
+        const key = `${sample.id} ${group}`;
+        if (!watches.has(key)) watches.set(key, new ReplicaWatch(sample.id, group, index));
+        return watches.get(key)?.update(sample, clock.now()) ?? null;
+      }),
+    );
+    onProgress({ bytes: [...watches.values()].reduce((sum, { bytes }) => sum + bytes, 0) });
+    return found.every((each) => each !== null) && found;
+  });
+  const isIntact = replicas.every(
+    ({ outcome, damagedFiles }) => (outcome === "agrees" || outcome === "incomparable") && damagedFiles === 0,
+  );
+  return { isIntact, replicas };
+}
+
+/** Follows one replica through the comparison at `index`, or a later one that has superseded it. */
+class ReplicaWatch {
+  bytes = 0;
+  readonly #node: number;
+  readonly #group: string;
+  readonly #index: number;
+  /** A majority's verdict is kept, because a rebuilt replica may agree in the next comparison. */
+  #final: ReplicaVerification | null = null;
+  #progress = { mark: "", atMs: 0 };
+
+  constructor(node: number, group: string, index: number) {
+    this.#node = node;
+    this.#group = group;
+    this.#index = index;
+  }
+
+  /** Returns the replica's outcome so far, or null while it is working. */
+  update({ status, error }: Sample, nowMs: number): ReplicaVerification | null {
+    if (this.#final !== null) return this.#final;
+    const group = allGroups(status)[this.#group];
+    if (group === undefined) return this.#unchecked(error ?? "the node does not have this group");
+    if (group.failure !== null) return this.#unchecked(`the group has stopped: ${group.failure}`);
+    const outcome = this.#outcomeOf(group);
+    if (outcome !== null) return outcome;
+    const mark = `${Math.min(group.appliedIndex, this.#index)} ${this.bytes}`;
+    if (mark !== this.#progress.mark) this.#progress = { mark, atMs: nowMs };
+    if (nowMs - this.#progress.atMs < STALL_MS) return null;
+    return this.#unchecked(`it has made no progress for ${STALL_MS / 1000} s`);
+  }
+
+  #outcomeOf({ appliedIndex, comparison, isCaughtUp, isRebuilding }: GroupStatus): ReplicaVerification | null {
+    if (!comparison || comparison.index < this.#index) {
+      if (isRebuilding) return this.#unchecked("it had diverged, and is being rebuilt");
+      const hasPassed = appliedIndex >= this.#index && isCaughtUp;
+      return hasPassed ? this.#unchecked("it has caught up from a snapshot meanwhile") : null;
+    }
+    const { bytes, damagedFiles, digest, failure, index, isDone, verdict } = comparison;
+    this.bytes = bytes;
+    if (failure !== null) return this.#unchecked(failure);
+    const outcome = digest === null ? "incomparable" : verdict;
+    if (!isDone || outcome === null) return null;
+    const found = { node: this.#node, group: this.#group, outcome, reason: null, index, digest, damagedFiles } as const;
+    if (outcome !== "conflict" && outcome !== "unconfirmed") this.#final = found;
+    return found;
+  }
+
+  #unchecked(reason: string): ReplicaVerification {
+    const nothing = { index: null, digest: null, damagedFiles: 0 };
+    return { node: this.#node, group: this.#group, outcome: "unchecked", reason, ...nothing };
+  }
+}
