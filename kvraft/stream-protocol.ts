@@ -77,6 +77,8 @@ export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
 /** A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it. */
 export const HAS_STREAMS = 1;
+/** From cluster version 3 on, the cluster version follows that flag, at this position. */
+export const PROBE_VERSION_AT = 3;
 export const MAX_UNSUBSCRIBE_IDS = 1000;
 const MAX_TOKEN_LENGTH = 64;
 

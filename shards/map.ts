@@ -5,9 +5,10 @@
 // based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
-import type { Clerk, Comparison, Entry, TxnOp } from "../kvraft/internal.js";
+import { KVClerk, type Clerk, type Comparison, type Entry, type TxnOp } from "../kvraft/internal.js";
 import { withoutIdentity, type ShardConfig, type ShardGroup } from "./config.js";
 import { NotShardedError } from "./errors.js";
+import { resumedEpoch } from "./protocol.js";
 
 /** All keys of the map are in this folder. */
 export const MAP_FOLDER = "map";
@@ -35,20 +36,28 @@ export interface StoreIdentity {
   readonly address: string;
 }
 
+/**
+ * The progress of a live move, which copies the shard while its owner serves. It leaves "copying" once, by compare-and-swap. Clients
+ * get the next owner and epoch only when that group serves them, because a router takes a group's refusal of an epoch as final.
+ */
+export type MovePhase = "copying" | "published" | "cancelled";
+
 /** Where one shard is. */
 export interface Placement {
   readonly shard: number;
   /** The group that clients may call, or null before the shard has been created. */
   readonly owner: ShardGroup | null;
-  /** Rises by one with each owner of the shard. A restore raises it to the new first revision. */
+  /** Rises by one with each owner of the shard, and by two if a move is cancelled. A restore raises it to the new first revision. */
   readonly epoch: number;
-  /** The target of the move that has begun, or null. A move that has begun cannot be cancelled. */
+  /** The target of the move that has begun, or null. */
   readonly to: ShardGroup | null;
+  /** @internal Absent unless a live move has begun. Any other move only goes forward. */
+  readonly phase?: MovePhase;
   /** The reason why the shard's move makes no progress, as the background mover last recorded it, or null. */
   readonly problem: string | null;
 }
 
-/** A frozen copy that a former owner has yet to drop. It delays no later move. */
+/** A copy that a former owner, or the target of a cancelled move, has yet to drop. It delays no later move. */
 export interface Leftover {
   readonly shard: number;
   readonly epoch: number;
@@ -71,7 +80,10 @@ export interface ShardMapState {
   readonly identities?: ReadonlyMap<string, string>;
 }
 
-type StoredPlacement = Pick<Placement, "owner" | "epoch" | "to">;
+interface StoredPlacement extends Pick<Placement, "owner" | "epoch" | "to" | "phase"> {
+  /** The target of the last move and the reason, if that move was cancelled. The next move clears it. */
+  readonly cancelled?: { readonly to: string; readonly reason: string };
+}
 type StoredLeftover = Leftover & { readonly isDormant?: true };
 const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
 
@@ -103,6 +115,12 @@ const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(
 /** The condition that a key has not been written since a state was read. It does not notice a deletion. */
 const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
 
+/** Adds the fate of a shard's move to the problem that a mover has reported. `goal` is the group that should have the shard. */
+function problemOf({ cancelled, phase }: StoredPlacement, goal: string | null, reported: string | null): string | null {
+  if (cancelled?.to === goal) return `${reported ?? cancelled.reason} (the last move was cancelled)`;
+  return phase === "published" && reported !== null ? `${reported} (it is too late to cancel the move)` : reported;
+}
+
 /** Parses the keys of the map. Returns null if it has no first configuration. */
 export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revision: number): ShardMapState | null {
   const byKey = new Map(entries.map((entry) => [entry.key, entry]));
@@ -116,10 +134,11 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   const newest = new Map(config.groups.map((group) => [group.name, identified({ identities }, group)]));
   const resolve = (group: ShardGroup): ShardGroup =>
     newest.get(group.name) ?? identified({ identities }, parse<ShardGroup>(byKey.get(DEPARTED + group.name)) ?? group);
-  const placements = config.shards.map((_, shard): Placement => {
-    const { owner, epoch, to } = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
-    const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
-    return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem };
+  const placements = config.shards.map((goal, shard): Placement => {
+    const stored = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
+    const { owner, epoch, to, phase } = stored;
+    const problem = problemOf(stored, goal, parse<string>(byKey.get(PROBLEMS + shard)) ?? null);
+    return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem, ...(phase && { phase }) };
   });
   const leftovers = entries
     .flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<StoredLeftover>(entry) ?? []) : []))
@@ -156,6 +175,11 @@ export class ShardMap {
     throw new NotShardedError('the shard map has no configuration yet; run "kvraft shards init"');
   }
 
+  /** Returns the cluster version of the store that holds the map, or 0 if it is below 3 or the clerk cannot tell. */
+  async clusterVersion(options: CallOptions): Promise<number> {
+    return this.clerk instanceof KVClerk ? KVClerk.clusterVersion(this.clerk, STATE, options) : 0;
+  }
+
   async configAt(number: number, options: CallOptions): Promise<ShardConfig | undefined> {
     return parse(await this.clerk.entry(CONFIGS + number, options));
   }
@@ -170,7 +194,7 @@ export class ShardMap {
 
   /** Stores the configuration that follows the one in `state`. Returns false if another one was stored first. */
   propose(state: ShardMapState, config: ShardConfig, options: CallOptions): Promise<boolean> {
-    // The problem of a move that is called off would otherwise be shown for the shard's next move.
+    // The problem of a move that is no longer wanted would otherwise be shown for the shard's next move.
     const obsolete = state.placements.flatMap(({ shard, to, problem }): TxnOp[] =>
       problem !== null && to === null && config.shards[shard] !== state.config.shards[shard]
         ? [["delete", PROBLEMS + shard]]
@@ -208,6 +232,7 @@ export class ShardMap {
     { shard, owner, epoch }: Placement,
     to: ShardGroup,
     options: CallOptions,
+    isLive = false,
   ): Promise<boolean> {
     const key = PLACEMENTS + shard;
     const conditions: Comparison[] = [
@@ -215,19 +240,67 @@ export class ShardMap {
       unchanged(CONFIG_KEY, state),
       [PAUSE_KEY, "version", "=", 0],
     ];
-    const placement = { owner: owner && withoutIdentity(owner), epoch, to: withoutIdentity(to) };
+    const placement: StoredPlacement = {
+      owner: owner && withoutIdentity(owner),
+      epoch,
+      to: withoutIdentity(to),
+      ...(isLive && { phase: "copying" }),
+    };
     return this.#write(conditions, [put(key, placement), ["delete", PROBLEMS + shard]], options);
   }
 
-  /** Makes the target of a move the owner, and records the old owner's copy as a leftover. Returns false if that has been done. */
-  async publish({ shard, epoch }: Placement, options: CallOptions): Promise<boolean> {
+  /** Publishes a live move, whose target has the whole shard. Returns false if the move has left "copying" or has ended. */
+  publish(placement: Placement, options: CallOptions): Promise<boolean> {
+    return this.#decide(placement, () => ({ phase: "published" }), options);
+  }
+
+  /** Cancels a live move. Returns false if it has left "copying" or has ended. */
+  cancel(placement: Placement, reason: string, options: CallOptions): Promise<boolean> {
+    return this.#decide(placement, ({ name }) => ({ phase: "cancelled", cancelled: { to: name, reason } }), options);
+  }
+
+  #decide(
+    placement: Placement,
+    decision: (to: ShardGroup) => Partial<StoredPlacement>,
+    options: CallOptions,
+  ): Promise<boolean> {
+    const key = PLACEMENTS + placement.shard;
+    return this.#changeMove(placement, options, (stored, to) =>
+      stored.phase === "copying" ? [put(key, { ...stored, ...decision(to) })] : null,
+    );
+  }
+
+  /**
+   * Ends a move: it points the clients to the group that now serves the shard, and records the other group's copy as a leftover.
+   * `phase` is the outcome that the caller has carried out. Returns false if the move has ended, or has another outcome.
+   */
+  finish(placement: Placement, phase: MovePhase | undefined, options: CallOptions): Promise<boolean> {
+    const { shard, epoch } = placement;
+    const key = PLACEMENTS + shard;
+    const leftover = (group: ShardGroup, at: number): TxnOp =>
+      put(`${LEFTOVERS}${shard}/${at}`, { shard, epoch: at, group });
+    return this.#changeMove(placement, options, ({ owner, cancelled, ...stored }, to) => {
+      if (stored.phase !== phase) return null;
+      const ops =
+        phase === "cancelled"
+          ? [put(key, { owner, epoch: resumedEpoch(epoch), to: null, cancelled }), leftover(to, epoch + 1)]
+          : [put(key, { owner: to, epoch: epoch + 1, to: null }), ...(owner === null ? [] : [leftover(owner, epoch)])];
+      return [...ops, ["delete", PROBLEMS + shard]];
+    });
+  }
+
+  /** Changes the record of the move from `epoch` by compare-and-swap. Returns false if that move has ended, or `change` returns null. */
+  async #changeMove(
+    { shard, epoch }: Placement,
+    options: CallOptions,
+    change: (stored: StoredPlacement, to: ShardGroup) => readonly TxnOp[] | null,
+  ): Promise<boolean> {
     const key = PLACEMENTS + shard;
     const entry = await this.clerk.entry(key, options);
-    const { owner, to, ...stored } = parse<StoredPlacement>(entry) ?? UNPLACED;
-    if (entry === null || stored.epoch !== epoch || to === null) return false;
-    const ops: TxnOp[] = [put(key, { owner: to, epoch: epoch + 1, to: null }), ["delete", PROBLEMS + shard]];
-    if (owner !== null) ops.push(put(`${LEFTOVERS}${shard}/${epoch}`, { shard, epoch, group: owner }));
-    return this.#write([[key, "version", "=", entry.version]], ops, options);
+    const stored = parse<StoredPlacement>(entry) ?? UNPLACED;
+    if (entry === null || stored.epoch !== epoch || stored.to === null) return false;
+    const ops = change(stored, stored.to);
+    return ops !== null && this.#write([[key, "version", "=", entry.version]], ops, options);
   }
 
   /** Hides the leftover of a group that has left and does not reply, until the group joins again. It may still hold the copy then. */

@@ -1,7 +1,7 @@
 // The commands and queries that a key/value group takes in addition to its own, from cluster version 2 on.
 //
-// A routed call wraps an ordinary write or query, and names a shard and its epoch: the number of times that the shard has been
-// installed. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the numbering of
+// A routed call wraps an ordinary write or query, and names a shard and its epoch, which rises with every move of the
+// shard. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the numbering of
 // `OpKind` and `QueryKind`, and are part of the log format.
 
 import { isCount } from "../runtime/index.js";
@@ -18,11 +18,16 @@ export const ShardKind = {
   drop: 25,
   report: 26,
   export: 27,
+  activate: 28,
+  resume: 29,
 } as const;
 
 /** The shard number and the epoch under which a group keeps the shard map. The map never moves. */
 export const MAP_SHARD = -1;
 export const MAP_EPOCH = 1;
+
+/** Returns the epoch at which an owner serves again after a cancelled move. It is above the one that the target was given. */
+export const resumedEpoch = (epoch: number): number => epoch + 2;
 
 /** The id of a sharded store, and a group's name in it. A group refuses the commands of any other store or name. */
 export type Member = readonly [store: string, name: string];
@@ -34,6 +39,9 @@ export const RoutedAt = { shard: 1, epoch: 2, inner: 3 } as const;
 /**
  * One part of a shard's export, which `source` identifies. Exports of different leaders may differ in their history, so a target
  * takes the parts of one export only. Another export replaces it only from offset 0, and with a higher `attempt`.
+ *
+ * The last two fields need cluster version 3. `checksum` is the CRC-32 of the export up to the end of this part. With `isLive`, the
+ * last part leaves the shard "installed", and it serves only after `activate`.
  */
 export type Install = readonly [
   kind: typeof ShardKind.install,
@@ -45,6 +53,8 @@ export type Install = readonly [
   offset: number,
   bytes: Uint8Array,
   isLast: boolean,
+  checksum?: number,
+  isLive?: boolean,
 ];
 export const InstallAt = {
   member: 1,
@@ -55,6 +65,7 @@ export const InstallAt = {
   offset: 6,
   bytes: 7,
   isLast: 8,
+  checksum: 9,
 } as const;
 
 export type AdminCommand =
@@ -65,11 +76,15 @@ export type AdminCommand =
   /** Ends all reads, writes, keep-alives and expiries of a shard at this epoch, forever. */
   | readonly [kind: typeof ShardKind.freeze, member: Member, shard: number, epoch: number]
   | Install
-  /** Deletes a frozen shard. The group keeps the epoch forever. */
+  /** Makes a shard that is installed at this epoch serve. It needs cluster version 3. */
+  | readonly [kind: typeof ShardKind.activate, member: Member, shard: number, epoch: number]
+  /** Makes a shard that is serving or frozen at this epoch serve at `resumedEpoch`. It needs cluster version 3. */
+  | readonly [kind: typeof ShardKind.resume, member: Member, shard: number, epoch: number]
+  /** Deletes a frozen shard, or from cluster version 3 on the copy of a cancelled move. The group keeps the epoch forever. */
   | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
 
-/** Every command but `enroll` names a shard after the member. */
-export const AdminCommandAt = { member: 1, shard: 2 } as const;
+/** Every command but `enroll` names a shard and an epoch after the member. */
+export const AdminCommandAt = { member: 1, shard: 2, epoch: 3 } as const;
 export const FreezeAt = { member: 1, shard: 2, epoch: 3 } as const;
 export const DropAt = { member: 1, shard: 2, epoch: 3 } as const;
 export const EnrollAt = { member: 1, count: 2, mapAddress: 3 } as const;
@@ -80,7 +95,7 @@ export type ShardQuery =
   | Routed<Query | StreamQuery>
   /** Returns a `GroupReport`. */
   | readonly [kind: typeof ShardKind.report]
-  /** Returns an `ExportPart` of a frozen shard. */
+  /** Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. */
   | readonly [kind: typeof ShardKind.export, shard: number, epoch: number, offset: number, maxBytes: number];
 export const ExportQueryAt = { shard: 1, epoch: 2, offset: 3, maxBytes: 4 } as const;
 
@@ -97,9 +112,9 @@ export const Outcome = {
   inUse: "inUse",
   /** The command contradicts the shard's state in this group, and has changed nothing. */
   conflict: "conflict",
-  /** The target is receiving another export, so this attempt must start over. */
+  /** The target is receiving another export, or the owner no longer has this one. The attempt must start over. */
   superseded: "superseded",
-  /** The parts are not a snapshot. The target has discarded them. */
+  /** The parts fail their checksum or are no shard. The group has discarded them. */
   damaged: "damaged",
 } as const;
 export type Outcome = (typeof Outcome)[keyof typeof Outcome];
@@ -107,10 +122,19 @@ export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 /** The result of `install`: an outcome, or the offset of the next part that the target needs. */
 export type InstallResult = Outcome | number;
 
-export type ExportPart = readonly [source: string, bytes: Uint8Array, isLast: boolean];
+/**
+ * The checksums are the CRC-32 of the export up to the start and up to the end of the part. Release 0.2.0 sends none. Only a frozen
+ * shard has a last part.
+ */
+export type ExportPart = readonly [
+  source: string,
+  bytes: Uint8Array,
+  isLast: boolean,
+  checksums?: readonly [before: number, after: number],
+];
 
-/** A shard passes through these states in a group, in this order, within one epoch. */
-export type ShardState = "arriving" | "serving" | "frozen" | "gone";
+/** A shard passes through these states in a group, in this order, within one epoch. It may skip some. */
+export type ShardState = "arriving" | "installed" | "serving" | "frozen" | "gone";
 
 /** One shard in a group, as its leader reports it. */
 export interface ShardReport {
@@ -139,12 +163,20 @@ export interface GroupReport {
   readonly freeKeys: number | null;
   /** The largest part that the group's log takes. */
   readonly partBytes: number;
+  /** The cluster version in force. Release 0.2.0 does not report it. */
+  readonly clusterVersion?: number;
   readonly shards: readonly ShardReport[];
 }
 
 /** Returns whether a validated command or query is one of this file. */
 export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
   return typeof what !== "string" && (what as ShardCommand)[0] >= ShardKind.routed;
+}
+
+/** Returns whether a validated command of this file needs cluster version 3. */
+export function needsVersion3(command: ShardCommand): boolean {
+  if (command[0] === ShardKind.install) return command[InstallAt.checksum] !== undefined;
+  return command[0] === ShardKind.activate || command[0] === ShardKind.resume;
 }
 
 const MAX_TEXT_LENGTH = 4096;
@@ -162,11 +194,16 @@ const isInnerQuery = (query: unknown): boolean =>
 
 type Fields = ReadonlyMap<unknown, readonly ((value: unknown) => boolean)[]>;
 
+const INSTALL_FIELDS = [isMember, isShard, isEpoch, isEpoch, isText, isCount, isBytes, isFlag];
+const CHECKED_INSTALL_FIELDS: Fields = new Map([[ShardKind.install, [...INSTALL_FIELDS, isCount, isFlag]]]);
+
 const COMMAND_FIELDS: Fields = new Map([
   [ShardKind.createMap, []],
   [ShardKind.enroll, [isMember, (count: unknown) => isEpoch(count) && (count as number) <= MAX_SHARDS, isText]],
   [ShardKind.freeze, [isMember, isShard, isEpoch]],
-  [ShardKind.install, [isMember, isShard, isEpoch, isEpoch, isText, isCount, isBytes, isFlag]],
+  [ShardKind.install, INSTALL_FIELDS],
+  [ShardKind.activate, [isMember, isShard, isEpoch]],
+  [ShardKind.resume, [isMember, isShard, isEpoch]],
   [ShardKind.drop, [isMember, isShard, isEpoch]],
 ]);
 
@@ -188,7 +225,8 @@ function isRouted(what: unknown): what is Routed<unknown> {
 }
 
 export function isShardCommand(command: unknown): boolean {
-  return isRouted(command) ? isInnerCommand(command[RoutedAt.inner]) : hasFields(command, COMMAND_FIELDS);
+  if (isRouted(command)) return isInnerCommand(command[RoutedAt.inner]);
+  return hasFields(command, COMMAND_FIELDS) || hasFields(command, CHECKED_INSTALL_FIELDS);
 }
 
 export function isShardQuery(query: unknown): boolean {

@@ -20,6 +20,7 @@ import { entryWithLease, type Changes, type Entry } from "../entry.js";
 import { CompactedError, errorOfRefusal } from "../errors.js";
 import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
+import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkArguments, checkCount, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
 import { Known, optionsAfter, sizeOf } from "./arguments.js";
@@ -67,6 +68,12 @@ export class KVClerk implements Clerk {
   /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
   static loseLeases(clerk: KVClerk, isLost?: (key: string) => boolean): void {
     clerk.#leases.loseAll(isLost);
+  }
+
+  /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
+  static async clusterVersion(clerk: KVClerk, prefix: string, options: CallOptions): Promise<number> {
+    const probe = await clerk.#client.query([QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
+    return (probe as readonly number[])[PROBE_VERSION_AT] ?? 0;
   }
 
   async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {

@@ -3,6 +3,7 @@
 
 import { TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import {
   ChangesQueryAt,
   LeaseTtlQueryAt,
@@ -83,10 +84,12 @@ export class StoreHost {
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
     const result = this.store.query(query);
-    if (this.#log.clusterVersion() < 2) return result;
+    const version = this.#log.clusterVersion();
+    if (version < 2) return result;
     if (query[0] === QueryKind.list)
       return withOrder(result as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
-    return isProbe(query) ? ([...(result as ChangesResult), HAS_STREAMS] as never) : result;
+    if (!isProbe(query)) return result;
+    return [...(result as ChangesResult), HAS_STREAMS, ...(version >= CLUSTER_VERSION_3 ? [version] : [])] as never;
   }
 
   /** Answers a list with a page of about `maxPageBytes` at most. */

@@ -74,7 +74,10 @@ export class NodeMover {
       logger,
     });
     const onEvent = (event: MoveEvent): void => {
-      logger[event.step === "blocked" ? "warn" : "info"]({ ...fields, ...event }, describeStep(event));
+      logger[event.step === "blocked" || event.step === "cancelled" ? "warn" : "info"](
+        { ...fields, ...event },
+        describeStep(event),
+      );
     };
     const onState = (state: ShardMapState): void => keeper.notice(state);
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
@@ -99,6 +102,7 @@ function describeStep({ step, shard, from, to, problem }: MoveEvent): string {
     published: `now belongs to group ${to}`,
     dropped: `is deleted from group ${from}`,
     blocked: `cannot move to group ${to}: ${problem}`,
+    cancelled: `stays in group ${from}, because its move to group ${to} was cancelled: ${problem}`,
   };
   return `shard ${shard} ${texts[step]}`;
 }

@@ -129,7 +129,8 @@ export class ReplicatedService<C, R, Q, A> {
         if (refusal !== null) return refusal;
         const [session, token, firstSeq, sent] = request;
         const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
-        const submit = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
+        const propose = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
+        const submit = (): Promise<Reply> => this.throttle?.(slots)?.then(propose) ?? propose();
         return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
       },
       [Method.endSession]: async (args) => {
@@ -265,6 +266,9 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal A hook with which the leader rewrites a caller's authorized commands before they go into the log. */
   protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
+
+  /** @internal A hook for backpressure. If it returns a promise, the leader proposes the commands only after that. */
+  protected throttle?(slots: readonly Slot<C>[]): Promise<void> | null;
 
   /** @internal Returns the commands or queries of a request that the service takes from no caller, or null if there are none. */
   protected screen?(list: readonly (Slot<C> | Q)[]): readonly Denial[] | null;

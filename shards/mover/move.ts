@@ -1,21 +1,23 @@
-// The steps of one move: check the target, record it in the map, freeze, install, publish. Dropping the old copy is separate.
+// The steps of one move: check the target, record it in the map, copy, freeze, copy the rest, publish. Dropping a copy is separate.
 //
-// Each step may be repeated by any mover at any time, so a mover can die between any two. The record is the point of no return: from
-// then on some mover may freeze the shard, and a frozen shard only goes forward. So everything that could make the move fail is checked
-// before it.
+// Each step may be repeated by any mover at any time, so a mover can die between any two. A live move copies while the owner serves,
+// and can be cancelled until it is published; the map decides between the two. It needs cluster version 3 in the map, the owner and
+// the target. Any other move freezes first and only goes forward, so everything that could make it fail is checked before its record.
 
-import type { CallOptions } from "../../runtime/index.js";
+import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
 import { Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
+import { Copy } from "./copy.js";
 import type { Groups } from "./groups.js";
 
 /** A step that a mover has completed, or the reason why a move makes no progress. */
 export interface MoveEvent {
-  readonly step: "recorded" | "frozen" | "installed" | "published" | "dropped" | "blocked";
+  readonly step: "recorded" | "frozen" | "installed" | "published" | "dropped" | "blocked" | "cancelled";
   readonly shard: number;
   /** The shard's epoch at `from`. The target gets the next one. */
   readonly epoch: number;
@@ -24,18 +26,47 @@ export interface MoveEvent {
   readonly to: string | null;
   /** The size of the copy, once it is installed. */
   readonly bytes?: number;
+  /** Why the move is blocked, or was cancelled. */
   readonly problem?: string;
 }
 
-/** The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it serves there. */
+/** The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it is installed there. */
 export type Reservations = Map<number, Pick<ShardReport, "bytes" | "keys"> & { readonly to: string }>;
 
 export interface MoveContext {
   readonly map: ShardMap;
   readonly groups: Groups;
   readonly reservations: Reservations;
+  /** How many moves of each shard this mover has cancelled in a row. */
+  readonly cancellations: Map<number, number>;
+  readonly clock: Clock;
   readonly emit: (event: MoveEvent) => void;
 }
+
+/**
+ * A live move is cancelled if its target leaves a request unanswered for this long. While the shard serves, the target has time
+ * for an election. Each cancellation in a row doubles both times up to the limit, so that a move over a slow link ends too.
+ */
+const SERVING_TIMEOUT_MS = 5000;
+const FROZEN_TIMEOUT_MS = 1500;
+const MAX_TIMEOUT_MS = 20_000;
+/** The pause before a shard's next move, for each cancellation in a row after the first. */
+const RETRY_MS = 250;
+const MAX_RETRY_MS = 5000;
+
+/** Ends the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has replied with one. */
+class Cancellation extends Error {}
+
+export function silenceOf({ name, servers }: ShardGroup): string {
+  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes`;
+}
+
+/** Returns whether a live move that can still be cancelled leads to a group that should no longer get the shard. */
+export function isUnwanted({ config }: ShardMapState, { shard, to, phase }: Placement): boolean {
+  return phase === "copying" && config.shards[shard] !== to?.name;
+}
+
+const hasVersion3 = ({ clusterVersion = 0 }: GroupReport): boolean => clusterVersion >= CLUSTER_VERSION_3;
 
 export class Move {
   /** The requests to groups that have no reply yet. */
@@ -45,6 +76,7 @@ export class Move {
   readonly #placement: Placement;
   readonly #to: ShardGroup;
   readonly #options: CallOptions;
+  #isFrozen = false;
 
   constructor(context: MoveContext, state: ShardMapState, placement: Placement, to: ShardGroup, signal: AbortSignal) {
     this.#context = context;
@@ -60,42 +92,140 @@ export class Move {
 
   /** Goes as far as the map that it was given allows. The caller then reads the map again. @throws MoveBlockedError */
   async run(): Promise<void> {
-    const { groups, map } = this.#context;
-    const placement = this.#placement;
-    const to = this.#to;
+    const { phase, to } = this.#placement;
+    if (phase === "published") return this.#activate();
+    if (phase === "cancelled") return this.#resume();
+    if (phase === "copying") return this.#runLive();
+    return to === null ? this.#begin() : this.#runFrozen(await this.#enroll());
+  }
+
+  async #begin(): Promise<void> {
+    const { cancellations, clock, map } = this.#context;
+    const { shard, owner } = this.#placement;
     const options = this.#options;
-    const { shard, owner, epoch } = placement;
-    const size =
-      owner && placement.to === null ? this.#find(await this.#at(owner, groups.report(owner, options))) : null;
+    const retries = (cancellations.get(shard) ?? 0) - 1;
+    if (retries > 0) await clock.sleep(Math.min(retries * RETRY_MS, MAX_RETRY_MS));
+    const source = owner && (await this.#report(owner));
+    const size = source && this.#find(source);
     // A target that does not reply stops the move here, while the shard still serves.
-    const target = await this.#at(to, groups.enroll(this.#state, to, options));
-    if (placement.to === null) {
-      if (size !== null) this.#reserve(size, target);
-      if (!(await map.begin(this.#state, placement, to, options))) return;
-      this.emit("recorded");
+    const target = await this.#enroll();
+    if (size !== null) this.#reserve(size, target);
+    const isLive =
+      source !== null &&
+      [source, target].every(hasVersion3) &&
+      (await map.clusterVersion(options)) >= CLUSTER_VERSION_3;
+    if (!(await map.begin(this.#state, this.#placement, this.#to, options, isLive))) return;
+    this.emit("recorded");
+    return isLive ? this.#runLive(source, target) : this.#runFrozen(target);
+  }
+
+  /** Runs a move that freezes first. Its target serves as soon as it has the shard. */
+  async #runFrozen(target: GroupReport): Promise<void> {
+    if (this.#placement.owner !== null && !(await this.#freeze())) return;
+    const copy = this.#copyTo(target, false);
+    if ((await copy.finish()) !== "installed") return;
+    const bytes = copy.offset;
+    this.emit("installed", { bytes });
+    if (await this.#context.map.finish(this.#placement, undefined, this.#options)) this.emit("published", { bytes });
+  }
+
+  // ---- live moves ---------------------------------------------------------------------------------------------------------
+
+  async #runLive(source?: GroupReport, target?: GroupReport): Promise<void> {
+    const { map } = this.#context;
+    const placement = this.#placement;
+    if (isUnwanted(this.#state, placement))
+      return this.#cancel(`the configuration no longer gives the shard to group ${this.#to.name}`);
+    let bytes: number | null;
+    try {
+      bytes = await this.#copyLive(source, target);
+    } catch (error) {
+      if (!(error instanceof Cancellation || error instanceof MoveBlockedError)) throw error;
+      await this.#cancel(error.message);
+      if (error instanceof MoveBlockedError) throw error;
+      if (error.cause instanceof KvraftError) throw error.cause;
+      return;
     }
-    if (owner !== null) {
-      const frozen = await this.#at(
-        owner,
-        groups.submit(owner, [ShardKind.freeze, this.#member(owner), shard, epoch], options),
-      );
-      // If the shard is gone from its owner, another mover has published it.
-      if (frozen === Outcome.moved) return;
-      if (frozen !== Outcome.done) throw this.#missing(owner);
-      this.emit("frozen");
-    }
-    const bytes = await this.#copy(target);
     if (bytes === null) return;
     this.emit("installed", { bytes });
-    if (await map.publish(placement, options)) this.emit("published", { bytes });
+    if (await map.publish(placement, this.#options)) await this.#activate({ bytes });
   }
+
+  /** Returns the size of the copy once the target has the whole shard. Returns null if it must start over, or is no longer needed. */
+  async #copyLive(knownSource?: GroupReport, knownTarget?: GroupReport): Promise<number | null> {
+    const { groups } = this.#context;
+    const { shard, epoch } = this.#placement;
+    const owner = this.#placement.owner as ShardGroup;
+    // The owner is asked first, because the time that the target gets depends on whether the shard is frozen.
+    const source = knownSource ?? (await this.#report(owner));
+    this.#isFrozen = this.#find(source) === null;
+    const target = knownTarget ?? (await this.#atTarget((limits) => groups.report(this.#to, limits)));
+    const arrived = target.shards.find((each) => each.shard === shard && each.epoch === epoch + 1);
+    if (arrived?.state === "installed") return arrived.bytes;
+    const copy = this.#copyTo(target, true);
+    let result = await (this.#isFrozen ? copy.step() : copy.catchUp());
+    if (result === "caughtUp" && !this.#isFrozen) {
+      // A shard may have outgrown its target during a long copy.
+      if (copy.offset > target.partBytes && (target.freeBytes ?? target.freeKeys) !== null) {
+        const size = this.#find(await this.#report(owner));
+        if (size !== null) this.#reserve(size, await this.#atTarget((limits) => groups.report(this.#to, limits)));
+        result = await copy.catchUp();
+      }
+      if (result === "caughtUp" && !(await this.#freeze())) return null;
+    } else if (result === "caughtUp" && copy.offset <= target.partBytes) result = "interrupted";
+    if (result === "caughtUp") result = await copy.finish();
+    if (result === "installed") return copy.offset;
+    // To start over on a frozen shard would make the pause as long as the whole copy.
+    if (this.#isFrozen) throw new Cancellation(`group ${owner.name} has lost its copy, as after a change of leader`);
+    return null;
+  }
+
+  /** Makes the target of a published move serve, and then points the clients to it. */
+  async #activate(details?: Pick<MoveEvent, "bytes">): Promise<void> {
+    const { map } = this.#context;
+    const { epoch } = this.#placement;
+    if ((await this.#submit(this.#to, ShardKind.activate, epoch + 1)) !== Outcome.done) throw this.#missing(this.#to);
+    if (await map.finish(this.#placement, "published", this.#options)) this.emit("published", details);
+  }
+
+  async #cancel(problem: string): Promise<void> {
+    const { cancellations, map } = this.#context;
+    if (!(await map.cancel(this.#placement, problem, this.#options))) return;
+    cancellations.set(this.shard, (cancellations.get(this.shard) ?? 0) + 1);
+    this.emit("cancelled", { problem });
+    await this.#resume();
+  }
+
+  /** Makes the owner of a cancelled move serve under a new epoch, which also fences a late freeze, and points the clients to it. */
+  async #resume(): Promise<void> {
+    const owner = this.#placement.owner as ShardGroup;
+    if ((await this.#submit(owner, ShardKind.resume, this.#placement.epoch)) !== Outcome.done)
+      throw this.#missing(owner);
+    await this.#context.map.finish(this.#placement, "cancelled", this.#options);
+  }
+
+  /** Sends a request to the target of a live move. @throws Cancellation if it fails, or has no reply in time. */
+  async #atTarget<T>(send: (limits: CallOptions) => Promise<T>): Promise<T> {
+    const factor = 2 ** (this.#context.cancellations.get(this.shard) ?? 0);
+    const timeoutMs = Math.min(factor * (this.#isFrozen ? FROZEN_TIMEOUT_MS : SERVING_TIMEOUT_MS), MAX_TIMEOUT_MS);
+    try {
+      return await this.#at(this.#to, send({ ...this.#options, timeoutMs }));
+    } catch (cause) {
+      if (!(cause instanceof KvraftError) || this.#options.signal?.aborted === true) throw cause;
+      throw cause.code === "TIMEOUT"
+        ? new Cancellation(silenceOf(this.#to))
+        : new Cancellation(cause.message, { cause });
+    }
+  }
+
+  // ---- steps of both kinds ------------------------------------------------------------------------------------------------
 
   emit(step: MoveEvent["step"], details?: Pick<MoveEvent, "bytes" | "problem">): void {
     const { shard, epoch, owner } = this.#placement;
     this.#context.emit({ step, shard, epoch, from: owner?.name ?? null, to: this.#to.name, ...details });
   }
 
-  /** Returns the shard in its owner's report, or null if another mover has taken it on. */
+  /** Returns the shard in its owner's report, or null if it no longer serves there at this epoch. */
   #find({ shards }: GroupReport): ShardReport | null {
     const { shard, epoch, owner } = this.#placement;
     const found = shards.find((each) => each.shard === shard);
@@ -108,13 +238,15 @@ export class Move {
     return new MoveBlockedError(`${what}; check its addresses and its data directories`);
   }
 
-  /** Checks the target's capacity. It must be done now, because refusing an install would leave the shard frozen. */
+  /** Checks the target's capacity. It must be done before the freeze, because a target refuses no install. */
   #reserve({ shard, bytes, keys }: ShardReport, target: GroupReport): void {
     const { reservations } = this.#context;
     const to = this.#to.name;
     let freeBytes = target.freeBytes ?? Infinity;
     let freeKeys = target.freeKeys ?? Infinity;
-    const counted = new Set(target.shards.flatMap((each) => (each.state === "serving" ? each.shard : [])));
+    const counted = new Set(
+      target.shards.flatMap((each) => (["serving", "installed"].includes(each.state) ? each.shard : [])),
+    );
     for (const [other, reserved] of reservations) {
       if (other === shard || reserved.to !== to || counted.has(other)) continue;
       freeBytes -= reserved.bytes;
@@ -129,21 +261,41 @@ export class Move {
     reservations.set(shard, { to, bytes, keys });
   }
 
-  /** Copies the frozen shard, and returns its size. Returns null if the copy must start over, or is no longer needed. */
-  async #copy(target: GroupReport): Promise<number | null> {
-    const { groups } = this.#context;
+  #report(group: ShardGroup): Promise<GroupReport> {
+    return this.#at(group, this.#context.groups.report(group, this.#options));
+  }
+
+  #enroll(): Promise<GroupReport> {
+    return this.#at(this.#to, this.#context.groups.enroll(this.#state, this.#to, this.#options));
+  }
+
+  #submit(
+    group: ShardGroup,
+    kind: (typeof ShardKind)["freeze" | "activate" | "resume"],
+    epoch: number,
+  ): Promise<Outcome> {
+    const command = [kind, this.#member(group), this.shard, epoch] as const;
+    return this.#at(group, this.#context.groups.submit(group, command, this.#options));
+  }
+
+  /** Returns false if the owner no longer has the shard at this epoch, because another mover has ended the move. */
+  async #freeze(): Promise<boolean> {
+    const owner = this.#placement.owner as ShardGroup;
+    const frozen = await this.#submit(owner, ShardKind.freeze, this.#placement.epoch);
+    if (frozen === Outcome.moved) return false;
+    if (frozen !== Outcome.done) throw this.#missing(owner);
+    this.#isFrozen = true;
+    this.emit("frozen");
+    return true;
+  }
+
+  #copyTo(target: GroupReport, isLive: boolean): Copy {
     const { shard, epoch } = this.#placement;
     const to = this.#to;
+    const { partBytes } = target;
     const attempt = (target.shards.find((each) => each.shard === shard)?.attempt ?? 0) + 1;
-    let source: string | undefined;
-    let reading = this.#read(0, target.partBytes);
-    for (let offset = 0; ;) {
-      const part = await reading;
-      // After a change of leader at the source, the parts come from another export, which must not be mixed with this one.
-      if (typeof part === "string" || part[0] !== (source ??= part[0])) return null;
-      const [, bytes, isLast] = part;
-      const end = offset + bytes.length;
-      const install = [
+    const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
+      const plain = [
         ShardKind.install,
         this.#member(to),
         shard,
@@ -154,17 +306,12 @@ export class Move {
         bytes,
         isLast,
       ] as const;
-      // The source encodes the next part while the target installs this one.
-      if (!isLast) (reading = this.#read(end, target.partBytes)).catch(() => {});
-      const result = await this.#at(to, groups.submit<InstallResult>(to, install, this.#options));
-      if (result === Outcome.done) return end;
-      if (result === Outcome.superseded) return null;
-      if (typeof result === "string")
-        throw new MoveBlockedError(`group ${to.name} has refused shard ${shard}: ${result}`);
-      // An earlier mover may have got further with the same export.
-      if (result !== end || isLast) reading = this.#read(result, target.partBytes);
-      offset = result;
-    }
+      const command =
+        checksums !== undefined && hasVersion3(target) ? ([...plain, checksums[1], isLive] as const) : plain;
+      const send = (limits: CallOptions): Promise<InstallResult> => this.#context.groups.submit(to, command, limits);
+      return isLive ? this.#atTarget(send) : this.#at(to, send(this.#options));
+    };
+    return new Copy({ shard, to: to.name, partBytes, read: (offset) => this.#read(offset, partBytes), install });
   }
 
   async #read(offset: number, maxBytes: number): Promise<ExportPart | Outcome> {

@@ -2,16 +2,17 @@
 // those that are not running, and aborts those that the map no longer calls for. It keeps no state that matters, and needs no lock.
 //
 // Each pair of groups copies one shard at a time, which keeps every pause short, and pairs do not wait for each other. So a dead group
-// holds up only the shards that it owns or should receive. A move's requests have no timeout: only a change of the map ends them.
+// holds up only the shards that it owns or should receive. Only a request to the target of a move that can be
+// cancelled has a timeout. A change of the map ends the others.
 
 import { Backoff, forkRandom, getOrMake, KvraftError, onAbort, type TimerHandle } from "../../runtime/index.js";
 import { ignoreExpected } from "../client/group-link.js";
-import type { ShardGroup } from "../config.js";
 import { groupsOf, ShardMap, STATE, targetOf, type Leftover, type Placement, type ShardMapState } from "../map.js";
 import type { ShardOptions } from "../options.js";
 import { ShardKind } from "../protocol.js";
+import { DamagedCopyError } from "./copy.js";
 import { Groups } from "./groups.js";
-import { Move, type MoveContext, type MoveEvent } from "./move.js";
+import { isUnwanted, Move, silenceOf, type MoveContext, type MoveEvent } from "./move.js";
 
 export interface MoverOptions {
   readonly signal?: AbortSignal | undefined;
@@ -72,7 +73,9 @@ export class Mover {
     this.#options = options;
     const groups = new Groups({ endsOf: (group) => options.endsOf(group), runtime: options.runtime });
     const emit = (event: MoveEvent): void => options.onEvent?.(event);
-    this.#context = { map: new ShardMap(options.map), groups, reservations: new Map(), emit };
+    const map = new ShardMap(options.map);
+    const { clock } = options.runtime;
+    this.#context = { map, groups, reservations: new Map(), cancellations: new Map(), clock, emit };
   }
 
   /** @throws AbortError once `signal` is aborted. */
@@ -158,7 +161,7 @@ export class Mover {
 
   /** Starts and aborts jobs. Returns true if a mover with a goal has reached it. */
   #reconcile(state: ShardMapState): boolean {
-    const { groups, map, reservations } = this.#context;
+    const { cancellations, groups, map, reservations } = this.#context;
     const { until, runtime } = this.#options;
     const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
     // The first configuration is current from the start, before its shards have been created.
@@ -185,6 +188,8 @@ export class Mover {
       const placement = state.placements[shard] as Placement;
       if ((targetOf(state, placement) ?? placement.owner)?.name !== to) reservations.delete(shard);
     }
+    for (const shard of cancellations.keys())
+      if (targetOf(state, state.placements[shard] as Placement) === null) cancellations.delete(shard);
     for (const [key, work] of wanted) {
       const backoff = (): Backoff =>
         new Backoff(forkRandom(runtime.random, "mover"), INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
@@ -205,7 +210,7 @@ export class Mover {
       const to = targetOf(state, placement);
       if (to === null) return [];
       const pair = `${owner?.name ?? ""} ${to.name}`;
-      const key = JSON.stringify([shard, epoch, owner, to]);
+      const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement)]);
       const work: Work = (job) => (job.move = new Move(this.#context, state, placement, to, job.stop.signal)).run();
       // A shard that does not fit its target must not keep the pair's other shards from moving.
       if (placement.to === null && (this.#jobs.get(key)?.failures ?? 0) > 0) return [[key, work]];
@@ -239,7 +244,8 @@ export class Mover {
     } catch (error) {
       if (job.stop.signal.aborted) return;
       if (!(error instanceof KvraftError)) return this.#fail(error);
-      if (until !== undefined && job.move !== undefined && PERMANENT.includes(error.code)) return this.#fail(error);
+      const isPermanent = PERMANENT.includes(error.code) && !(error instanceof DamagedCopyError);
+      if (until !== undefined && job.move !== undefined && isPermanent) return this.#fail(error);
       job.failures++;
       this.#report(job, error.message);
     }
@@ -270,8 +276,4 @@ export class Mover {
       .report(this.#state as ShardMapState, move.shard, problem, { signal: stop.signal })
       .catch(ignoreExpected);
   }
-}
-
-function silenceOf({ name, servers }: ShardGroup): string {
-  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes`;
 }

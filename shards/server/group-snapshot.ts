@@ -10,7 +10,7 @@ import { Arrival } from "./transfer.js";
 
 const SEPARATOR = new Uint8Array(0);
 /** The stored number of each state is its index here. */
-const STATES: readonly ShardState[] = ["arriving", "serving", "frozen", "gone"];
+const STATES: readonly ShardState[] = ["arriving", "serving", "frozen", "gone", "installed"];
 
 type Row = readonly [shard: number, epoch: number, state: number, attempt?: number, source?: string];
 type Table = readonly [enrollment: [store: string, name: string, count: number, mapAddress: string] | null, ...Row[]];

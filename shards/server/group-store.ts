@@ -4,18 +4,19 @@
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved` then stays
 // in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
 
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite } from "../../kvraft/internal.js";
 import type { RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { STORE_KEY } from "../map.js";
 import {
   AdminCommandAt,
-  DropAt,
   EnrollAt,
-  FreezeAt,
   MAP_EPOCH,
   MAP_SHARD,
+  needsVersion3,
   Outcome,
+  resumedEpoch,
   ShardKind,
   ShardMemberAt,
 } from "../protocol.js";
@@ -23,7 +24,7 @@ import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand
 import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
 import { Arrival, emptySnapshot } from "./transfer.js";
-import { Usage } from "./usage.js";
+import { isRefusal, Usage } from "./usage.js";
 
 /** The map has only a short history, and no other limit: an operator must be able to move shards out of a full group. */
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
@@ -31,7 +32,9 @@ export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: In
 export class GroupStore extends KvStore {
   enrollment: Enrollment | null = null;
   /** Called after a change of the slots or the enrollment, while it is still being applied. A log entry changes at most one slot. */
-  onSlots: ((changed?: Slot) => void) | undefined;
+  onSlots: ((changed?: Slot, old?: Slot) => void) | undefined;
+  /** Called after each write to a shard that was not refused, while it is still being applied. */
+  onWrite: ((store: KvStore, op: WriteOp, context: WriteContext) => void) | undefined;
   readonly usage = new Usage();
   readonly #slots = new Map<number, Slot>();
   readonly #newStore: () => KvStore;
@@ -83,6 +86,10 @@ export class GroupStore extends KvStore {
     return shard === MAP_SHARD || this.#shardOf(folderOf(key), (this.enrollment as Enrollment).count) === shard;
   }
 
+  override minRules(op: WriteOp | ShardCommand): number {
+    return needsVersion3(op as ShardCommand) ? CLUSTER_VERSION_3 : super.minRules(op as WriteOp);
+  }
+
   override apply(op: WriteOp | ShardCommand, context: WriteContext): WriteResult {
     if (op[0] < ShardKind.routed) return this.isSharded ? [Refused.sharded, 0, 0] : super.apply(op as WriteOp, context);
     // The base class declares only the results of plain writes.
@@ -94,7 +101,10 @@ export class GroupStore extends KvStore {
     const store = this.serving(shard, epoch);
     if (store === undefined) return this.absenceOf(shard);
     if (shard === MAP_SHARD) return store.apply(op, { rules: context.rules, limits: MAP_LIMITS });
-    return this.#belongs(op, shard) ? this.usage.apply(store, op, context) : Outcome.misplaced;
+    if (!this.#belongs(op, shard)) return Outcome.misplaced;
+    const result = this.usage.apply(store, op, context);
+    if (!isRefusal(result)) this.onWrite?.(store, op, context);
+    return result;
   }
 
   #belongs(op: WriteOp, shard: number): boolean {
@@ -113,11 +123,20 @@ export class GroupStore extends KvStore {
         mapAddress: op[EnrollAt.mapAddress],
       });
     if (!this.#isMember(op[AdminCommandAt.member])) return Outcome.inUse;
-    if (op[AdminCommandAt.shard] >= (this.enrollment as Enrollment).count) return Outcome.conflict;
-    if (op[0] === ShardKind.install) return this.#install(op, context);
-    return op[0] === ShardKind.freeze
-      ? this.#freeze(op[FreezeAt.shard], op[FreezeAt.epoch])
-      : this.#drop(op[DropAt.shard], op[DropAt.epoch]);
+    const [, , shard, epoch] = op;
+    if (shard >= (this.enrollment as Enrollment).count) return Outcome.conflict;
+    switch (op[0]) {
+      case ShardKind.freeze:
+        return this.#freeze(shard, epoch);
+      case ShardKind.install:
+        return this.#install(op, context);
+      case ShardKind.activate:
+        return this.#activate(shard, epoch);
+      case ShardKind.resume:
+        return this.#resume(shard, epoch);
+      case ShardKind.drop:
+        return this.#drop(shard, epoch, context);
+    }
   }
 
   #isMember([store, name]: Member): boolean {
@@ -149,14 +168,16 @@ export class GroupStore extends KvStore {
     const slot = this.#slots.get(shard);
     if (slot === undefined || slot.epoch < epoch) return Outcome.conflict;
     if (slot.epoch > epoch || slot.state === "gone") return Outcome.moved;
-    if (slot.state === "arriving") return Outcome.conflict;
+    if (slot.state === "arriving" || slot.state === "installed") return Outcome.conflict;
     if (slot.state === "serving") this.#set(shard, { ...slot, state: "frozen" });
     return Outcome.done;
   }
 
   #install(op: Install, context: WriteContext): InstallResult {
-    const [, , shard, epoch, attempt, source, offset, bytes, isLast] = op;
+    const [, , shard, epoch, attempt, source, offset, bytes, isLast, checksum, isLive = false] = op;
     const slot = this.#slots.get(shard);
+    // A mover of release 0.2.0 would point the clients to a shard that it has not activated.
+    if (slot?.epoch === epoch && slot.state === "installed" && !isLive) return Outcome.conflict;
     // A late copy must not lay old content over newer writes, or revive a shard that has left.
     if (slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving")))
       return Outcome.done;
@@ -171,7 +192,7 @@ export class GroupStore extends KvStore {
     if (offset !== arrival.received) return arrival.received;
     let restored: RestoredState | null = null;
     try {
-      arrival.add(bytes);
+      arrival.add(bytes, checksum);
       if (!isLast) return arrival.received;
       restored = arrival.finish();
     } catch {
@@ -181,25 +202,48 @@ export class GroupStore extends KvStore {
       this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
       return Outcome.damaged;
     }
-    this.#set(shard, { epoch, state: "serving", store: this.#storeOf(restored) });
+    this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;
   }
 
-  #drop(shard: number, epoch: number): Outcome {
+  #activate(shard: number, epoch: number): Outcome {
     const slot = this.#slots.get(shard);
-    if (slot === undefined || slot.epoch > epoch || slot.state === "gone") return Outcome.done;
-    if (slot.epoch < epoch || slot.state !== "frozen") return Outcome.conflict;
-    this.#set(shard, { epoch, state: "gone" });
+    if (slot === undefined || slot.epoch < epoch) return Outcome.conflict;
+    if (slot.epoch > epoch) return Outcome.done;
+    if (slot.state === "installed") this.#set(shard, { ...slot, state: "serving" });
+    return slot.state === "arriving" ? Outcome.conflict : Outcome.done;
+  }
+
+  #resume(shard: number, epoch: number): Outcome {
+    const slot = this.#slots.get(shard);
+    if (slot !== undefined && slot.epoch > epoch) return Outcome.done;
+    if (slot?.epoch !== epoch || (slot.state !== "serving" && slot.state !== "frozen")) return Outcome.conflict;
+    // As after an install, the leases see a change of leader.
+    (slot.store as KvStore).leases.term = 0;
+    this.#set(shard, { ...slot, epoch: resumedEpoch(epoch), state: "serving" });
+    return Outcome.done;
+  }
+
+  #drop(shard: number, epoch: number, { rules }: WriteContext): Outcome {
+    const slot = this.#slots.get(shard);
+    if (slot !== undefined && slot.epoch > epoch) return Outcome.done;
+    if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
+    if (rules < CLUSTER_VERSION_3) {
+      if (slot === undefined || slot.state === "gone") return Outcome.done;
+      if (slot.epoch < epoch || slot.state !== "frozen") return Outcome.conflict;
+    }
+    // The target of a cancelled move records the epoch even if no part has arrived, so that a late one starts no copy.
+    if (slot?.epoch !== epoch || slot.state !== "gone") this.#set(shard, { epoch, state: "gone" });
     return Outcome.done;
   }
 
   #set(shard: number, slot: Slot, isRestore = false): void {
-    const old = this.#slots.get(shard)?.store;
-    if (old !== undefined) this.usage.delete(old);
+    const old = this.#slots.get(shard);
+    if (old?.store !== undefined) this.usage.delete(old.store);
     if (slot.store !== undefined && shard !== MAP_SHARD) this.usage.add(slot.store);
     this.#slots.set(shard, slot);
-    if (!isRestore) this.onSlots?.(slot);
+    if (!isRestore) this.onSlots?.(slot, old);
   }
 
   #storeOf(restored: RestoredState): KvStore {

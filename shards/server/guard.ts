@@ -1,5 +1,5 @@
 // Permissions in a group with shards. A routed call needs the same rights as the plain one. Every user may read the map and the
-// group's report, because clients route by the map. Only operators may change the map, or freeze, export, install and drop a shard.
+// group's report, because clients route by the map. Only operators may change the map, or take any step of a move.
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
@@ -24,7 +24,9 @@ export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore,
     const guardWhen = (isKnown: boolean): StoreGuard => withStreams(withLeases(users, new KvStore(), () => isKnown));
     absent ??= [guardWhen(true), guardWhen(false)];
     const { epoch: known = 0, state } = group.slots.get(shard) ?? {};
-    return absent[Number(known < epoch || (known === epoch && state === "arriving"))] as StoreGuard;
+    return absent[
+      Number(known < epoch || (known === epoch && (state === "arriving" || state === "installed")))
+    ] as StoreGuard;
   };
   const operator = (caller: Caller): string | null => {
     if (users.operator !== undefined) return users.operator(caller);

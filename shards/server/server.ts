@@ -1,9 +1,9 @@
 // One server of a key/value group that can hold shards. The replicated part is `GroupStore`. This file adds what only the leader
-// needs: a `StoreHost` for each shard that is serving, the exports of frozen shards, and the denial of calls that were not routed.
+// needs: a `StoreHost` for each shard that is serving, the exports of moving shards, and the denial of calls that were not routed.
 
 import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { NO_LIMITS, randomToken, type Denial } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, NO_LIMITS, type Denial } from "../../service/internal.js";
 import {
   KV_SERVER_OPTIONS,
   KVServerBase,
@@ -30,10 +30,11 @@ import {
   ShardMemberAt,
 } from "../protocol.js";
 import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery, ShardReport } from "../protocol.js";
+import { Exports } from "./exports.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
 import type { Slot } from "./slot.js";
-import { Export, SHARDS_VERSION } from "./transfer.js";
+import { SHARDS_VERSION } from "./transfer.js";
 
 /** The options of `startShardServer`. */
 export type ShardServerOptions = KVServerOptions & {
@@ -44,6 +45,11 @@ export type ShardServerOptions = KVServerOptions & {
 /** A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait. */
 const PART_BYTES = 256 << 10;
 
+/** Moves that follow each other within this time share a snapshot. */
+const SNAPSHOT_DELAY_MS = 250;
+/** Installs and drops are worth a snapshot once they add up to this fraction of what it would write. */
+const SNAPSHOT_FRACTION = 1 / 2;
+
 /** A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are. */
 const SCAN_BYTES = 16 << 20;
 
@@ -52,6 +58,7 @@ type AnyQuery = Query | StreamQuery | ShardQuery;
 /** A shard that this server serves. */
 interface Hosted {
   readonly host: StoreHost;
+  readonly epoch: number;
   reads: number;
 }
 
@@ -63,8 +70,9 @@ export class ShardServer extends KVServerBase {
   readonly #hosted = new Map<number, Hosted>();
   /** The hub of each shard that has last stopped serving. It may still be detaching its streams. */
   readonly #retired = new Map<number, StreamHub>();
-  /** An export is freed with its store, or when this server stops leading. */
-  #exports = new WeakMap<KvStore, Export>();
+  readonly #exports: Exports;
+  /** The size of the shards that were installed or dropped since the last snapshot that they have caused. */
+  #movedBytes = 0;
   #snapshotTimer: TimerHandle | undefined;
   /** @internal Called after the shards or the map of this replica have come or gone, while an entry is still being applied. */
   onShards: (() => void) | undefined;
@@ -80,11 +88,13 @@ export class ShardServer extends KVServerBase {
     });
     this.group = group;
     this.#options = options;
-    group.onSlots = (changed) => this.#onSlots(changed);
+    this.#exports = new Exports(options.runtime, this.#partBytes);
+    group.onSlots = (changed, old) => this.#onSlots(changed, old);
+    group.onWrite = (store, op, context) => this.#exports.onWrite(store, op, context);
     this.#onSlots();
     this.raft.onStateChange(() => {
       for (const { host } of this.#hosted.values()) host.onStateChange();
-      if (!this.raft.getState().isLeader) this.#exports = new WeakMap();
+      if (!this.raft.getState().isLeader) this.#exports.clear();
     });
   }
 
@@ -136,11 +146,12 @@ export class ShardServer extends KVServerBase {
 
   // ---- hosts --------------------------------------------------------------------------------------------------------------
 
-  #onSlots(changed?: Slot): void {
+  #onSlots(changed?: Slot, old?: Slot): void {
     const { slots, isSharded } = this.group;
-    for (const [shard, { host }] of this.#hosted) {
-      const slot = slots.get(shard);
-      if (slot?.state === "serving" && slot.store === host.store) continue;
+    if (changed === undefined) this.#exports.clear();
+    else if (old?.store !== undefined && changed.state !== "frozen") this.#exports.delete(old.store);
+    for (const [shard, { host, epoch }] of this.#hosted) {
+      if (this.group.serving(shard, epoch) === host.store) continue;
       // A frozen shard's leases must not expire here. Its watches ask again, and learn that it has moved.
       host.close();
       host.releaseWatches();
@@ -149,11 +160,13 @@ export class ShardServer extends KVServerBase {
     }
     for (const [shard, { epoch, state, store }] of slots) {
       if (state === "serving" && !this.#hosted.has(shard))
-        this.#hosted.set(shard, { host: this.#newHost(shard, epoch, store as KvStore), reads: 0 });
+        this.#hosted.set(shard, { host: this.#newHost(shard, epoch, store as KvStore), epoch, reads: 0 });
     }
     if (isSharded) super.releaseWatches();
     // A new shard, at epoch 1, is empty.
-    if (changed?.state === "gone" || (changed?.state === "serving" && changed.epoch > 1)) this.#snapshotSoon();
+    if (changed?.state === "gone") this.#snapshotSoon(old?.store?.bytes ?? old?.arrival?.received ?? 0);
+    else if (changed?.store !== undefined && changed.store !== old?.store && changed.epoch > 1)
+      this.#snapshotSoon(changed.store.bytes);
     this.onShards?.();
   }
 
@@ -168,24 +181,31 @@ export class ShardServer extends KVServerBase {
       guard: shard === MAP_SHARD ? undefined : guard,
     });
     const propose = (op: unknown): Promise<unknown> => this.commit([ShardKind.routed, shard, epoch, op] as never);
-    return new StoreHost(streams, { ...this.hostLog, propose });
+    const host = new StoreHost(streams, { ...this.hostLog, propose });
+    // The writes of a live move, or those before a cancelled one, may have left deferred work.
+    if (epoch > 1) store.onWork?.();
+    return host;
   }
 
   /**
-   * Takes a snapshot after an install or a drop. Otherwise an idle group would keep the installed shard in its log as well, and the
-   * dropped one in its last snapshot. It waits for a timer, because the entry is still being applied.
+   * Takes a snapshot after installs and drops. Otherwise an idle group would keep an installed shard in its log as well, and a
+   * dropped one in its last snapshot. A snapshot writes the whole group, so it waits until the moves have paused, and is left to the
+   * log's own schedule if they were small.
    */
-  #snapshotSoon(): void {
+  #snapshotSoon(movedBytes: number): void {
     const { maxRaftState, runtime } = this.#options;
     if (maxRaftState < 0) return;
-    this.#snapshotTimer ??= runtime.clock.setTimeout(() => {
+    this.#movedBytes += movedBytes;
+    if (this.#snapshotTimer !== undefined) runtime.clock.clearTimeout(this.#snapshotTimer);
+    this.#snapshotTimer = runtime.clock.setTimeout(() => {
       this.#snapshotTimer = undefined;
-      if (this.isRestoring) return;
+      if (this.isRestoring || this.#movedBytes < SNAPSHOT_FRACTION * this.group.usage.bytes) return;
+      this.#movedBytes = 0;
       this.snapshot().catch((error: unknown) => {
         // The log reports a full or failed disk itself, and takes a snapshot later.
         if (!(error instanceof KvraftError)) throw error;
       });
-    }, 0);
+    }, SNAPSHOT_DELAY_MS);
   }
 
   #hostedAt([, shard, epoch]: Routed<unknown>): Hosted | undefined {
@@ -211,6 +231,14 @@ export class ShardServer extends KVServerBase {
     return annotated.map((op) =>
       isRoutedGrant(op) ? op.with(RoutedAt.inner, withOwners([op[RoutedAt.inner]], caller)[0] as WriteOp) : op,
     ) as never;
+  }
+
+  protected override throttle(ops: readonly (WriteOp | ShardCommand | null)[]): Promise<void> | null {
+    if (this.#exports.size === 0) return null;
+    const delayMs = this.#exports.delayOf(ops, (op) =>
+      op?.[0] === ShardKind.routed ? this.group.serving(op[RoutedAt.shard], op[RoutedAt.epoch]) : undefined,
+    );
+    return delayMs > 0 ? this.#options.runtime.clock.sleep(delayMs) : null;
   }
 
   protected override prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
@@ -266,6 +294,7 @@ export class ShardServer extends KVServerBase {
       mapOf,
       hasPlainData,
       partBytes: this.#partBytes,
+      clusterVersion: this.versions.cluster,
       shards: this.shards(),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
@@ -278,15 +307,9 @@ export class ShardServer extends KVServerBase {
 
   #export(shard: number, epoch: number, offset: number, maxBytes: number): ExportPart | Outcome {
     const slot = this.group.slots.get(shard);
-    if (slot?.state !== "frozen" || slot.epoch !== epoch) return Outcome.moved;
-    const store = slot.store as KvStore;
-    let stream = this.#exports.get(store);
-    if (stream === undefined) {
-      // The export has the whole history, so that watches can resume at the new owner.
-      stream = new Export(randomToken(this.#options.runtime), store.snapshotWith(Infinity));
-      this.#exports.set(store, stream);
-    }
-    return stream.read(offset, Math.min(maxBytes, this.#partBytes));
+    const isLive = slot?.state === "serving" && this.versions.cluster >= CLUSTER_VERSION_3;
+    if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return Outcome.moved;
+    return this.#exports.read({ ...slot, store: slot.store as KvStore }, offset, maxBytes);
   }
 }
 

@@ -6,7 +6,7 @@ import type { Arrival } from "./transfer.js";
 export interface Slot {
   readonly epoch: number;
   readonly state: ShardState;
-  /** The shard's keys, while it is serving or frozen. */
+  /** The shard's keys, while it is installed, serving or frozen. */
   readonly store?: KvStore;
   /** The parts so far, while the shard is arriving. */
   readonly arrival?: Arrival;

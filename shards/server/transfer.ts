@@ -1,13 +1,28 @@
-// The two ends of a shard's copy. The shard travels as one byte stream: the chunks of its store's snapshot, each after its length.
-// Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value.
+// The two ends of a shard's copy. The shard travels as one byte stream of chunks, each after its length: first those of its store's
+// snapshot. In a live move an empty chunk may follow, and then chunks of the writes that the owner has applied since the snapshot.
+// Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value. A running CRC-32 is computed as
+// each chunk is encoded, and every part carries it to the target's log.
 
-import { concatBytes, Queue } from "../../runtime/index.js";
-import { KvStore, rebasedSnapshot, RestoredState } from "../../kvraft/internal.js";
-import type { ExportPart } from "../protocol.js";
+import { crc32 } from "node:zlib";
+import { concatBytes, decode, encodeBriefly, InvariantError, Queue } from "../../runtime/index.js";
+import { NO_LIMITS } from "../../service/internal.js";
+import { KvStore, rebasedSnapshot, RestoredState, type WriteContext, type WriteOp } from "../../kvraft/internal.js";
+import { Outcome, type ExportPart } from "../protocol.js";
 
+/** The target replays a chunk of writes of this size in a few milliseconds. */
+const CHANGES_BYTES = 32 << 10;
 const LENGTH_BYTES = 4;
 /** Shards exist from this cluster version on. */
 export const SHARDS_VERSION = 2;
+
+/** A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them. */
+type Changes = [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
+
+/** Returns the CRC-32 of a stream after `bytes`, given the one before them. */
+export function extendChecksum(checksum: number, bytes: Uint8Array): number {
+  // zlib returns 0 for an empty array that has no buffer.
+  return bytes.length === 0 ? checksum : crc32(bytes, checksum);
+}
 
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
 export function emptySnapshot(floor: number): Iterable<Uint8Array> {
@@ -16,51 +31,114 @@ export function emptySnapshot(floor: number): Iterable<Uint8Array> {
   return rebasedSnapshot(store, floor, new Set());
 }
 
-/** The stream of a frozen shard on one server. It is encoded on demand and kept, because a mover may ask for a part again. */
+/** One chunk after its length. The checksums are those of the stream before and after it, from when it was encoded. */
+interface Piece {
+  readonly offset: number;
+  readonly bytes: Uint8Array;
+  readonly before: number;
+  readonly after: number;
+}
+
+/** The stream of a shard on one server. It is encoded on demand and kept, because a mover may ask for a part again. */
 export class Export {
   /** Identifies this stream. Another server's stream of the same shard may differ. */
   readonly id: string;
-  readonly #chunks: Iterator<Uint8Array>;
-  readonly #pieces: { readonly offset: number; readonly bytes: Uint8Array }[] = [];
+  /** The size of all writes since the snapshot. */
+  changedBytes = 0;
+  /** The end of the furthest part that has been read. */
+  readBytes = 0;
+  /** The chunks of the snapshot that have yet to be encoded, or null after the last one. */
+  #snapshot: Iterator<Uint8Array> | null;
+  readonly #unencoded = new Queue<{ readonly changes: Changes; bytes: number }>();
+  #hasChanges = false;
+  readonly #pieces: Piece[] = [];
   #length = 0;
-  #isComplete = false;
 
   constructor(id: string, chunks: Iterable<Uint8Array>) {
     this.id = id;
-    this.#chunks = chunks[Symbol.iterator]();
+    this.#snapshot = chunks[Symbol.iterator]();
   }
 
-  read(offset: number, maxBytes: number): ExportPart {
-    const end = offset + maxBytes;
-    while (this.#length <= end && !this.#isComplete) this.#encodeNext();
-    const bytes = concatBytes(
-      this.#pieces
-        .filter((piece) => piece.offset < end && piece.offset + piece.bytes.length > offset)
-        .map((piece) => piece.bytes.subarray(Math.max(0, offset - piece.offset), end - piece.offset)),
-    );
-    return [this.id, bytes, this.#length <= end];
+  /** Appends a write that has just been applied to `store`. */
+  add(store: KvStore, op: WriteOp, { rules, limits: { historyBytes = 0 } }: WriteContext): void {
+    const { length } = encodeBriefly(op);
+    let last = this.#unencoded.length === 0 ? undefined : this.#unencoded.at(this.#unencoded.length - 1);
+    const [, , lastRules, lastHistoryBytes] = last?.changes ?? [];
+    if (last === undefined || last.bytes >= CHANGES_BYTES || lastRules !== rules || lastHistoryBytes !== historyBytes)
+      this.#unencoded.push((last = { changes: [0, 0, rules, historyBytes, []], bytes: 0 }));
+    const [, , , , ops] = last.changes;
+    ops.push(op);
+    last.changes[0] = store.revision;
+    last.changes[1] = store.size;
+    last.bytes += length;
+    this.changedBytes += length;
   }
 
-  #encodeNext(): void {
-    const next = this.#chunks.next();
-    this.#isComplete = next.done === true;
-    if (next.done === true) return;
-    const bytes = new Uint8Array(LENGTH_BYTES + next.value.length);
-    new DataView(bytes.buffer).setUint32(0, next.value.length);
-    bytes.set(next.value, LENGTH_BYTES);
-    this.#pieces.push({ offset: this.#length, bytes });
+  /**
+   * Returns a part, which is shorter than `maxBytes` if the stream has no more yet. `isFrozen` says that no write will follow.
+   * Returns `damaged` if the kept bytes fail their checksum, because a target below cluster version 3 would not notice.
+   */
+  read(offset: number, maxBytes: number, isFrozen = true): ExportPart | Outcome {
+    while (this.#length <= offset + maxBytes && this.#encodeNext());
+    const end = Math.min(offset + maxBytes, this.#length);
+    const first = this.#pieces.findLastIndex((piece) => piece.offset <= offset);
+    const last = this.#pieces.findLastIndex((piece) => piece.offset < end);
+    const slices: Uint8Array[] = [];
+    for (const { bytes, before, after, offset: at } of this.#pieces.slice(first, last + 1)) {
+      if (at + bytes.length <= end && extendChecksum(before, bytes) !== after) return Outcome.damaged;
+      slices.push(bytes.subarray(Math.max(0, offset - at), end - at));
+    }
+    this.readBytes = Math.max(this.readBytes, end);
+    const checksums = [this.#checksumAt(offset), this.#checksumAt(end)] as const;
+    return [this.id, concatBytes(slices), isFrozen && end === this.#length, checksums];
+  }
+
+  #checksumAt(offset: number): number {
+    const piece = this.#pieces.findLast((each) => each.offset <= offset);
+    if (piece === undefined || offset === this.#length) return piece?.after ?? 0;
+    return extendChecksum(piece.before, piece.bytes.subarray(0, offset - piece.offset));
+  }
+
+  /** Returns false if there is nothing to encode. */
+  #encodeNext(): boolean {
+    const next = this.#snapshot?.next();
+    if (next !== undefined && next.done !== true) {
+      this.#append(next.value);
+      return true;
+    }
+    this.#snapshot = null;
+    const batch = this.#unencoded.shift();
+    if (batch === undefined) return false;
+    if (!this.#hasChanges) this.#append(new Uint8Array(0));
+    this.#hasChanges = true;
+    this.#append(encodeBriefly(batch.changes));
+    return true;
+  }
+
+  #append(chunk: Uint8Array): void {
+    const bytes = new Uint8Array(LENGTH_BYTES + chunk.length);
+    new DataView(bytes.buffer).setUint32(0, chunk.length);
+    bytes.set(chunk, LENGTH_BYTES);
+    const before = this.#pieces.at(-1)?.after ?? 0;
+    this.#pieces.push({ offset: this.#length, bytes, before, after: extendChecksum(before, bytes) });
     this.#length += bytes.length;
   }
 }
 
-/** A shard that is being installed. Each part is decoded when it is applied, so that no single log entry takes long. */
+/**
+ * A shard that is being installed. Each part is decoded when it is applied, so that no single log entry takes long. The state is a
+ * function of the parts alone.
+ */
 export class Arrival {
   readonly attempt: number;
   readonly source: string;
   /** The parts so far, which the group's snapshots must hold. */
   readonly parts: Uint8Array[] = [];
   received = 0;
+  #checksum = 0;
   readonly #restored = new RestoredState();
+  /** Replays the changes on `#restored`, once the snapshot is complete. */
+  #replica: KvStore | undefined;
   readonly #unread = new Queue<Uint8Array>();
   /** The bytes of the first unread part that have been read, and the unread bytes of all parts. */
   #skipped = 0;
@@ -73,8 +151,10 @@ export class Arrival {
     this.source = source;
   }
 
-  /** Appends a part. @throws any error if the stream is not a snapshot. */
-  add(bytes: Uint8Array): void {
+  /** Appends a part. @throws any error if the stream up to here does not have this checksum, or is not a shard. */
+  add(bytes: Uint8Array, checksum?: number): void {
+    this.#checksum = extendChecksum(this.#checksum, bytes);
+    if (checksum !== undefined && checksum !== this.#checksum) throw new InvariantError("the part fails its checksum");
     // Copy the bytes: they are a view of a larger buffer, which they would otherwise keep alive.
     const part = new Uint8Array(bytes);
     this.parts.push(part);
@@ -85,7 +165,7 @@ export class Arrival {
       if (this.#chunkBytes < 0) {
         this.#chunkBytes = this.#take(LENGTH_BYTES).reduce((sum, byte) => sum * 256 + byte, 0);
       } else {
-        this.#restored.add(this.#take(this.#chunkBytes));
+        this.#addChunk(this.#take(this.#chunkBytes));
         this.#chunkBytes = -1;
       }
     }
@@ -95,11 +175,29 @@ export class Arrival {
   finish(): RestoredState | null {
     const restored = this.#restored;
     if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || restored.clusterVersion < SHARDS_VERSION) return null;
-    while (restored.finish());
+    if (this.#replica === undefined) while (restored.finish());
     // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each one that its
     // owner renews gets its whole TTL again, and the others keep what the lease clock has left them.
     restored.keyspace.leases.term = 0;
     return restored;
+  }
+
+  #addChunk(chunk: Uint8Array): void {
+    const restored = this.#restored;
+    if (this.#replica !== undefined) return this.#replay(this.#replica, decode(chunk) as Changes);
+    if (chunk.length > 0) return restored.add(chunk);
+    while (restored.finish());
+    this.#replica = new KvStore();
+    this.#replica.adopt(restored);
+  }
+
+  #replay(replica: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): void {
+    // The owner has accepted these writes, so no limit may refuse them here.
+    const context = { rules, limits: { ...NO_LIMITS, historyBytes } };
+    for (const op of ops) replica.apply(op, context);
+    if (replica.revision !== revision || replica.size !== keys)
+      throw new InvariantError("the changes do not lead to the owner's state");
+    this.#restored.revision = revision;
   }
 
   #take(length: number): Uint8Array {

@@ -93,8 +93,10 @@ export class Usage implements Counts {
   }
 }
 
-function isRefusal(result: WriteResult, why: Refusal[0]): result is Refusal {
-  return Array.isArray(result) && result.length === 3 && result[0] === why;
+/** Returns whether a write was refused, and so has changed nothing. With `why`, only that reason counts. */
+export function isRefusal(result: WriteResult, why?: Refusal[0]): result is Refusal {
+  if (!Array.isArray(result) || result.length !== 3) return false;
+  return why === undefined ? typeof result[0] === "number" : result[0] === why;
 }
 
 /** Restates a store's refusal in terms of the whole group. */

@@ -1,4 +1,5 @@
 import {
+  AdminCommandAt,
   DropAt,
   EnrollAt,
   ExportQueryAt,
@@ -24,6 +25,10 @@ export function describeShardCall(call: ShardCommand | ShardQuery, describeInner
       return `freeze shard ${call[FreezeAt.shard]} epoch ${call[FreezeAt.epoch]}`;
     case ShardKind.install:
       return `install shard ${call[InstallAt.shard]} epoch ${call[InstallAt.epoch]}, ${call[InstallAt.bytes].length} bytes at offset ${call[InstallAt.offset]}`;
+    case ShardKind.activate:
+      return `activate shard ${call[AdminCommandAt.shard]} epoch ${call[AdminCommandAt.epoch]}`;
+    case ShardKind.resume:
+      return `resume shard ${call[AdminCommandAt.shard]} after epoch ${call[AdminCommandAt.epoch]}`;
     case ShardKind.drop:
       return `drop shard ${call[DropAt.shard]} epoch ${call[DropAt.epoch]}`;
     case ShardKind.report:

@@ -193,8 +193,9 @@ describe("a server of a group with shards", () => {
       await clock.sleep(50);
       const leader = await scene.leaderOf("a");
       expect(leader.status().watchers).toBe(1);
+      // The mover stops at its first request to the owner after the freeze.
       void scene.move("acme", "b", (group, method, args, send) =>
-        args[3]?.[0]?.[0] === ShardKind.install ? new Promise(() => {}) : send(),
+        group === "a" && leader.shards().some(({ state }) => state === "frozen") ? new Promise(() => {}) : send(),
       );
       await clock.sleep(500);
       const { lastApplied, watchers } = leader.status();

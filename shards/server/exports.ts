@@ -1,0 +1,99 @@
+// The exports of a group's leader, and the throttle on writes that outrun one.
+//
+// An export is no part of the replicated state: only the leader has it, and the next leader starts another. While its shard serves,
+// writers earn one byte for every two that the mover reads, so the copy catches up. Beyond that credit they are in debt, and each
+// request is delayed in proportion to the debt and to its own size. The delay grows until the writers are slow enough.
+
+import { encodeBriefly, type Runtime } from "../../runtime/index.js";
+import { randomToken } from "../../service/internal.js";
+import type { KvStore, WriteContext, WriteOp } from "../../kvraft/internal.js";
+import { Outcome, type ExportPart } from "../protocol.js";
+import type { Slot } from "./slot.js";
+import { Export } from "./transfer.js";
+
+/** Writers begin with a credit of this many parts. The constants below count in this unit, which is 1 MiB by default. */
+const UNIT_PARTS = 4;
+/** The delay of a request of one unit, at a debt of one unit. */
+const DELAY_MS = 100;
+/** A smaller request counts as this size, or a writer of small values would hardly be delayed. */
+const MIN_REQUEST_UNITS = 1 / 256;
+/** A client that waited longer would look for another leader. */
+const MAX_DELAY_MS = 500;
+/** An export of a serving shard is given up at this debt, or after this time without a read. That bounds its memory. */
+const MAX_DEBT_UNITS = 128;
+const MAX_IDLE_MS = 30_000;
+
+interface Running {
+  readonly stream: Export;
+  readAtMs: number;
+}
+
+export class Exports {
+  readonly #runtime: Runtime;
+  readonly #partBytes: number;
+  readonly #running = new Map<KvStore, Running>();
+
+  constructor(runtime: Runtime, partBytes: number) {
+    this.#runtime = runtime;
+    this.#partBytes = partBytes;
+  }
+
+  get size(): number {
+    return this.#running.size;
+  }
+
+  /** Returns a part of a serving or frozen shard. A read at offset 0 starts the export, unless there is one. */
+  read({ store, state }: Slot & { readonly store: KvStore }, offset: number, maxBytes: number): ExportPart | Outcome {
+    let running = this.#running.get(store);
+    if (offset > (running?.stream.readBytes ?? 0)) return Outcome.superseded;
+    if (running === undefined) {
+      // The export has the whole history, so that watches can resume at the new owner.
+      running = { stream: new Export(randomToken(this.#runtime), store.snapshotWith(Infinity)), readAtMs: 0 };
+      this.#running.set(store, running);
+    }
+    running.readAtMs = this.#runtime.clock.now();
+    const part = running.stream.read(offset, Math.min(maxBytes, this.#partBytes), state === "frozen");
+    if (part === Outcome.damaged) this.delete(store);
+    return part;
+  }
+
+  /** Appends a write that has just been applied to the export of its store, if there is one. */
+  onWrite(store: KvStore, op: WriteOp, context: WriteContext): void {
+    const running = this.#running.get(store);
+    if (running === undefined) return;
+    running.stream.add(store, op, context);
+    const isIdle = this.#runtime.clock.now() - running.readAtMs > MAX_IDLE_MS;
+    if (isIdle || this.#debtOf(store) > MAX_DEBT_UNITS) this.delete(store);
+  }
+
+  /** Returns the milliseconds for which a request must wait. `storeOf` returns the store that one of its commands writes. */
+  delayOf<C>(commands: readonly C[], storeOf: (command: C) => KvStore | undefined): number {
+    let debt = 0;
+    let bytes = 0;
+    for (const command of commands) {
+      const store = storeOf(command);
+      const own = store === undefined ? 0 : this.#debtOf(store);
+      if (own <= 0) continue;
+      debt = Math.max(debt, own);
+      bytes += encodeBriefly(command).length;
+    }
+    return Math.min(MAX_DELAY_MS, Math.floor(DELAY_MS * debt * Math.max(MIN_REQUEST_UNITS, bytes / this.#unitBytes)));
+  }
+
+  delete(store: KvStore): void {
+    this.#running.delete(store);
+  }
+
+  clear(): void {
+    this.#running.clear();
+  }
+
+  get #unitBytes(): number {
+    return UNIT_PARTS * this.#partBytes;
+  }
+
+  #debtOf(store: KvStore): number {
+    const stream = this.#running.get(store)?.stream;
+    return stream === undefined ? 0 : (stream.changedBytes - stream.readBytes / 2) / this.#unitBytes - 1;
+  }
+}
