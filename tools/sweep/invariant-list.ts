@@ -37,6 +37,7 @@ export const INVARIANTS = {
   etcdWatches: "an etcd watch misses and repeats nothing",
   // For sharded stores.
   shardOwner: "a shard is served by at most one group, and is whole in at least one",
+  shardDecision: "a live move has one outcome, and no group acts on it before the map has it",
   shardWrites: "a move loses, repeats and reorders no write",
   shardRevisions: "no revision, version or token of a shard goes back",
   shardWatch: "a watch sees each change once through a move",

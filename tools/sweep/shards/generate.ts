@@ -6,9 +6,10 @@ import { generateClient, MARK, MIXES, withRevisedKinds, type ClientPlan, type Op
 import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
-import { RangeAt, type Range } from "../plan/shape.js";
+import { MOST_MS, RangeAt, type Range } from "../plan/shape.js";
 import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
-import { groupName, MOVE_STEPS, type MoverFault, type MoverPlan, type ShardChange, type Strike } from "./plan.js";
+import { groupName, MOVE_STEPS } from "./plan.js";
+import type { MoverFault, MoverPlan, ShardChange, ShardsPlan, Strike } from "./plan.js";
 
 /** The ranges and lists from which the dimensions of a run are drawn. */
 interface Size {
@@ -120,6 +121,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
       strikes: generateStrikes(forkRandom(root, "strikes")),
       scans: Array.from({ length: shape.int(0, 2) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
       inDoubtMs: pick(shape, [0, 0, 300, 2000]),
+      ...generateDisasters(forkRandom(root, "disasters"), others, chaosMs),
     },
   };
 }
@@ -333,6 +335,22 @@ function generateStrikes(random: Random): Strike[] {
     const side = pick(random, ["source", "target"] as const);
     return { at, nth: random.int(1, at === "part" ? 5 : 2), side, snapshots: chance(random, 0.5), fault };
   });
+}
+
+/** Generates the groups of an older cluster version, the damaged parts, and the loss of a target. */
+function generateDisasters(
+  random: Random,
+  others: number,
+  chaosMs: number,
+): Pick<ShardsPlan<GroupPlan>, "holds" | "damages" | "destruction"> {
+  const generateHold = () => ({ group: random.int(0, others), untilMs: pick(random, [chaosMs / 2, MOST_MS]) });
+  const generateDamage = () => ({ on: pick(random, ["export", "install"] as const), nth: random.int(1, 20) });
+  const at = pick(random, ["recorded", "frozen", "frozen", "part"] as const);
+  return {
+    holds: Array.from({ length: pick(random, [0, 0, 0, 0, 1, 2]) }, generateHold),
+    damages: Array.from({ length: pick(random, [0, 0, 1, 3]) }, generateDamage),
+    ...(chance(random, 0.3) && { destruction: { at, nth: random.int(1, 2), waits: chance(random, 0.5) } }),
+  };
 }
 
 /** Summarizes the sharded part of a plan, if it has one. */

@@ -52,11 +52,11 @@ export class MoverProcess {
       this.#reach("inFlight");
       return reply;
     };
-    const onEvent = ({ step, shard, epoch, from, problem }: MoveEvent): void => {
+    const onEvent = ({ step, shard, epoch, from, to, problem }: MoveEvent): void => {
       if (!isAlive()) return;
       this.#store.note(`${this.#name}: shard ${shard} of epoch ${epoch} is ${step}${problem ? `: ${problem}` : ""}`);
-      const source = this.#store.groups.findIndex(({ name }) => name === from);
-      if (step === "recorded" && source >= 0) this.#store.strike(step, source);
+      if (step === "recorded" && from !== null)
+        this.#store.strike(step, this.#store.numberOf(from), this.#store.numberOf(to));
       if (step !== "blocked") this.#reach(step);
       else if (problem?.includes("has capacity for")) this.#store.mark("moveBlocked");
     };

@@ -20,6 +20,8 @@ export class ShardOperator {
   #config: ShardConfig;
   /** The groups to switch off once the map no longer names them. */
   readonly #leaving = new Set<number>();
+  /** The group that has been destroyed and has left. It never joins again. */
+  #lost: number | undefined;
 
   constructor(store: ShardedStore, client: number) {
     this.#store = store;
@@ -41,15 +43,19 @@ export class ShardOperator {
     for (const change of store.plan.changes) {
       for (let leftMs; (leftMs = begunMs + change.atMs - clock.now()) > 0 && !store.isCalm;) {
         await clock.sleep(Math.min(Math.ceil(leftMs), POLL_MS));
-        if (this.#leaving.size > 0) await this.#look();
+        if (this.#isWatching) await this.#look();
       }
       await this.#make(change);
     }
     for (; ; await clock.sleep(POLL_MS)) {
-      if (!store.isCalm && this.#leaving.size === 0) continue;
+      if (!store.isCalm && !this.#isWatching) continue;
       this.missing = this.#unfinished(await this.#look());
       if (store.isCalm && this.missing === null) return this.#options.map.close();
     }
+  }
+
+  get #isWatching(): boolean {
+    return this.#leaving.size > 0 || this.#store.destroyed !== undefined;
   }
 
   async #make(change: ShardChange): Promise<void> {
@@ -58,6 +64,7 @@ export class ShardOperator {
     const name = groupName(change.group);
     const isMember = config.groups.some((group) => group.name === name);
     if (isMember === (change.type === "join") || (change.type === "leave" && config.groups.length === 1)) return;
+    if (change.type === "join" && (change.group === store.destroyed || change.group === this.#lost)) return;
     store.note(`operator: ${describeShardChange(change)}`);
     if (change.type === "join") {
       this.#leaving.delete(change.group);
@@ -76,6 +83,8 @@ export class ShardOperator {
   /** Reads the map, and switches off the groups that have left. */
   async #look(): Promise<ShardMapState> {
     const state = await this.#controller.state();
+    const { destroyed } = this.#store;
+    if (destroyed !== undefined) await this.#giveUp(destroyed, state);
     const named = groupsOf(state);
     for (const group of this.#leaving) {
       if (named.has(groupName(group))) continue;
@@ -85,9 +94,32 @@ export class ShardOperator {
     return state;
   }
 
+  /** Takes a destroyed group out of the store. A move that freezes first cannot be cancelled, so its target has to come back. */
+  async #giveUp(group: number, { placements }: ShardMapState): Promise<void> {
+    const store = this.#store;
+    const name = groupName(group);
+    const moves = placements.filter(({ to }) => to?.name === name);
+    const isMember = this.#config.groups.some((each) => each.name === name);
+    if (moves.some(({ phase }) => phase === undefined)) {
+      store.destroyed = undefined;
+      return store.setOff(group, false);
+    }
+    if (moves.length > 0 && (store.plan.destruction?.waits === true || !isMember)) return;
+    if (isMember) {
+      const heir = store.groups.findLastIndex((_, number) => number !== group);
+      if (this.#config.groups.length === 1) await this.#make({ type: "join", atMs: 0, group: heir });
+      return this.#make({ type: "leave", atMs: 0, group });
+    }
+    this.#leaving.delete(group);
+    this.#lost = group;
+    store.destroyed = undefined;
+    store.mark("targetDestroyed");
+  }
+
   /** Describes a move that has not ended, or a copy that a member of the store still holds without serving it. */
   #unfinished(state: ShardMapState): string | null {
     const { groups, oracle } = this.#store;
+    if (this.#store.destroyed !== undefined) return `the moves to ${groupName(this.#store.destroyed)} have not ended`;
     const members = groupsOf(state);
     for (const placement of state.placements) {
       const { shard, owner, epoch, problem } = placement;

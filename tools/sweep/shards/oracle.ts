@@ -4,7 +4,7 @@
 // snapshot or by restarting. So an invariant of the committed state also holds for whichever replica leads next.
 
 import { decode } from "../../../runtime/index.js";
-import type { KvStore, WriteResult } from "../../../kvraft/internal.js";
+import type { KvStore, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import {
   BatchAt,
   batchesIn,
@@ -17,19 +17,23 @@ import {
   InstallAt,
   MAP_SHARD,
   Outcome,
+  resumedEpoch,
   RoutedAt,
   ShardKind,
   type GroupStore,
   type ShardCommand,
   type ShardState,
 } from "../../../shards/internal.js";
+import { Decisions } from "./decisions.js";
 import { groupName, type Strike } from "./plan.js";
 import { ShardModel, type ModelContext } from "./shard-model.js";
 
 export interface OracleContext extends ModelContext {
   note(text: string): void;
   /** Called when a step of a move has been committed. */
-  onStep(step: Strike["at"], source: number, target: number | undefined): void;
+  onStep(step: Strike["at"], source: number, target: number): void;
+  /** Whether the plan has damaged a part so far. */
+  hasDamagedParts(): boolean;
 }
 
 /** A shard's committed state in one group. */
@@ -56,6 +60,7 @@ export class ShardOracle {
   readonly models: readonly ShardModel[];
   readonly #groups: readonly Ledger[];
   readonly #context: OracleContext;
+  readonly #decisions: Decisions;
   /** The commands that the state machine has executed for the current entry. The session has answered its other commands. */
   readonly #executed = new Set<unknown>();
   /** Each shard with each group that has given it away. */
@@ -65,6 +70,7 @@ export class ShardOracle {
     this.models = Array.from({ length: shards }, (_, shard) => new ShardModel(shard, context));
     this.#groups = Array.from({ length: groups }, () => new Ledger());
     this.#context = context;
+    this.#decisions = new Decisions((message) => context.fail("shardDecision", message));
   }
 
   copiesOf(group: number): ReadonlyMap<number, Copy> {
@@ -75,6 +81,11 @@ export class ShardOracle {
   setOff(group: number, isOff: boolean): void {
     this.#ledger(group).isOff = isOff;
     for (const shard of this.models.keys()) this.#checkOwner(shard);
+  }
+
+  /** Follows one command that a replica of the map's group has executed, if it is the first replica to do so. */
+  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { index, rules }: ApplyContext): void {
+    if (index > this.#ledger(0).lastApplied) this.#decisions.onCommand(store, op, rules);
   }
 
   /** Follows one command that a replica has executed, if it is the first replica to do so. */
@@ -125,7 +136,7 @@ export class ShardOracle {
   onLeader(group: number): void {
     for (const [shard, { state, epoch }] of this.copiesOf(group)) {
       if (state === "arriving") this.#context.mark("targetLeaderChanged");
-      if (state === "frozen" && this.#groupWith(shard, epoch + 1, "arriving") >= 0)
+      if (state !== "gone" && this.#groupWith(shard, epoch + 1, "arriving") >= 0)
         this.#context.mark("sourceLeaderChanged");
     }
   }
@@ -147,6 +158,7 @@ export class ShardOracle {
       return this.#failOwner(shard, `${name} ${what} a write at epoch ${epoch}`);
     }
     if (!isServing) return this.#context.mark("writeMoved");
+    if (this.#groupWith(shard, epoch + 1, "arriving") >= 0) this.#context.mark("writeDuringCopy");
     const model = this.models[shard] as ShardModel;
     const keys = model.store.items.size;
     model.onWrite(name, op, context, result as WriteResult, store.slots.get(shard)?.store as KvStore);
@@ -163,12 +175,14 @@ export class ShardOracle {
   #onPart(group: number, shard: number, epoch: number, end: number, result: unknown): void {
     const copy = this.copiesOf(group).get(shard);
     if (result === Outcome.superseded) this.#context.mark("attemptSuperseded");
-    else if (result === Outcome.damaged)
-      this.#failOwner(shard, `${groupName(group)} has received parts that are no snapshot`);
-    else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving") this.#context.mark("lateInstall");
+    else if (result === Outcome.damaged) {
+      if (!this.#context.hasDamagedParts())
+        this.#failOwner(shard, `${groupName(group)} has received parts that are no snapshot`);
+    } else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving")
+      this.#context.mark("lateInstall");
     else if (result === end && epoch > 1) {
       if (copy?.state === "arriving") copy.parts++;
-      this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "frozen"), group);
+      this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "serving", "frozen"), group);
     }
   }
 
@@ -183,17 +197,23 @@ export class ShardOracle {
       if (known?.epoch === slot?.epoch && known?.state === slot?.state && attempt === (known?.attempt ?? 0)) continue;
       if (slot === undefined) return this.#failOwner(shard, `${name} has forgotten its epoch`);
       const { epoch, state, store } = slot;
+      const isOwner = known?.epoch === model.epoch;
       copies.set(shard, { epoch, state, attempt, parts: 1 });
       this.#context.note(
         `shard ${shard} is ${state} in ${name} at epoch ${epoch}${attempt > 0 ? `, attempt ${attempt}` : ""}`,
       );
       if (state === "arriving" && known?.state === "arriving") this.#context.mark("attemptReplaced");
-      if (state === "frozen") this.#context.onStep("frozen", group, undefined);
+      if (state === "frozen") this.#context.onStep("frozen", group, this.#targetOf(shard, epoch));
+      if (state === "gone" && known?.state === "installed") this.#context.mark("installedDropped");
+      if (epoch > 1 && known?.state !== "installed" && (state === "installed" || (state === "serving" && !isOwner)))
+        this.#onInstalled(group, shard, epoch, known);
       if (state === "serving") {
-        if (epoch !== model.epoch + 1)
+        if (epoch !== (isOwner ? resumedEpoch(model.epoch) : model.epoch + 1))
           this.#failOwner(shard, `${name} begins to serve epoch ${epoch} after epoch ${model.epoch}`);
+        this.#decisions.onServing(name, shard, model.epoch, isOwner);
         model.onInstalled(name, epoch, store as KvStore);
-        if (epoch > 1) this.#onMoved(group, shard, epoch, known);
+        if (isOwner) this.#onResumed(known);
+        else if (epoch > 1) this.#onMoved(group, shard, epoch, known);
       }
       this.#checkOwner(shard);
     }
@@ -203,10 +223,25 @@ export class ShardOracle {
     const context = this.#context;
     const source = this.#groupWith(shard, epoch - 1, "frozen");
     context.mark("shardMoved");
-    if (before?.state === "arriving" && before.parts >= 3) context.mark("manyParts");
+    if (before?.state !== "installed") context.mark("frozenFirst");
     if (this.#owned.has(`${shard} ${group}`)) context.mark("movedBack");
     this.#owned.add(`${shard} ${source}`);
-    context.onStep("installed", source, group);
+  }
+
+  #onInstalled(group: number, shard: number, epoch: number, before: Copy | undefined): void {
+    if (before?.state === "arriving" && before.parts >= 3) this.#context.mark("manyParts");
+    this.#context.onStep("installed", this.#groupWith(shard, epoch - 1, "frozen"), group);
+  }
+
+  #onResumed(before: Copy): void {
+    this.#context.mark("moveCancelled");
+    if (before.state === "frozen") this.#context.mark("frozenResumed");
+  }
+
+  /** Returns the number of the group to which the shard moves from this epoch, or -1. */
+  #targetOf(shard: number, epoch: number): number {
+    const name = this.#decisions.recordOf(shard, epoch)?.to?.name;
+    return this.#groups.findIndex((_, number) => groupName(number) === name);
   }
 
   // ---- owners -------------------------------------------------------------------------------------------------------------
@@ -243,11 +278,12 @@ export class ShardOracle {
     return `it is ${places.join(", ") || "in no group"}`;
   }
 
-  /** Returns the number of the group that has the shard in this state, or -1. */
-  #groupWith(shard: number, epoch: number, state: ShardState): number {
-    return this.#groups.findIndex(
-      ({ copies }) => copies.get(shard)?.epoch === epoch && copies.get(shard)?.state === state,
-    );
+  /** Returns the number of the group that has the shard in one of these states, or -1. */
+  #groupWith(shard: number, epoch: number, ...states: ShardState[]): number {
+    return this.#groups.findIndex(({ copies }) => {
+      const copy = copies.get(shard);
+      return copy?.epoch === epoch && states.includes(copy.state);
+    });
   }
 
   #ledger(group: number): Ledger {

@@ -20,7 +20,7 @@ const change = kinds(
 );
 export type ShardChange = Of<typeof change>;
 
-export const MOVE_STEPS = ["recorded", "frozen", "installed", "published", "dropped"] as const;
+export const MOVE_STEPS = ["recorded", "frozen", "installed", "published", "dropped", "cancelled"] as const;
 
 /**
  * A fault of a mover, which strikes at the `nth` occurrence of `at`, counted from the end of its previous fault. "request" is just
@@ -52,6 +52,21 @@ const strike = allOf({
 });
 export type Strike = Of<typeof strike>;
 
+/** The group is held at cluster version 2, and so moves shards as release 0.2.0 does. A server that starts after `untilMs` is not. */
+const hold = allOf({ group, untilMs: ms });
+
+/** A bit flips in the `nth` part with a checksum, on its way from the owner or to the target. */
+const damage = allOf({ on: oneOf(["export", "install"]), nth: integer(1) });
+export type Damage = Of<typeof damage>;
+
+/**
+ * At the `nth` such step, the target of a move is destroyed for good, unless it holds the map or a whole shard. The operator lets it
+ * leave at once, or with `waits` only after the movers have cancelled its moves by themselves.
+ */
+const destruction = allOf({ at: oneOf(["recorded", "frozen", "part"]), nth: integer(1), waits: boolean });
+
+const optional = { holds: listOf(hold, "holds"), damages: listOf(damage, "damages"), destruction };
+
 const fields = {
   count: integer(1, 64),
   /** The map is a plain store, or the map shard of its group. A "member" group holds other shards too. */
@@ -66,10 +81,10 @@ const fields = {
   /** The clients' `inDoubtMs`. */
   inDoubtMs: ms,
 };
-const common = allOf(fields);
+const common = allOf(fields, optional);
 export type ShardsPlan<G> = Of<typeof common> & { readonly groups: readonly G[] };
 
 /** Returns the check of a plan's `shards`, given that of one group. */
 export function shardsPlan<G>(groupPlan: Check<G>): Check<ShardsPlan<G>> {
-  return allOf({ ...fields, groups: listOf(groupPlan, "groups") });
+  return allOf({ ...fields, groups: listOf(groupPlan, "groups") }, optional);
 }

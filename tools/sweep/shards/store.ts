@@ -22,6 +22,7 @@ import type { Mark } from "../marks.js";
 import { describeFault } from "../plan/faults.js";
 import type { GroupPlan, Plan } from "../plan/plan.js";
 import { Values } from "../values.js";
+import { Damager } from "./damager.js";
 import { ShardOracle } from "./oracle.js";
 import { groupName, type ShardsPlan, type Strike } from "./plan.js";
 
@@ -52,7 +53,10 @@ export class ShardedStore {
   readonly values: Values;
   /** Whether the operator has begun to remove a group. */
   hasLeft = false;
+  /** The group that was destroyed as the target of a move, until the operator has dealt with it. */
+  destroyed: number | undefined;
   #isCalm = false;
+  readonly #damager: Damager;
   readonly #steps = { recorded: 0, frozen: 0, part: 0, installed: 0 };
 
   constructor(whole: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
@@ -62,6 +66,9 @@ export class ShardedStore {
       this.#makeGroup(number, number === 0 ? whole : { ...whole, ...group, interventions: [] }, runtime, options),
     );
     this.home = this.group(0).sim;
+    this.#damager = new Damager(plan.damages ?? [], forkRandom(runtime.random, "damage"), () =>
+      this.mark("partDamaged"),
+    );
     this.oracle = new ShardOracle(plan.count, this.groups.length, {
       values: this.values,
       now: () => runtime.clock.now(),
@@ -69,6 +76,7 @@ export class ShardedStore {
       note: this.note,
       fail: (rule, message) => void (options.oracles !== false && this.home.fail(rule, message)),
       wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
+      hasDamagedParts: () => this.#damager.hasStruck,
       onStep: (step, source, target) => this.strike(step, source, target),
     });
   }
@@ -87,6 +95,11 @@ export class ShardedStore {
 
   group(number: number): Group {
     return this.groups[number] as Group;
+  }
+
+  /** Returns the number of the group with this name, or -1. */
+  numberOf(name: string | null): number {
+    return this.groups.findIndex((group) => group.name === name);
   }
 
   /** Ends the chaos phase. Groups with limits restart without them, as an operator would do to unblock a move. */
@@ -122,8 +135,7 @@ export class ShardedStore {
     const { boot } = this.home.cluster.client(client);
     const endsOf = (group: number): ClientEnd[] => this.#endsOf(group, client, boot, tap);
     const map = (this.plan.map === "plain" ? makeClerk : makeMapClerk)(endsOf(0), { runtime });
-    const numberOf = (name: string): number => this.groups.findIndex((group) => group.name === name);
-    return { runtime, map, endsOf: ({ name }) => endsOf(numberOf(name)), inDoubtMs: this.plan.inDoubtMs };
+    return { runtime, map, endsOf: ({ name }) => endsOf(this.numberOf(name)), inDoubtMs: this.plan.inDoubtMs };
   }
 
   /** Clients of a map shard begin as those of a plain store do, and route once the servers have told them to. */
@@ -144,7 +156,7 @@ export class ShardedStore {
         call: (method, args, hint) =>
           new Promise((resolve, reject) => {
             if (process.boot !== boot) return;
-            tap(() => end.call(method, args, hint)).then(
+            tap(() => this.#damager.call(args, (sent) => end.call(method, sent, hint))).then(
               (reply) => deliver(() => resolve(reply as never)),
               (error: unknown) => deliver(() => reject(error)),
             );
@@ -208,6 +220,8 @@ export class ShardedStore {
     const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
     const limits = (this.#isCalm ? undefined : planned?.[number]) ?? NO_LIMITS;
     const { valueBytes, stateBytes, keys } = limits;
+    const nowMs = this.home.clock.now();
+    const isHeld = this.plan.holds?.some((hold) => hold.group === group && nowMs < hold.untilMs) === true;
     let server: ShardServer | undefined;
     /** The index of a snapshot that was restored before `startShardServer` returned. */
     let restoredAt: number | undefined;
@@ -217,6 +231,7 @@ export class ShardedStore {
     };
     const started = (server = startShardServer({
       ...options,
+      ...(isHeld && { maxClusterVersion: 2 }),
       // Without `historyBytes`, a snapshot keeps only part of the history, so a server that has restored one has less than the others.
       limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },
       watch: (state) =>
@@ -239,7 +254,9 @@ export class ShardedStore {
     const apply = store.apply.bind(store);
     store.apply = (op, context) => {
       const result = apply(op, context);
-      if (machine.boot === boot && isShardCall(op)) oracle.onCommand(group, store, op, context as ApplyContext, result);
+      if (machine.boot !== boot) return result;
+      if (group === 0) oracle.onMapWrite(store, op, context as ApplyContext);
+      if (isShardCall(op)) oracle.onCommand(group, store, op, context as ApplyContext, result);
       return result;
     };
     let ledTerm = 0;
@@ -252,9 +269,11 @@ export class ShardedStore {
     return started;
   }
 
-  /** Injects the faults that wait for this step of a move. At a freeze the target is not known yet, so the source is hit. */
-  strike(step: Strike["at"], source: number, target = source): void {
+  /** Injects the faults that wait for this step of a move. */
+  strike(step: Strike["at"], source: number, target: number): void {
     const nth = ++this.#steps[step];
+    const { destruction } = this.plan;
+    if (destruction?.at === step && destruction.nth === nth) this.home.clock.setTimeout(() => this.#destroy(target), 0);
     for (const { fault, side, snapshots, ...when } of this.plan.strikes) {
       const group = this.groups[side === "source" ? source : target];
       if (when.at !== step || when.nth !== nth || group === undefined) continue;
@@ -273,5 +292,14 @@ export class ShardedStore {
         sim.clock.setTimeout(() => nemesis.inject({ kind: "snapshot", atMs: 0, forMs: 0, server }), 0);
       sim.clock.setTimeout(() => nemesis.inject(aimed), fault.atMs);
     }
+  }
+
+  #destroy(number: number): void {
+    const copies = number > 0 ? [...this.oracle.copiesOf(number).values()] : [];
+    if (number <= 0 || this.group(number).isOff) return;
+    if (copies.some(({ state }) => state !== "arriving" && state !== "gone")) return;
+    this.note(`${groupName(number)} is destroyed`);
+    this.destroyed = number;
+    this.setOff(number, true);
   }
 }

@@ -1,0 +1,51 @@
+// Flips bits in the parts of shard copies, beyond the reach of the transport's own checks, as bad memory in a mover would.
+
+import type { Random } from "../../../runtime/index.js";
+import { OkReplyAt, RequestArgsAt } from "../../../service/internal.js";
+import { InstallAt, ShardKind } from "../../../shards/internal.js";
+import type { Damage } from "./plan.js";
+
+const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
+
+export class Damager {
+  hasStruck = false;
+  readonly #damages: readonly Damage[];
+  readonly #random: Random;
+  readonly #onDamage: () => void;
+  readonly #parts = { export: 0, install: 0 };
+
+  constructor(damages: readonly Damage[], random: Random, onDamage: () => void) {
+    this.#damages = damages;
+    this.#random = random;
+    this.#onDamage = onDamage;
+  }
+
+  /** Makes a call, and damages its arguments or its reply if the plan says so. */
+  call(args: unknown, send: (args: unknown) => Promise<unknown>): Promise<unknown> {
+    if (this.#damages.length === 0) return send(args);
+    const request = listOf(args);
+    const slots = listOf(request[RequestArgsAt.slots]);
+    const command = listOf(slots[0]);
+    if (command[0] === ShardKind.install && command[InstallAt.checksum] !== undefined)
+      return send(request.with(RequestArgsAt.slots, slots.with(0, this.#damage("install", command, InstallAt.bytes))));
+    if (listOf(listOf(request[0])[0])[0] !== ShardKind.export) return send(args);
+    return send(args).then((reply) => {
+      const answers = listOf(listOf(reply)[OkReplyAt.answers]);
+      const part = listOf(answers[0]);
+      if (!(part[1] instanceof Uint8Array)) return reply;
+      return listOf(reply).with(OkReplyAt.answers, answers.with(0, this.#damage("export", part, 1)));
+    });
+  }
+
+  #damage(on: Damage["on"], fields: readonly unknown[], at: number): readonly unknown[] {
+    const bytes = new Uint8Array(fields[at] as Uint8Array);
+    if (bytes.length === 0) return fields;
+    const nth = ++this.#parts[on];
+    if (!this.#damages.some((damage) => damage.on === on && damage.nth === nth)) return fields;
+    const position = this.#random.int(0, bytes.length - 1);
+    bytes[position] = (bytes[position] as number) ^ (1 << this.#random.int(0, 7));
+    this.hasStruck = true;
+    this.#onDamage();
+    return fields.with(at, bytes);
+  }
+}

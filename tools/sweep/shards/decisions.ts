@@ -1,0 +1,54 @@
+// Follows the records of moves in the committed shard map, and checks that the groups act on a live move only as the map has decided.
+
+import { OpKind, TransactionAt, type WriteOp } from "../../../kvraft/internal.js";
+import { CLUSTER_VERSION_3 } from "../../../service/internal.js";
+import { MAP_SHARD, PLACEMENTS, RoutedAt, ShardKind } from "../../../shards/internal.js";
+import type { GroupStore, Placement, ShardCommand } from "../../../shards/internal.js";
+
+type MoveRecord = Pick<Placement, "epoch" | "to" | "phase">;
+
+export class Decisions {
+  /** The newest record of each move, by its shard and the epoch at its owner. */
+  readonly #records = new Map<string, MoveRecord>();
+  readonly #fail: (message: string) => void;
+
+  constructor(fail: (message: string) => void) {
+    this.#fail = fail;
+  }
+
+  recordOf(shard: number, epoch: number): MoveRecord | undefined {
+    return this.#records.get(`${shard} ${epoch}`);
+  }
+
+  /** Follows a committed command of the map's group, which `store` has just applied under this cluster version. */
+  onCommand(store: GroupStore, command: WriteOp | ShardCommand, clusterVersion: number): void {
+    const isRouted = command[0] === ShardKind.routed && command[RoutedAt.shard] === MAP_SHARD;
+    const op = isRouted ? command[RoutedAt.inner] : command;
+    if (op[0] !== OpKind.transaction) return;
+    const map = store.slots.get(MAP_SHARD)?.store ?? store;
+    for (const [, key] of op[TransactionAt.thenOps]) {
+      const [value] = (key.startsWith(PLACEMENTS) && map.query(key)) || [];
+      if (value !== undefined)
+        this.#follow(Number(key.slice(PLACEMENTS.length)), JSON.parse(String(value)) as MoveRecord, clusterVersion);
+    }
+  }
+
+  /** Checks a group that begins to serve a shard after the move from `epoch`, as its target or as its owner. */
+  onServing(group: string, shard: number, epoch: number, isResumed: boolean): void {
+    const { phase } = this.recordOf(shard, epoch) ?? {};
+    if (isResumed ? phase === "cancelled" : phase === "published" || phase === undefined) return;
+    this.#fail(`shard ${shard}: ${group} begins to serve it, although the move from epoch ${epoch} is ${phase}`);
+  }
+
+  #follow(shard: number, record: MoveRecord, clusterVersion: number): void {
+    const { epoch, phase, to } = record;
+    if (to === null) return;
+    const known = this.recordOf(shard, epoch);
+    const move = `shard ${shard}: the move from epoch ${epoch}`;
+    if (known !== undefined && known.phase !== "copying" && known.phase !== phase)
+      this.#fail(`${move} is ${phase}, after it was ${known.phase}`);
+    if (phase !== undefined && clusterVersion < CLUSTER_VERSION_3)
+      this.#fail(`${move} is live, although the map has cluster version ${clusterVersion}`);
+    this.#records.set(`${shard} ${epoch}`, record);
+  }
+}
