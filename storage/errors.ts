@@ -64,11 +64,13 @@ export class CorruptLogError extends KvraftError {
 /** The newest log segments, or all of them, are missing. The directory was left unchanged. Code `DATA_LOST`. */
 export class MissingLogError extends KvraftError {
   readonly file: string;
+  /** @internal Whether no segment or snapshot is left at all. */
+  readonly isAll: boolean;
 
-  /** `isAll` is true if no segment or snapshot is left at all. */
   constructor(file: string, isAll: boolean) {
     super("DATA_LOST", `${file} is missing. ${LOST}. ${repair(isAll ? null : folderOf(file))}`);
     this.file = file;
+    this.isAll = isAll;
   }
 }
 

@@ -1,4 +1,5 @@
 import { KvraftError } from "../runtime/index.js";
+import { skippingBadSectors } from "./bad-sectors.js";
 import { checkUnlocked } from "./directory-lock.js";
 import { CorruptLogError, DiskFailedError } from "./errors.js";
 import { Directory } from "./files.js";
@@ -25,7 +26,10 @@ export async function readStored(
   upgrade: (old: StoredState) => StoredState,
   salvaging?: SalvageOptions,
 ): Promise<StoredState> {
-  const directory = new Directory(dir, nodeDisk);
+  let unreadable: CorruptLogError | undefined;
+  const onUnreadable = (file: string, offset: number): void =>
+    void (unreadable ??= new CorruptLogError(file, offset, "the disk cannot read that sector"));
+  const directory = new Directory(dir, salvaging === undefined ? nodeDisk : skippingBadSectors(nodeDisk, onUnreadable));
   try {
     await checkUnlocked(dir);
     const found = await survey(directory, checksum);
@@ -37,9 +41,11 @@ export async function readStored(
     const missing = new CorruptLogError(directory.pathOf(segmentName(newestSegment)), 0, "the file is missing");
     const damage = found.problem ?? (isMissing ? missing : null);
     if (damage instanceof CorruptLogError && salvaging !== undefined) {
-      salvaging.onDamage(damage);
+      salvaging.onDamage(unreadable ?? damage);
       return salvage(found);
     }
+    // An unreadable sector at the end of the log looks like a torn tail, but may hold acknowledged writes.
+    if (unreadable !== undefined) salvaging?.onDamage(unreadable);
     if (found.problem !== null) throw found.problem;
     if (found.log !== null) return found.log.state;
     return found.oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));

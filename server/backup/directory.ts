@@ -16,7 +16,7 @@ import {
   refusal,
   watchDeadline,
 } from "../../runtime/index.js";
-import { readStored, withAdvice, type CorruptLogError, type Row, type StoredState } from "../../storage/index.js";
+import { CorruptLogError, readStored, withAdvice, type Row, type StoredState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
@@ -176,7 +176,12 @@ async function readCluster(
   const engine = (node.engine ?? "raft") as EngineName;
   const upgrade = (old: StoredState): StoredState => engines[engine].upgrade(old, node.nodes ?? []);
   const groups: StoredGroup[] = [];
-  for (const name of await groupsIn(dir, node, kinds)) {
+  const { present, lost } = await groupsIn(dir, node, kinds, salvages);
+  for (const name of lost) {
+    const damage = new CorruptLogError(join(dir, name), 0, "all its files are missing");
+    groups.push({ name, snapshot: null, entries: [], damage });
+  }
+  for (const name of present) {
     check();
     let damage: CorruptLogError | undefined;
     const onDamage = (error: CorruptLogError): void => void (damage = error);
@@ -252,8 +257,13 @@ async function readNodeFile(dir: string): Promise<NodeFile> {
   throw new WrongDirectoryError(`${file} has format ${JSON.stringify(node.format)}; use the release that wrote it`);
 }
 
-/** Returns the groups that have data. @throws if one is of an unknown kind, or if its log is lost. */
-async function groupsIn(dir: string, node: NodeFile, kinds: ReadonlyMap<string, GroupKind>): Promise<string[]> {
+/** Returns the groups that have data, and those that had some. @throws if one is of an unknown kind, or is lost without `salvages`. */
+async function groupsIn(
+  dir: string,
+  node: NodeFile,
+  kinds: ReadonlyMap<string, GroupKind>,
+  salvages: boolean,
+): Promise<{ present: string[]; lost: string[] }> {
   const groups: string[] = [];
   for (const name of await list(dir)) {
     const isKnown = kinds.has(name) || Object.hasOwn(node.groups ?? {}, name);
@@ -261,13 +271,14 @@ async function groupsIn(dir: string, node: NodeFile, kinds: ReadonlyMap<string, 
     const files = await list(join(dir, name)).catch((error: unknown) => (isKnown ? Promise.reject(error) : []));
     if (files.some((file) => /^(wal|snapshot)-\d/.test(file))) groups.push(name);
   }
-  const lost = Object.keys(node.groups ?? {}).find((name) => !groups.includes(name));
-  if (lost !== undefined || groups.length === 0) {
-    const what = lost === undefined ? "holds no log" : `has lost the log of group "${lost}"`;
-    throw new WrongDirectoryError(`${dir} ${what}; use the directory of another node`);
+  const lost = Object.keys(node.groups ?? {}).filter((name) => !groups.includes(name));
+  if (groups.length === 0 || (lost.length > 0 && !salvages)) {
+    const what = lost.length === 0 ? "holds no log" : `has lost the log of group "${lost[0]}"`;
+    const salvage = groups.length === 0 ? "" : ", or add --salvage to save the other groups";
+    throw new WrongDirectoryError(`${dir} ${what}; use the directory of another node${salvage}`);
   }
-  const unknown = groups.filter((name) => !kinds.has(name));
-  if (unknown.length === 0) return groups;
+  const unknown = [...groups, ...lost].filter((name) => !kinds.has(name));
+  if (unknown.length === 0) return { present: groups, lost };
   const advice = "name key/value groups in groups (--groups), and the others in customGroups (--custom-groups)";
   throw new ConfigError("groups", `${dir} has groups of unknown kind: ${unknown.join(", ")}; ${advice}`);
 }

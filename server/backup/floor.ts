@@ -16,6 +16,16 @@ export function revisionOfClock(nowMs: number, known: number): number {
   return small > 0 && Math.max(small, known) < SMALL_LIMIT ? small : nowMs * MICROSECONDS_PER_MS;
 }
 
+/** A backup cannot know of restores that followed it. Returns the warning that keeps an operator from going back to the small scale. */
+export function scaleWarning(floor: number, nowMs: number): string {
+  if (floor >= SMALL_LIMIT) {
+    const what = "a later restore of an existing backup with smaller revisions would lower them";
+    return `revisions now have more than 14 digits, and ${what}; take a new backup, and restore older ones only with above (--above)`;
+  }
+  const advice = `discard this restore, and repeat it with above (--above) ${nowMs * MICROSECONDS_PER_MS}`;
+  return `if the old cluster had revisions of 16 digits, from a restore after this backup was taken, ${advice}`;
+}
+
 /** Returns the floor for a backup with this highest number and this cluster version. */
 export function floorAt(nowMs: number, known: number, clusterVersion: number): number {
   // Release 0.2.0 may have restored a backup of a lower version before, on its own scale.

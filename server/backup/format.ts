@@ -60,7 +60,7 @@ export type BackupPart =
 /** The bytes of a backup, split at any boundaries: a file's read stream, or what `backup()` returns. */
 export type BackupBytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-const MAGIC = Uint8Array.from("KVRAFTBK", (letter) => letter.charCodeAt(0));
+export const MAGIC = Uint8Array.from("KVRAFTBK", (letter) => letter.charCodeAt(0));
 const PREAMBLE_BYTES = 16;
 const HEAD_BYTES = 13;
 const CRC_BYTES = 4;

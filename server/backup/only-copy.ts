@@ -1,3 +1,5 @@
+import { basename, dirname } from "node:path";
+
 import { shell } from "../../runtime/index.js";
 import { withAdvice } from "../../storage/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
@@ -17,7 +19,10 @@ export function adviseSalvage(error: unknown, { directory, isAlone, groups, cust
     ...(customGroups.length === 0 ? [] : ["--custom-groups", customGroups.join(",")]),
   ];
   const command = shell`kvraft backup salvaged.backup --from-dir ${directory} --salvage ${flags}`;
-  const advice = `keep ${directory}, and restore a backup into a new directory. To save what is intact as a backup, run "${command}"`;
+  const { isAll = false, file = "" } = error as { isAll?: boolean; file?: string };
+  const isAnyLeft = !isAll || [...groups, ...customGroups].some((name) => name !== basename(dirname(file)));
+  const salvage = isAnyLeft ? `To save what is intact as a backup, run "${command}"` : "Nothing is left to salvage";
+  const advice = `keep ${directory}, and restore a backup into a new directory. ${salvage}`;
   if (isAlone) return withAdvice(error, `No other node has these data, so ${advice}`);
   return withAdvice(error, `If this is the only node, ${advice}. The rest applies only if it has peers. `, true);
 }

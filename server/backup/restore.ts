@@ -24,7 +24,7 @@ import { nodeSettings, type EngineName, type NodeAddress } from "../config/setti
 import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
-import { floorAt } from "./floor.js";
+import { floorAt, scaleWarning } from "./floor.js";
 import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
 import { checkEmpty, nodeDirectory, RETRY_ADVICE, writeClusters } from "./restore-directories.js";
@@ -96,6 +96,8 @@ export interface RestoreReport extends RestoredCluster {
   readonly backup: BackupHeader;
   /** The first revision of the new cluster, and the version of every key. */
   readonly revision: number;
+  /** Says in which case this restore or a later one would lower revisions, and how to prevent that. */
+  readonly revisionWarning: string;
   /** Set for a sharded store: its clusters other than the one with the map. */
   readonly shardClusters?: readonly RestoredCluster[];
   /** The jobs of `every`, with the start of the last period that the backup knows to be done. */
@@ -205,6 +207,7 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
     backup: header,
     ...(first as RestoredCluster),
     revision: floor,
+    revisionWarning: scaleWarning(floor, nowMs),
     ...(sharded !== null && { shardClusters: others }),
     jobs: stores.flatMap((each) => replayed.contentsOf(each).jobs.map((job) => ({ group: each.name, ...job }))),
     isTrial: trial,

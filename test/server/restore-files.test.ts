@@ -3,7 +3,7 @@ import { expect, test, vi } from "vitest";
 import { EntryType } from "../../consensus/index.js";
 import { OpKind } from "../../kvraft/index.js";
 import { encode, type Disk, type Runtime } from "../../runtime/index.js";
-import { floorAt } from "../../server/backup/floor.js";
+import { floorAt, scaleWarning } from "../../server/backup/floor.js";
 import { writeBackup, type BackupEntry } from "../../server/backup/format.js";
 import { restore, type RestoreOptions } from "../../server/backup/restore.js";
 import { openStore } from "../../server/index.js";
@@ -69,6 +69,16 @@ test(
   inWorld(async ({ runtime, disk }) => {
     const report = await restore(await backupOf(), { ...TWO, runtime: { ...runtime, timeOfDay: () => 0 }, disk });
     expect(report.revision).toBe(4);
+  }),
+);
+
+test(
+  "a restore warns that going from large revisions back to small ones needs above",
+  inWorld(async ({ runtime, disk }) => {
+    const large = await restore(await backupOf(), { dataDir: "/first", runtime, disk });
+    expect(large.revisionWarning).toContain("restore older ones only with above");
+    const [, above] = /above\) (\d+)$/.exec(scaleWarning(floorAt(EPOCH_MS + 1000, 5, 3), EPOCH_MS + 1000))!;
+    expect(Number(above)).toBeGreaterThan(large.revision);
   }),
 );
 

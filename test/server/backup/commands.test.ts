@@ -201,7 +201,12 @@ test("a backup removes the partial files of killed backups, and no other file", 
   const elsewhere = killed.replace(/kvraft-\w+/, "kvraft-00000000");
   const old = [`old-${elsewhere}`, "notes.tmp"];
   for (const name of [running, killed, elsewhere, ...old]) writeFileSync(join(dir, name), "");
-  for (const name of old) utimesSync(join(dir, name), 1, 1);
+  // Release 0.2.0 names no process, so only its age and its first bytes identify such a file.
+  for (const name of ["killed.0123abcd.tmp", "running.0123abcd.tmp"]) writeFileSync(join(dir, name), "KVRAFTBK...");
+  writeFileSync(join(dir, "other.0123abcd.tmp"), "another program's");
+  for (const name of [...old, "killed.0123abcd.tmp", "other.0123abcd.tmp"]) utimesSync(join(dir, name), 1, 1);
   await writeBackupFile(join(dir, "tuesday.backup"), [Uint8Array.of(1)]);
-  expect(readdirSync(dir).sort()).toEqual([running, elsewhere, "notes.tmp", "tuesday.backup"].sort());
+  expect(readdirSync(dir).sort()).toEqual(
+    [running, elsewhere, "notes.tmp", "running.0123abcd.tmp", "other.0123abcd.tmp", "tuesday.backup"].sort(),
+  );
 });

@@ -1,19 +1,19 @@
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { SnapshotBlob } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { readBackup } from "../../../server/backup/format.js";
-import { backupFromDirectory, openStore, restore } from "../../../server/index.js";
+import { backupFromDirectory, openStore, restore, startNode } from "../../../server/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
 import { checksum } from "../../../storage/format.js";
-import { Directory, NO_CHANGE, openStorage } from "../../../storage/index.js";
+import { Directory, NO_CHANGE, nodeDisk, openStorage } from "../../../storage/index.js";
 import { salvage } from "../../../storage/salvage.js";
 import { writeSnapshot } from "../../../storage/snapshots.js";
 import { survey } from "../../../storage/survey.js";
-import { collect } from "../../harness/backups.js";
+import { collect, contentsOf } from "../../harness/backups.js";
 import { kvraft } from "../../harness/process/command-line.js";
 import { scratch } from "../../harness/process/nodes.js";
 
@@ -61,6 +61,54 @@ test("damage is an error without salvage, and with it if nothing is intact", asy
   await expect(collect(backupFromDirectory(dataDir))).rejects.toThrow("add --salvage");
   await expect(collect(backupFromDirectory(dataDir, { salvage: true }))).rejects.toThrow("Nothing can be salvaged");
   expect((await kvraft(["backup", join(dataDir, "file"), "--salvage"])).err).toContain("--salvage needs --from-dir");
+});
+
+test("a flipped format version is damage, and no newer format", async () => {
+  const { dataDir, log, bytes } = await damagedStore("kvraftWL");
+  bytes[0] ^= 1;
+  bytes[8] ^= 1;
+  writeFileSync(log, bytes);
+  await expect(openStore({ dataDir })).rejects.toMatchObject({ code: "CORRUPT_LOG", offset: 8 });
+});
+
+test("a salvage reads around an unreadable sector, and reports it even at the end of the log", async () => {
+  const dataDir = scratch();
+  const store = await openStore({ dataDir });
+  for (let i = 0; i < 5; i++) await store.put(`key${i}`, `value${i}`.repeat(2000));
+  await store.close();
+  const log = join(dataDir, "node-1", "kv", "wal-0000000000000001.log");
+  const { open, read } = Object.getPrototypeOf(nodeDisk);
+  const failure = () => Promise.reject(Object.assign(new Error("I/O error"), { code: "EIO" }));
+  onTestFinished(() => void vi.restoreAllMocks());
+  for (const intact of [2, 4]) {
+    const bad = readFileSync(log).indexOf(`value${intact}`) + 6000;
+    vi.spyOn(nodeDisk, "read").mockImplementation((path) => (path === log ? failure() : read.call(nodeDisk, path)));
+    vi.spyOn(nodeDisk, "open").mockImplementation(async (path, mode) => {
+      const file = await open.call(nodeDisk, path, mode);
+      const readFile = file.read.bind(file);
+      file.read = (at, length) => (path === log && at <= bad && bad < at + length ? failure() : readFile(at, length));
+      return file;
+    });
+    await expect(collect(backupFromDirectory(dataDir))).rejects.toMatchObject({ code: "CORRUPT_LOG" });
+    const file = await collect(backupFromDirectory(dataDir, { salvage: true }));
+    expect((await readBackup([file])).header.losses).toEqual([expect.stringContaining("cannot read that sector")]);
+    expect(Object.keys(await contentsOf([file])).length).toBe(intact);
+  }
+});
+
+test("if a group has lost all its files, the error suggests a salvage only if that saves another group", async () => {
+  const options = { myid: 1, nodes: "1=127.0.0.1:0", dataDir: scratch(), groups: ["kv", "other"] };
+  const node = await startNode(options);
+  await Promise.all([node.clerkOf("kv").put("k", "kept"), node.clerkOf("other").put("k", "lost")]);
+  await node.close();
+  rmSync(join(options.dataDir, "node-1", "other"), { recursive: true });
+  await expect(startNode(options)).rejects.toThrow("--salvage --groups kv,other");
+  const file = await collect(backupFromDirectory(options.dataDir, { groups: options.groups, salvage: true }));
+  expect([await contentsOf([file]), await contentsOf([file], "other")]).toEqual([{ k: "kept" }, {}]);
+
+  const { dataDir } = await damagedStore("value0");
+  rmSync(join(dataDir, "node-1", "kv"), { recursive: true });
+  await expect(openStore({ dataDir })).rejects.toThrow(/Nothing is left to salvage$/);
 });
 
 test("a missing newest segment is reported, and the entries that it may have truncated are left out", async () => {

@@ -2,11 +2,17 @@
 // into the same directory does. The name says which process wrote it, so that a backup in progress is left alone.
 
 import { createHash, randomBytes } from "node:crypto";
+import { createReadStream } from "node:fs";
 import { lstat, readdir, readlink, rm } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
+
+import { MAGIC } from "../../../server/backup/format.js";
 
 const PARTIAL = /\.kvraft-(?<host>[\da-f]{8})-(?<pid>\d+)-[\da-f]{8}\.tmp$/;
+/** The partial file of release 0.2.0 names no process, and any program might choose such a name. */
+const OLD_PARTIAL = /\.[\da-f]{8}\.tmp$/;
 /** A process on another machine counts as dead once it has not written for this long. */
 const ABANDONED_MS = 3_600_000;
 
@@ -25,12 +31,21 @@ export async function removeAbandoned(directory: string): Promise<void> {
   const ownHost = await hostId();
   for (const name of await readdir(directory).catch(() => [])) {
     const { host, pid } = PARTIAL.exec(name)?.groups ?? {};
-    if (pid === undefined) continue;
+    if (pid === undefined && !OLD_PARTIAL.test(name)) continue;
     const path = join(directory, name);
     const stats = await lstat(path).catch(() => null);
     const isOld = stats !== null && Date.now() - stats.mtimeMs > ABANDONED_MS;
-    if (isOld || (host === ownHost && !isRunning(Number(pid)))) await rm(path).catch(() => {});
+    const isAbandoned =
+      pid === undefined
+        ? isOld && stats.isFile() && (await beginsAsBackup(path))
+        : isOld || (host === ownHost && !isRunning(Number(pid)));
+    if (isAbandoned) await rm(path).catch(() => {});
   }
+}
+
+async function beginsAsBackup(path: string): Promise<boolean> {
+  const start = await buffer(createReadStream(path, { end: MAGIC.length - 1 })).catch(() => null);
+  return start?.equals(MAGIC) === true;
 }
 
 function isRunning(pid: number): boolean {

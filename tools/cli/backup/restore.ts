@@ -137,7 +137,7 @@ function describe(report: RestoreReport): string {
   ];
   if (revision > revisionOfClock(Date.now(), revision)) {
     lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  }
+  } else if (!report.isTrial) lines.push(report.revisionWarning);
   if (backup.source === "directory")
     lines.push("the backup is from one node's directory, and may lack acknowledged writes");
   lines.push(...(backup.losses ?? []));
