@@ -14,6 +14,7 @@ export { coalesce, Directory } from "./files.js";
 export { checksum } from "./format.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
+export { scanSegment } from "./replay.js";
 export { storageLimits } from "./limits.js";
 export { nodeDisk } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";

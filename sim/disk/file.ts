@@ -63,6 +63,8 @@ export class Inode {
   durable = new Content();
   seen = new Content();
   pending: Change[] = [];
+  /** A position that cannot be read, or -1. */
+  lostSector = -1;
 
   change(change: Change): void {
     this.seen.apply(change);

@@ -158,6 +158,26 @@ export class SimDisk {
     inode.seen.flipBit(position, bit);
   }
 
+  /** Corrupts a file by replacing stored bytes, as a stale block or a misdirected write does. */
+  overwrite(path: string, position: number, bytes: Uint8Array): void {
+    const { durable, seen } = this.#inode(path);
+    for (const content of [durable, seen]) if (position + bytes.length <= content.size) content.write(bytes, position);
+  }
+
+  /** Makes every read of a file that includes this position fail with EIO. */
+  loseSector(path: string, position: number): void {
+    this.#inode(path).lostSector = position;
+  }
+
+  hasLostSector(path: string): boolean {
+    return this.#inode(path).lostSector >= 0;
+  }
+
+  /** Returns a copy of a file without a disk operation: as a process would see it, or only as far as it is durable. */
+  peek(path: string, view: "seen" | "durable" = "seen"): Uint8Array {
+    return this.#inode(path)[view].copy();
+  }
+
   /** Returns the disk for a process that is starting. The handle stops working after a power loss or a kill. */
   mount(): Disk {
     const boot = this.#boot;
@@ -165,7 +185,7 @@ export class SimDisk {
     return {
       makeDirectory: (path) => act(() => this.#makeDirectory(path)),
       list: (directory) => act(() => this.#list(directory)),
-      read: (path) => this.#operation(boot, "read", () => this.#inode(path).seen.copy(), undefined, sizeOfContent),
+      read: (path) => this.#operation(boot, "read", () => read(this.#inode(path)), undefined, sizeOfContent),
       open: (path, mode) => act(() => this.#open(path, mode, boot)),
       rename: (from, to) => act(() => this.#rename(from, to)),
       remove: (path) => act(() => this.#remove(path)),
@@ -265,7 +285,7 @@ export class SimDisk {
     return {
       size: () => this.#operation(boot, "names", () => inode.seen.size),
       read: (position, length) => {
-        const begin = (): Uint8Array => inode.seen.copy(position, position + length);
+        const begin = (): Uint8Array => read(inode, position, position + length);
         return this.#operation(boot, "read", begin, undefined, sizeOfContent);
       },
       write: (bytes, position) =>
@@ -401,6 +421,11 @@ export class SimDisk {
 
 const asIs = (bytes: number): number => bytes;
 const sizeOfContent = (content: Uint8Array): number => content.length;
+
+function read({ lostSector, seen }: Inode, from = 0, to = seen.size): Uint8Array {
+  if (lostSector >= from && lostSector < to) throw fault("EIO", "i/o error, read");
+  return seen.copy(from, to);
+}
 
 function changeNames(directory: SimDirectory, change: NameChange): void {
   change(directory.seen);

@@ -52,6 +52,8 @@ export const INVARIANTS = {
   commandsWork: "a command fails only for a reason",
   adviceIsSafe: "following an error's advice loses no data",
   usersAgree: "every cluster of a store has the store's users",
+  damageRepaired: "damage to a minority is repaired without an operator",
+  replicasAgree: "replicas differ only if a step has made them",
   // For scenarios without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

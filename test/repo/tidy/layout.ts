@@ -74,6 +74,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   /** Several clusters of whole nodes, with an operator and programs. */
   "tools/sweep/fleet": [
     "runtime",
+    "storage",
     "labrpc",
     "kvraft",
     "shards",

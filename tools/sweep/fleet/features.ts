@@ -9,6 +9,8 @@ export const STEP_WEIGHTS = {
   moveMachine: 3,
   readdress: 3,
   loseData: 2,
+  corrupt: 6,
+  diverge: 3,
   killSpares: 3,
   mistake: 1,
   oldNode: 3,

@@ -1,10 +1,10 @@
 import { forkRandom, poll, type Clock, type Random } from "../../../runtime/index.js";
 import { connect, type KvClient } from "../../../server/internal.js";
 import { clientName, LinkNetwork, socketsOf, type Host, type SimRuntime } from "../../../sim/internal.js";
-import type { Logger } from "../../../transport/index.js";
+import { silentLogger, type Logger } from "../../../transport/index.js";
 import { INVARIANTS, type Invariant, type Violation } from "../index.js";
 import { SECRET } from "../nodes/index.js";
-import { nameOf, type Site, type Store } from "./inventory.js";
+import { nameOf, type Service, type Site, type Store } from "./inventory.js";
 import { FleetMachine } from "./machine.js";
 import type { FleetPlan } from "./plan.js";
 import { Pool } from "./pool.js";
@@ -21,6 +21,9 @@ const PASSING_CODES = [
   ...["UNAVAILABLE", "TIMEOUT", "BUSY", "STOPPED", "CLOSED", "ABORTED", "NOT_LEADER"],
   ...["NODE_UNREACHABLE", "NO_MAJORITY", "NODE_TOO_SMALL", "BACKUP_INTERRUPTED"],
 ];
+
+const DIVERGED = /this replica differs|the replicas differ|could not hash/;
+const WRONG_CHECKSUM = /has arrived .* with a wrong checksum/;
 
 export const codeOf = (error: unknown): string => String((error as { code?: unknown } | null)?.code);
 
@@ -63,14 +66,14 @@ export class Fleet {
     this.broken = new Promise((resolve) => (this.#break = resolve));
     this.network = new LinkNetwork(runtime, { conditions: plan.network });
     this.operatorHost = this.makeHost();
-    const { engine, electionTimeout, maxRaftState, machines: servers, disk } = plan;
+    const { engine, electionTimeout, maxRaftState, verifyInterval, machines: servers, disk } = plan;
     const context: ConstructorParameters<typeof FleetMachine>[1] = {
       runtime,
       network: this.network,
       servers,
       disk,
-      settings: { engine, electionTimeout, maxRaftState },
-      loggerOf: (service) => this.#loggerOf(nameOf(service)),
+      settings: { engine, electionTimeout, maxRaftState, ...(verifyInterval !== undefined && { verifyInterval }) },
+      loggerOf: (service) => this.#judging(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
       fail: (rule, message) => this.fail(rule, message),
       onStop: () => void (this.#stoppedAtMs = this.clock.now()),
@@ -182,6 +185,16 @@ export class Fleet {
 
   #print(text: string): void {
     this.#onLine?.(`${(this.clock.now() / 1000).toFixed(3).padStart(8)} ${text}`);
+  }
+
+  /** Wraps a node's logger, to report each difference between replicas, and each wrong checksum, that no step has caused. */
+  #judging(service: Service, logger = silentLogger): Logger {
+    const error = (fields: object, text: string): void => {
+      logger.error(fields, text);
+      const isFalse = WRONG_CHECKSUM.test(text) || (DIVERGED.test(text) && !service.site.store.mayDiverge);
+      if (isFalse) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
+    };
+    return { ...logger, error };
   }
 
   #loggerOf(name: string): Logger | undefined {

@@ -24,6 +24,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     machines: machinesOf(stores) + random.int(2, 3),
     electionTimeout: pick(random, [500, 1000, 1000]),
     maxRaftState: pick(random, [2000, 2000, 1 << 20]),
+    verifyInterval: pick(forkRandom(root, "verify"), [1000, 3000, 8000]),
     // Loss comes as a fault only, because TCP turns it into delays that are close to an election timeout.
     network: { ...generateNetwork(forkRandom(root, "network")), loss: 0, slow: 0 },
     disk: { ...generateDisk(forkRandom(root, "disk")), slowRate: 0 },

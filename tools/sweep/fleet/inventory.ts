@@ -94,6 +94,8 @@ export class Store {
   readonly shardMap = { groupsMade: 0, haveGroupsLeft: false };
   backup: Backup | null = null;
   restores = 0;
+  /** Whether a step has made replicas differ. Until then, a comparison that says so is a false alarm. */
+  mayDiverge = false;
   readonly features = new Set<Feature>();
 
   constructor(name: string, plan: StorePlan) {

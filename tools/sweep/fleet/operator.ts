@@ -7,6 +7,7 @@ import type { Site } from "./inventory.js";
 import type { StepPlan } from "./plan.js";
 import { Programs } from "./programs/programs.js";
 import * as backups from "./steps/backups.js";
+import * as damage from "./steps/damage.js";
 import { foundStore } from "./steps/founding.js";
 import * as members from "./steps/members.js";
 import * as nodes from "./steps/nodes.js";
@@ -16,7 +17,15 @@ import type { Step } from "./steps/step.js";
 import * as users from "./steps/users.js";
 import { checkStore } from "./verdict.js";
 
-const STEPS: Readonly<Record<StepKind, Step>> = { ...members, ...nodes, ...shards, ...backups, ...users, killSpares };
+const STEPS: Readonly<Record<StepKind, Step>> = {
+  ...members,
+  ...nodes,
+  ...shards,
+  ...backups,
+  ...users,
+  ...damage,
+  killSpares,
+};
 const STORE_NAMES = "abcdefghijklmnopqrstuvwxyz";
 
 /** Sets up the stores of a plan, takes its steps, and checks the result. */

@@ -50,18 +50,21 @@ const step = allOf({
 });
 export type StepPlan = Of<typeof step>;
 
-const fleetPlan = allOf({
-  seed: integer(),
-  engine: oneOf(ENGINE_NAMES),
-  /** The size of the pool. */
-  machines: integer(1, 64),
-  electionTimeout: integer(100),
-  maxRaftState: integer(1000),
-  network: networkPlan,
-  disk: diskPlan,
-  stores: listOf(store, "stores"),
-  steps: listOf(step, "steps"),
-});
+const fleetPlan = allOf(
+  {
+    seed: integer(),
+    engine: oneOf(ENGINE_NAMES),
+    /** The size of the pool. */
+    machines: integer(1, 64),
+    electionTimeout: integer(100),
+    maxRaftState: integer(1000),
+    network: networkPlan,
+    disk: diskPlan,
+    stores: listOf(store, "stores"),
+    steps: listOf(step, "steps"),
+  },
+  { verifyInterval: integer() },
+);
 
 /** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */
 export type FleetPlan = Of<typeof fleetPlan>;

@@ -42,6 +42,16 @@ export function membersProblem(fleet: Fleet, site: Site): string | null {
   return site.members.flatMap(problemOf)[0] ?? null;
 }
 
+/** Describes a replica that is being rebuilt, or has not replaced its files yet. */
+export function comparisonProblem(fleet: Fleet, site: Site): string | null {
+  const isBusy = (member: Service): boolean => {
+    const groups = Object.values(fleet.pool.machineOf(member).node?.status().groups ?? {});
+    return groups.some(({ isRebuilding, disk }) => isRebuilding === true || disk?.damagedFiles !== 0);
+  };
+  const busy = site.members.find(isBusy);
+  return busy === undefined ? null : `${nameOf(busy)} is still being rebuilt`;
+}
+
 /** Checks that no group promotes a new node while another has sent it nothing. Resolves once the node has entries of all. */
 export async function watchJoiner(fleet: Fleet, joiner: Service): Promise<void> {
   const { id } = joiner.address;

@@ -1,0 +1,114 @@
+// The ways in which a disk returns wrong bytes without an error from the write.
+
+import type { Random } from "../../../runtime/index.js";
+import type { SimDisk } from "../../../sim/internal.js";
+import { checksum, CorruptLogError, scanSegment } from "../../../storage/index.js";
+import { pick } from "../index.js";
+
+const KINDS = ["flipped bit", "stale block", "lost block", "misdirected write", "unreadable sector"] as const;
+const BLOCK_BYTES = [16, 128, 512, 4096];
+const SEGMENT = /^wal-(\d+)\.log$/;
+/** The files that a node reads: its identity, its log, its snapshots while they are written and afterwards, and its markers. */
+const IN_USE = /^(node\.json|wal-\d+\.log|snapshot-\d+\.snap(-\d+\.tmp)?|diverged)$/;
+
+/** One piece of damage. */
+export interface Corruption {
+  readonly kind: (typeof KINDS)[number];
+  readonly path: string;
+  readonly position: number;
+  /** Whether the node still depends on the damaged bytes. */
+  remains(): boolean;
+}
+
+/** Damages the files of one node. */
+export class Corrupter {
+  readonly #disk: SimDisk;
+  readonly #directories: readonly string[];
+  readonly #random: Random;
+  /** The contents that files have had, which a disk may return for a block that it has reused. */
+  readonly #earlier: Uint8Array[] = [];
+
+  constructor(disk: SimDisk, directories: readonly string[], random: Random) {
+    this.#disk = disk;
+    this.#directories = directories;
+    this.#random = random;
+    this.#remember();
+  }
+
+  /** Damages a random file, or returns null if that happens to change nothing. */
+  strike(): Corruption | null {
+    const disk = this.#disk;
+    const random = this.#random;
+    const paths = this.#paths().filter((path) => this.#limitOf(path) > 0);
+    if (paths.length === 0) return null;
+    const path = pick(random, paths);
+    const kind = pick(random, KINDS);
+    const limit = this.#limitOf(path);
+    const blockBytes = kind === "flipped bit" || kind === "unreadable sector" ? 1 : pick(random, BLOCK_BYTES);
+    const position = blockBytes * Math.floor(random.int(0, limit - 1) / blockBytes);
+    const right = disk.peek(path).subarray(position, Math.min(position + blockBytes, limit));
+    // A temporary file keeps its damage when it gets its name.
+    const names = [path, path.replace(/-\d+\.tmp$/, "")];
+    const existing = (): string[] => this.#paths().filter((each) => names.includes(each));
+    if (kind === "unreadable sector") {
+      disk.loseSector(path, position);
+      return { kind, path, position, remains: () => existing().some((each) => disk.hasLostSector(each)) };
+    }
+    const wrong = this.#wrongBytes(kind, right, position);
+    this.#remember();
+    if (Buffer.compare(wrong, right) === 0) return null;
+    disk.overwrite(path, position, wrong);
+    const hasWrong = (each: string): boolean =>
+      Buffer.compare(disk.peek(each).subarray(position, position + wrong.length), wrong) === 0;
+    const before = disk.peek(path);
+    // A new node.json has the same name, and may have the wrong bytes by right.
+    const isSame = (each: string): boolean => !each.endsWith(".json") || Buffer.compare(disk.peek(each), before) === 0;
+    return { kind, path, position, remains: () => existing().some((each) => hasWrong(each) && isSame(each)) };
+  }
+
+  #wrongBytes(kind: Corruption["kind"], right: Uint8Array, position: number): Uint8Array {
+    const random = this.#random;
+    if (kind === "flipped bit") return Uint8Array.of((right[0] as number) ^ (1 << random.int(0, 7)));
+    const wrong = new Uint8Array(right.length);
+    if (kind === "lost block") return wrong;
+    const source = pick(random, this.#earlier);
+    const from = kind === "stale block" ? position : random.int(0, source.length);
+    wrong.set(source.subarray(from, from + wrong.length));
+    return wrong;
+  }
+
+  #remember(): void {
+    this.#earlier.push(...this.#paths().map((path) => this.#disk.peek(path)));
+  }
+
+  #paths(): string[] {
+    return this.#directories.flatMap((directory) =>
+      this.#disk.names(directory).flatMap((name) => (IN_USE.test(name) ? `${directory}/${name}` : [])),
+    );
+  }
+
+  /**
+   * Returns how many of a file's bytes may be damaged. That leaves out the last records of the log, as the manual does. Until a
+   * later record or a seal is durable, damage there looks like a write that a power loss has torn.
+   */
+  #limitOf(path: string): number {
+    const [, directory = "", name = ""] = /^(.*)\/(.*)$/.exec(path) ?? [];
+    const [, sequence] = SEGMENT.exec(name) ?? [];
+    if (sequence === undefined) return this.#disk.peek(path).length;
+    const later = this.#disk.names(directory).filter((other) => SEGMENT.test(other) && other > name);
+    const isClosed = later.some((other) => (this.#scan(directory, other)?.frames.length ?? 0) > 1);
+    const scanned = this.#scan(directory, name);
+    return (isClosed ? scanned?.end : scanned?.syncedEnd) ?? 0;
+  }
+
+  /** Reads the durable part of a segment, or returns null if that is damaged already. */
+  #scan(directory: string, name: string): ReturnType<typeof scanSegment> | null {
+    const bytes = Buffer.from(this.#disk.peek(`${directory}/${name}`, "durable"));
+    try {
+      return scanSegment(name, bytes, Number(SEGMENT.exec(name)?.[1]), checksum);
+    } catch (error) {
+      if (error instanceof CorruptLogError) return null;
+      throw error;
+    }
+  }
+}
