@@ -258,6 +258,13 @@ export class GroupStore extends KvStore {
     return this.isSharded ? groupSnapshot(super.snapshot(), this.enrollment, this.#slots) : super.snapshot();
   }
 
+  override canonicalSnapshot(): Iterable<Uint8Array> {
+    const slots = Array.from(this.#slots, ([shard, { store, ...slot }]) => {
+      return [shard, { ...slot, ...(store && { store: { snapshot: () => store.canonicalSnapshot() } }) }] as const;
+    });
+    return groupSnapshot(super.canonicalSnapshot(), this.enrollment, slots);
+  }
+
   /** The heap may not hold all shards twice, so the old ones go first. */
   protected override beginRestore(): RestoredState {
     for (const { store } of this.#slots.values()) if (store !== undefined) this.usage.delete(store);
