@@ -84,6 +84,14 @@ export class DeferredStorage implements DurableStorage {
     this.#inner?.condemn?.();
   }
 
+  shrink(): void {
+    this.#inner?.shrink?.();
+  }
+
+  get closedIndex(): number | null {
+    return this.#inner === null ? 0 : (this.#inner.closedIndex ?? null);
+  }
+
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.#inner !== null) this.#inner.write(write, done);
     else if (this.#isClosed) done(new StorageClosedError(this.#dir));

@@ -71,6 +71,10 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   scrub?(pace: (bytes: number) => Promise<void>): Promise<void>;
   /** @internal Treats all present files as damaged, because the state that they hold has turned out wrong. */
   condemn?(): void;
+  /** @internal Closes the active segment soon, even without a write, so that the next snapshot frees all of the log. */
+  shrink?(): void;
+  /** @internal The index that a snapshot must reach to replace all closed segments, or null until `shrink` has taken effect. */
+  readonly closedIndex?: number | null;
   /** @internal Called once for each damaged file. The file is moved aside once a later write and snapshot have replaced it. */
   onDamage?: (error: CorruptLogError) => void;
   /**
@@ -78,6 +82,6 @@ export interface DurableStorage extends Storage, AsyncDisposable {
    * @deprecated Use `load().snapshot`.
    */
   readSnapshot(): Uint8Array | null;
-  /** Waits until all pending writes are durable or have failed, then unlocks the directory. Later writes fail. */
+  /** Waits until all pending writes are durable or have failed, seals the log, and unlocks the directory. Later writes fail. */
   close(): Promise<void>;
 }

@@ -4,7 +4,7 @@ import { Directory } from "./files.js";
 import { checksum } from "./format.js";
 import { nodeDisk } from "./node-disk.js";
 import { decodeRecord } from "./records.js";
-import type { ScannedSegment } from "./replay.js";
+import { unsealedFrom, type ScannedSegment } from "./replay.js";
 import { survey, type Found } from "./survey.js";
 import type { Row, StoredSnapshot } from "./types.js";
 
@@ -53,6 +53,8 @@ interface Findings {
   readonly segments: readonly InspectedSegment[];
   readonly snapshots: readonly InspectedSnapshot[];
   readonly temporary: readonly string[];
+  /** The last writes, in which damage would be taken for a torn tail, or null if the log is sealed or unusable. */
+  readonly unsealed?: { readonly file: string; readonly offset: number } | null;
   /** The state that recovery would load, or null if recovery would fail or would first convert an old format. */
   readonly state: {
     /** The hard state as text, such as term and vote. Null if there is none or the engine is unknown. */
@@ -83,6 +85,7 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
     segments: [...oldSegments, ...segments].map(inspectSegment),
     snapshots: snapshots.map(inspectSnapshot),
     temporary: names.temporary,
+    unsealed: log && unsealedIn(segments.at(-1)),
     state: log && {
       head: log.head && describer ? describer.head(log.head) : null,
       firstIndex: (log.state.snapshot?.index ?? 0) + 1,
@@ -92,6 +95,11 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
     problem,
   };
   return withDeprecatedFields(findings, log?.state);
+}
+
+function unsealedIn(segment: Found<ScannedSegment> | undefined): { file: string; offset: number } | null {
+  const offset = segment?.content ? unsealedFrom(segment.content) : null;
+  return segment === undefined || offset === null ? null : { file: segment.name, offset };
 }
 
 function inspectSnapshot({ name, number, content, problem }: Omit<Found<StoredSnapshot>, "bytes">): InspectedSnapshot {

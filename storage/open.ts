@@ -8,7 +8,7 @@ import type { Checksum } from "./types.js";
 import { storageLimits, type StorageLimits } from "./limits.js";
 import { nodeDisk } from "./node-disk.js";
 import { encodeArrival, encodeRevocation, encodeWrites } from "./records.js";
-import type { ScannedSegment } from "./replay.js";
+import { unsealedFrom, type ScannedSegment } from "./replay.js";
 import { Snapshots, writeSnapshot } from "./snapshots.js";
 import type { DurableStorage, StorageHealth } from "./durable-storage.js";
 import { WalStorage, type RecoveredStorage } from "./storage.js";
@@ -127,6 +127,7 @@ async function recover(
   await syncTail(file, last);
   const cut = tail === null ? null : { file: name, offset: end, bytes: last.bytes.length - end, reason: tail };
   const wal = new Wal(directory, tools, log, file);
+  wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
   // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a write.

@@ -40,6 +40,11 @@ export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
  */
 export const encodeArrival = (): Uint8Array => encode([0], "record");
 
+/** Encodes an empty record, whose frame proves that all earlier records were durable. */
+export const encodeSeal = encodeArrival;
+
+export const isSeal = (payload: Uint8Array): boolean => Buffer.compare(payload, encodeSeal()) === 0;
+
 /**
  * Encodes a group commit as one record, or as several if it exceeds `maxRecordBytes`. If one write spans several records, a
  * crash may leave only the first ones.

@@ -2,7 +2,7 @@ import { Contents, sizeOf } from "./contents.js";
 import { CorruptLogError } from "./errors.js";
 import { decodeFrame, decodeHeader, findProofOfDamage, HEADER_BYTES } from "./format.js";
 import type { Checksum } from "./types.js";
-import { decodeBase, decodeRecord, type LogRecord } from "./records.js";
+import { decodeBase, decodeRecord, isSeal, type LogRecord } from "./records.js";
 import { fieldsOf, type Row } from "./types.js";
 
 /** The valid frames of a segment file, and the state of its tail. */
@@ -46,6 +46,17 @@ export function scanSegment(file: string, bytes: Buffer, sequence: number, check
   }
   if (frames.length === 0) throw new CorruptLogError(file, HEADER_BYTES, "it has no first record");
   return { file, version, salt, frames, end, syncedEnd, tail };
+}
+
+/**
+ * Returns the offset from which damage in the newest segment would be taken for a torn tail and cut off, with the loss of a write.
+ * It is null if the segment is sealed, or has only its base record.
+ */
+export function unsealedFrom({ frames, syncedEnd }: ScannedSegment): number | null {
+  const [, second] = frames;
+  const last = frames.at(-1);
+  if (second === undefined || last === undefined || isSeal(last.payload)) return null;
+  return Math.max(syncedEnd, second.offset);
 }
 
 /** Whether all bytes from offset `from` to the end are zero. */

@@ -7,9 +7,11 @@ import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
 import { encodeArrival, encodeWrites } from "./records.js";
 import { scrub, type Pace } from "./scrub.js";
+import { IdleTimer } from "./seal.js";
 import type { Snapshots } from "./snapshots.js";
 import { wholeOf, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
 import type { Wal } from "./wal.js";
+import { foldIntoSnapshot, groupLength, hasSnapshot, type PendingWrite } from "./write-queue.js";
 
 // Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one loop
 // appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the segments that
@@ -25,17 +27,10 @@ export interface RecoveredStorage {
   readonly recovery: RecoveryReport;
 }
 
-interface PendingWrite {
-  readonly write: StorageWrite;
-  readonly done: (error: Error | null) => void;
-  readonly since: number;
-  readonly bytes: number;
-}
-
-const hasSnapshot = (writes: readonly PendingWrite[]): boolean => writes.some(({ write }) => write.snapshot !== null);
-
 /** After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it. */
 const ROTATE_FRACTION = 1 / 8;
+/** A smaller segment takes one block, like the one that would replace it. */
+const MIN_SHRINK_BYTES = 4096;
 
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
@@ -63,6 +58,9 @@ export class WalStorage implements DurableStorage {
   #saving: Promise<void> | null = null;
   #taking: Promise<unknown> | null = null;
   #rotateSoon = false;
+  /** Whether `shrink` waits for a new segment. */
+  #isShrinking = false;
+  readonly #idle: IdleTimer;
   #closing: Promise<void> | null = null;
   /** Callbacks that end the waits for disk space early. */
   readonly #wakeUps = new Set<() => void>();
@@ -88,6 +86,8 @@ export class WalStorage implements DurableStorage {
     this.#snapshots = recovered.snapshots;
     this.#contents = new Contents<number>(sizeOfRow, (size) => size);
     this.#contents.note(wholeOf(state));
+    this.#idle = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#tidy());
+    if (!this.#wal.isSealed) this.#idle.touch();
     this.#directory.onDamage = (error) => {
       this.#damagedFilesFound++;
       // Only a closed segment can be replaced.
@@ -151,6 +151,16 @@ export class WalStorage implements DurableStorage {
     this.#rotateSoon = true;
   }
 
+  shrink(): void {
+    this.#isShrinking ||= this.#wal.active.bytes >= MIN_SHRINK_BYTES;
+    this.#wakeAll();
+    this.#tidy();
+  }
+
+  get closedIndex(): number | null {
+    return this.#isShrinking ? null : this.#wal.active.start;
+  }
+
   #busyBytes(): number {
     let total = this.#nextSnapshot?.data.length ?? 0;
     for (const { bytes, write } of this.#group) total += bytes + (write.snapshot?.data.length ?? 0);
@@ -164,6 +174,7 @@ export class WalStorage implements DurableStorage {
     this.#loaded = null;
     this.#queue.push({ write, done, bytes, since: this.#runtime.clock.now() });
     this.#writing ??= this.#tickEnd().then(() => this.#writeAll());
+    if (write.snapshot !== null && this.#health.state === "full") this.#wakeAll();
   }
 
   close(): Promise<void> {
@@ -210,26 +221,44 @@ export class WalStorage implements DurableStorage {
       for (const { done } of group) done(null);
     }
     this.#writing = null;
+    if (!this.#wal.isSealed || this.#isShrinking) this.#idle.touch();
   }
 
-  /** Moves about `groupBytes` of writes from the queue into the next group. A snapshot installation forms its own group. */
   #takeGroup(): void {
-    const queue = this.#queue;
-    let count = 0;
-    for (let bytes = 0; count < queue.length && bytes < this.#limits.groupBytes; count++) {
-      const next = queue[count] as PendingWrite;
-      const goesAlone = next.write.isForeign && next.write.snapshot !== null;
-      if (goesAlone && count > 0) break;
-      bytes = goesAlone ? Infinity : bytes + next.bytes;
-    }
+    const queue = this.#health.state === "full" ? foldIntoSnapshot(this.#queue) : this.#queue;
+    const count = groupLength(queue, this.#limits.groupBytes);
     this.#group = count === queue.length ? queue : queue.slice(0, count);
     this.#queue = count === queue.length ? [] : queue.slice(count);
   }
 
+  /** Begins a new segment if `shrink` has asked for one, and seals the log. It does nothing while writes are in progress. */
+  #tidy(): void {
+    if (this.#writing !== null || this.#closing !== null || this.#health.state !== "ok") return;
+    this.#writing = this.#seal().then(() => this.#writeAll());
+  }
+
+  async #seal(): Promise<void> {
+    try {
+      if (this.#isShrinking) await this.#rotate();
+      await this.#wal.seal();
+    } catch (error) {
+      // Without space, the next attempt follows after another idle period.
+      if (!(error instanceof DiskFullError)) this.#fail(error);
+    }
+  }
+
+  async #rotate(): Promise<void> {
+    await this.#wal.rotate();
+    this.#rotateSoon = false;
+    if (!this.#isShrinking) return;
+    this.#isShrinking = false;
+    await this.#cleanUp();
+  }
+
   async #writeGroup(): Promise<void> {
     const writes = this.#group.map(({ write }) => write);
-    const [first] = writes as [StorageWrite];
-    if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot);
+    const [{ write: first, folded = [] }] = this.#group as [PendingWrite];
+    if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot, folded);
     await this.#append(encodeWrites(writes, this.#limits.recordBytes));
     this.#wal.note(writes);
     const snapshot = writes.findLast((write) => write.snapshot !== null)?.snapshot;
@@ -239,8 +268,8 @@ export class WalStorage implements DurableStorage {
   async #append(records: Iterable<Uint8Array>): Promise<void> {
     const payloads = [...records];
     if (payloads.length === 0) return;
-    if (this.#rotateSoon || this.#wal.active.bytes >= this.#limits.segmentBytes) await this.#wal.rotate();
-    this.#rotateSoon = false;
+    const isDue = this.#rotateSoon || this.#isShrinking || this.#wal.active.bytes >= this.#limits.segmentBytes;
+    if (isDue) await this.#rotate();
     await this.#wal.append(payloads);
   }
 
@@ -250,18 +279,23 @@ export class WalStorage implements DurableStorage {
    * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log a
    * confirmation. After a crash before the snapshot is saved, the intent record has no effect.
    */
-  async #installSnapshot(write: StorageWrite, snapshot: StoredSnapshot): Promise<void> {
+  async #installSnapshot(
+    write: StorageWrite,
+    snapshot: StoredSnapshot,
+    folded: readonly StorageWrite[],
+  ): Promise<void> {
+    const writes = [...folded, write];
     this.#nextSnapshot = null;
     await this.#saving;
     if (this.#health.state === "failed") throw this.#health.error;
     // On a retry after a full disk, the intent record may already be in the log.
-    if (this.#announced !== write) await this.#append(encodeWrites([write], Infinity, snapshot.index));
+    if (this.#announced !== write) await this.#append(encodeWrites(writes, Infinity, snapshot.index));
     this.#announced = write;
     // On a retry after a full disk, the snapshot may already be saved.
     if (this.#snapshots.newest !== snapshot) await this.#snapshots.save(snapshot);
     // Do not rotate here: the base record of a new segment would not include the snapshot yet.
     await this.#wal.append([encodeArrival()]);
-    this.#wal.note([write]);
+    this.#wal.note(writes);
     await this.#compact();
     this.#announced = null;
   }
@@ -393,11 +427,13 @@ export class WalStorage implements DurableStorage {
   async #close(): Promise<void> {
     // Yield one microtask, so that `close()` has assigned `#closing` before the code below depends on it.
     await Promise.resolve();
+    this.#idle.stop();
     this.#wakeAll();
     await this.#writing;
     this.#wakeAll();
     await this.#saving;
     await Promise.allSettled([this.#taking, this.#cleaning]);
+    if (this.#health.state === "ok") await this.#seal();
     await this.#snapshots.close();
     await this.#wal.close();
     await this.#lock.release();

@@ -3,7 +3,7 @@ import { DiskFullError, isDiskFull } from "./errors.js";
 import { writeAll, type Directory } from "./files.js";
 import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "./format.js";
 import type { Checksum } from "./types.js";
-import { encodeBase, type Base, type LogEnd } from "./records.js";
+import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
 import type { StorageWrite } from "./types.js";
 
 /** One file of the log. */
@@ -29,6 +29,8 @@ export interface WalTools {
 export class Wal {
   readonly segments: Segment[];
   syncs = 0;
+  /** Whether damage in any record that holds data would be told from a torn tail; see seal.ts. */
+  isSealed = false;
   /** The duration of the last sync. It includes the write if the file is opened with O_DSYNC. */
   lastSyncMs = 0;
   slowestSyncMs = 0;
@@ -82,6 +84,14 @@ export class Wal {
     if (this.lastSyncMs > this.slowestSyncMs) this.slowestSyncMs = this.lastSyncMs;
     this.syncs++;
     active.bytes = start + frames.length;
+    this.isSealed = false;
+  }
+
+  /** Appends an empty record, unless the log is sealed. @throws The same errors as `append`. */
+  async seal(): Promise<void> {
+    if (this.isSealed) return;
+    await this.append([encodeSeal()]);
+    this.isSealed = true;
   }
 
   /** Advances the hard state and highest index past writes that have become durable. */
@@ -109,6 +119,8 @@ export class Wal {
     const previous = this.#file;
     this.#file = file;
     this.segments.push(segment);
+    // The base record has the size of the previous segment, and is itself durable before the file gets its name.
+    this.isSealed = true;
     await previous.close();
   }
 

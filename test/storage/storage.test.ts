@@ -181,7 +181,8 @@ describe("corruption", () => {
   async function threeRecords(world: World): Promise<void> {
     const storage = await world.open();
     for (let i = 1; i <= 3; i++) await save(storage, write(i, `${i}`.repeat(20)));
-    await storage.close();
+    // A crash leaves the log without a seal.
+    world.machine.killProcess();
   }
 
   test("a bad record followed by good ones is refused, and nothing is changed", () =>
@@ -227,7 +228,7 @@ describe("corruption", () => {
       await save(storage, change({ firstIndex: 4, rows: [[1, Buffer.concat([image, image.subarray(3)])]] }));
       const end = (await world.machine.mount().read(SEGMENT)).length;
       world.machine.flipBit(SEGMENT, end - 10, 0);
-      await storage.close();
+      world.machine.killProcess();
       const again = await world.open();
       expect(again.recovery.cut).not.toBeNull();
       expect(again.load().rows).toHaveLength(3);
@@ -292,6 +293,21 @@ describe("corruption", () => {
 });
 
 describe("disk errors", () => {
+  test("full: a snapshot does not wait behind the entries that it covers", () =>
+    inWorld(async (world) => {
+      const storage = await world.open();
+      await save(storage, write(1, "a".repeat(10_000)));
+      world.machine.faults.capacityBytes = 11_000;
+      const saved = [save(storage, change({ head: [7] })), save(storage, write(2, "b".repeat(20_000), "c"))];
+      await world.runtime.clock.sleep(100);
+      storage.shrink!();
+      await Promise.all([...saved, save(storage, change({ snapshot: snapshotAt(2) }))]);
+      expect(storage.stats().logBytes).toBeLessThan(1000);
+      const again = await world.reopen();
+      expect(again.load()).toMatchObject({ head: [7], snapshot: { index: 2 } });
+      expect(texts(again)).toEqual(["c"]);
+    }));
+
   test("full: nothing fails or is lost, and writing resumes when there is space", () =>
     inWorld(async (world) => {
       const seen: StorageHealth["state"][] = [];
@@ -386,13 +402,13 @@ describe("inspect", () => {
       expect(formatInspection(report).split("\n")).toEqual([
         "data directory /data, engine raft",
         "snapshot-0000000000000001.data  up to entry 1 of term 1, 10 bytes of data",
-        "wal-0000000000000001.log  128 bytes, 3 records, entries 1-3 of terms 1-3 (3 written)",
+        "wal-0000000000000001.log  152 bytes, 4 records, entries 1-3 of terms 1-3 (3 written)",
         "data format 2, written by release 0.1.0 (format 2) or a later one",
         "usable: term 3, vote for 1, entries 2-3",
       ]);
 
       world.machine.flipBit(SEGMENT, before.length - 8, 0);
-      expect(formatInspection(await inspect("/data", disk))).toContain("torn at byte 96");
+      expect(formatInspection(await inspect("/data", disk))).toContain("torn at byte 128");
       world.machine.flipBit(SEGMENT, before.length - 8, 0);
       world.machine.flipBit(SEGMENT, 75, 0);
       const bad = await inspect("/data", disk);

@@ -1,0 +1,53 @@
+import type { StorageWrite } from "./types.js";
+
+export interface PendingWrite {
+  readonly write: StorageWrite;
+  /** Earlier writes that take effect together with this one's snapshot; see `foldIntoSnapshot`. */
+  readonly folded?: readonly StorageWrite[];
+  readonly done: (error: Error | null) => void;
+  readonly since: number;
+  readonly bytes: number;
+}
+
+export const hasSnapshot = (writes: readonly PendingWrite[]): boolean =>
+  writes.some(({ write }) => write.snapshot !== null);
+
+export const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
+
+/** Returns how many writes form the next group commit: about `groupBytes` of them. A snapshot installation forms its own group. */
+export function groupLength(queue: readonly PendingWrite[], groupBytes: number): number {
+  let count = 0;
+  for (let bytes = 0; count < queue.length && bytes < groupBytes; count++) {
+    const next = queue[count] as PendingWrite;
+    if (isInstallation(next) && count > 0) break;
+    bytes = isInstallation(next) ? Infinity : bytes + next.bytes;
+  }
+  return count;
+}
+
+/**
+ * Turns the writes up to the first snapshot into one installation of that snapshot, without the entries that it covers. A follower
+ * applies entries before it has stored them. On a full disk, the snapshot that would free space would otherwise wait behind entries
+ * for which there is none.
+ */
+export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
+  const at = queue.findIndex(({ write }) => write.snapshot !== null);
+  const last = queue[at];
+  if (last === undefined || last.write.snapshot === null || (last.write.isForeign && at === 0)) return queue;
+  const { index } = last.write.snapshot;
+  const uncovered = ({ write }: PendingWrite): StorageWrite => ({
+    ...write,
+    rows: write.rows.map((row, i) => (write.firstIndex + i > index ? row : undefined)),
+  });
+  const all = queue.slice(0, at + 1);
+  const installation: PendingWrite = {
+    write: { ...uncovered(last), isForeign: true },
+    folded: all.slice(0, -1).map(uncovered),
+    done: (error) => {
+      for (const { done } of all) done(error);
+    },
+    since: (all[0] as PendingWrite).since,
+    bytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
+  };
+  return [installation, ...queue.slice(at + 1)];
+}
