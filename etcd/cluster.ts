@@ -23,6 +23,7 @@ export interface ClusterHost {
   readonly members: () => Promise<readonly HostMember[]>;
   /** Whether the node as a whole is ready, as its /readyz says. */
   readonly isReady?: () => boolean;
+  readonly isDiskFull?: () => boolean;
 }
 
 /** A health check or a status waits this long for the leader, as etcd's health check does. */
@@ -49,11 +50,11 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
   /** The health check in flight. Concurrent checks share it, because they need no authentication. */
   let checking: Promise<boolean> | undefined;
 
-  /** The alarm is on while a key, or a request of the largest size, no longer fits. It clears when space is freed. */
+  /** The alarm is on while a key, or a request of the largest size, no longer fits, or the disk is full. It clears when space is freed. */
   const isFull = (): boolean => {
     const { keys, bytes, limits } = server.status();
     const needed = Math.min(MAX_REQUEST_BYTES, limits.stateBytes * FREE_FRACTION);
-    return keys >= limits.keys || limits.stateBytes - bytes < needed;
+    return host.isDiskFull?.() === true || keys >= limits.keys || limits.stateBytes - bytes < needed;
   };
 
   /** Returns the reasons why this node cannot serve calls. Catching up also takes an empty store to revision 1. */

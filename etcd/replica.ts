@@ -267,6 +267,8 @@ function rethrowAsEtcd(error: unknown): never {
   if (!(error instanceof KvraftError)) throw error;
   if (error.code === "TIMEOUT") throw etcdError("timeout");
   if (error.code === "CLOSED" || error.code === "STOPPED") throw etcdError("stopped");
+  // etcd's clients take NOSPACE for proof that nothing was written.
+  if (error.code === "DISK_FULL") throw etcdError(error.maybeApplied ? "timeout" : "noSpace");
   if (error.code === "SHARDED") throw shardedError();
   if (error.code === "ENCODE") throw etcdError("requestTooLarge");
   throw new EtcdError(Status.unavailable, `kvraft: ${error.message}`);

@@ -97,6 +97,7 @@ const GROUP_SETTINGS: readonly (keyof GroupSettings)[] = [
   "maxRules",
   "maxRaftState",
   "isOpen",
+  "addsNoData",
 ];
 const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
 

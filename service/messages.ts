@@ -35,8 +35,16 @@ export const Status = {
 /**
  * The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher version. With
  * `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by which the client can route.
+ * A text in place of `isVersion` is the code of a condition that passes, so an earlier copy of the request may have been applied.
+ * Release 0.2.0 reports that as NOT_PERMITTED; with `code` it would claim that nothing was applied.
  */
-export type Denial = readonly [index: number, why: string, isVersion?: boolean, code?: string, hasMap?: boolean];
+export type Denial = readonly [
+  index: number,
+  why: string,
+  isVersion?: boolean | string,
+  code?: string,
+  hasMap?: boolean,
+];
 export const DenialAt = { index: 0, why: 1, isVersion: 2, code: 3, hasMap: 4 } as const;
 
 /**

@@ -18,6 +18,7 @@ export { scanSegment } from "./replay.js";
 export { storageLimits } from "./limits.js";
 export { nodeDisk } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";
+export { Reserve } from "./reserve.js";
 export { Persister } from "./persister.js";
 export type { LogWitness } from "./open.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";

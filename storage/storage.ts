@@ -7,8 +7,8 @@ import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
 import { encodeArrival, encodeWrites } from "./records.js";
 import { scrub, type Pace } from "./scrub.js";
-import { IdleTimer } from "./seal.js";
 import type { Snapshots } from "./snapshots.js";
+import { IdleTimer, Pauses } from "./timers.js";
 import { wholeOf, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
 import type { Wal } from "./wal.js";
 import { foldIntoSnapshot, groupLength, hasSnapshot, type PendingWrite } from "./write-queue.js";
@@ -62,8 +62,8 @@ export class WalStorage implements DurableStorage {
   #isShrinking = false;
   readonly #idle: IdleTimer;
   #closing: Promise<void> | null = null;
-  /** Callbacks that end the waits for disk space early. */
-  readonly #wakeUps = new Set<() => void>();
+  /** The waits for disk space. */
+  readonly #pauses: Pauses;
   #writes = 0;
   #largestGroup = 0;
   #damagedFilesFound = 0;
@@ -86,6 +86,7 @@ export class WalStorage implements DurableStorage {
     this.#snapshots = recovered.snapshots;
     this.#contents = new Contents<number>(sizeOfRow, (size) => size);
     this.#contents.note(wholeOf(state));
+    this.#pauses = new Pauses(runtime.clock);
     this.#idle = new IdleTimer(runtime.clock, limits.sealAfterMs, () => this.#tidy());
     if (!this.#wal.isSealed) this.#idle.touch();
     this.#directory.onDamage = (error) => {
@@ -153,7 +154,7 @@ export class WalStorage implements DurableStorage {
 
   shrink(): void {
     this.#isShrinking ||= this.#wal.active.bytes >= MIN_SHRINK_BYTES;
-    this.#wakeAll();
+    this.#pauses.endAll();
     this.#tidy();
   }
 
@@ -174,7 +175,7 @@ export class WalStorage implements DurableStorage {
     this.#loaded = null;
     this.#queue.push({ write, done, bytes, since: this.#runtime.clock.now() });
     this.#writing ??= this.#tickEnd().then(() => this.#writeAll());
-    if (write.snapshot !== null && this.#health.state === "full") this.#wakeAll();
+    if (write.snapshot !== null && this.#health.state === "full") this.#pauses.endAll();
   }
 
   close(): Promise<void> {
@@ -385,22 +386,9 @@ export class WalStorage implements DurableStorage {
 
   /** Waits for one retry interval. Returns false if the storage is closing or has failed, so that a retry is pointless. */
   async #waitForSpace(): Promise<boolean> {
-    if (this.#closing === null && this.#health.state !== "failed") {
-      await new Promise<void>((resolve) => {
-        const wakeUp = (): void => {
-          this.#runtime.clock.clearTimeout(timer);
-          this.#wakeUps.delete(wakeUp);
-          resolve();
-        };
-        const timer = this.#runtime.clock.setTimeout(wakeUp, this.#limits.diskFullRetryMs);
-        this.#wakeUps.add(wakeUp);
-      });
-    }
+    if (this.#closing === null && this.#health.state !== "failed")
+      await this.#pauses.wait(this.#limits.diskFullRetryMs);
     return this.#closing === null && this.#health.state !== "failed";
-  }
-
-  #wakeAll(): void {
-    for (const wakeUp of [...this.#wakeUps]) wakeUp();
   }
 
   #setHealth(health: StorageHealth): void {
@@ -413,7 +401,7 @@ export class WalStorage implements DurableStorage {
     const error = new DiskFailedError(this.#directory.path, cause);
     this.#setHealth({ state: "failed", error });
     // Wake the operations that wait for disk space. Other work in flight ends when its disk operations do.
-    this.#wakeAll();
+    this.#pauses.endAll();
     this.#rejectPending((this.#health as { error: DiskFailedError }).error);
   }
 
@@ -428,9 +416,9 @@ export class WalStorage implements DurableStorage {
     // Yield one microtask, so that `close()` has assigned `#closing` before the code below depends on it.
     await Promise.resolve();
     this.#idle.stop();
-    this.#wakeAll();
+    this.#pauses.endAll();
     await this.#writing;
-    this.#wakeAll();
+    this.#pauses.endAll();
     await this.#saving;
     await Promise.allSettled([this.#taking, this.#cleaning]);
     if (this.#health.state === "ok") await this.#seal();

@@ -29,7 +29,7 @@ export interface WalTools {
 export class Wal {
   readonly segments: Segment[];
   syncs = 0;
-  /** Whether damage in any record that holds data would be told from a torn tail; see seal.ts. */
+  /** Whether damage in any record that holds data would be told from a torn tail. */
   isSealed = false;
   /** The duration of the last sync. It includes the write if the file is opened with O_DSYNC. */
   lastSyncMs = 0;
@@ -87,7 +87,11 @@ export class Wal {
     this.isSealed = false;
   }
 
-  /** Appends an empty record, unless the log is sealed. @throws The same errors as `append`. */
+  /**
+   * Appends an empty record, unless the log is sealed. A bad record counts as damage only if a later one proves that it was durable
+   * (format.ts). Every release reads a seal as a record without changes.
+   * @throws The same errors as `append`.
+   */
   async seal(): Promise<void> {
     if (this.isSealed) return;
     await this.append([encodeSeal()]);

@@ -148,6 +148,19 @@ tests:
           - exp_labels: { severity: critical, job: kvraft, instance: a }
             exp_annotations:
               summary: "a has damaged files, and its cluster has not replaced it. Its log says why."
+  - name: KvraftDiskFull
+    interval: 1m
+    input_series:
+      - series: 'kvraft_disk_full{job="kvraft",instance="a"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftDiskFull, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftDiskFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "The disk of a has no room for more data. Delete keys, or free some space."
   - name: KvraftDiskNearlyFull
     interval: 1m
     input_series:

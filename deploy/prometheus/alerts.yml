@@ -61,6 +61,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has damaged files, and its cluster has not replaced it. Its log says why."
+      - alert: KvraftDiskFull
+        expr: kvraft_disk_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has no room for more data. Delete keys, or free some space."
       - alert: KvraftDiskNearlyFull
         expr: kvraft_disk_free_bytes < 2 * sum without (group) (kvraft_snapshot_bytes) + 256 * 2^20
         for: 5m

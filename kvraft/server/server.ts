@@ -36,6 +36,8 @@ export type KVServerOptions = MemberOptions &
     readonly guard?: KvGuard | undefined;
     /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
     readonly maxWatches?: number | undefined;
+    /** @internal Whether the next snapshot may hold the history. */
+    readonly savesHistory?: (() => boolean) | undefined;
   };
 
 /** @internal The type makes the compiler check that this list is complete. */
@@ -56,6 +58,7 @@ export const OPTION_NAMES = Object.keys({
   maxPendingBytes: 0,
   limits: 0,
   maxWatches: 0,
+  savesHistory: 0,
   maxSessions: 0,
   sessionIdleMs: 0,
   maxClusterVersion: 0,
@@ -215,8 +218,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 }
 
 /** @internal Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */
-export function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
-  return limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
+export function savedHistoryOf({ limits, maxRaftState, savesHistory }: KVServerOptions): () => number {
+  const bytes = limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
+  return () => (savesHistory?.() === false ? 0 : bytes);
 }
 
 /** @internal Returns the reply size limit. Like a log entry, a reply must fit into one frame. */

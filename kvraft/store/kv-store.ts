@@ -59,12 +59,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   #keys = new Keyspace();
   #history = new History();
   #writer = this.#writerAt(0);
-  readonly #savedHistoryBytes: number;
+  readonly #savedHistoryBytes: number | (() => number);
   readonly #maxReplyBytes: number;
   #clusterVersion = 0;
 
   /** A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ in it. */
-  constructor(savedHistoryBytes = Infinity, maxReplyBytes = DEFAULT_MAX_REPLY_BYTES) {
+  constructor(savedHistoryBytes: number | (() => number) = Infinity, maxReplyBytes = DEFAULT_MAX_REPLY_BYTES) {
     this.#savedHistoryBytes = savedHistoryBytes;
     this.#maxReplyBytes = maxReplyBytes;
     this.fanout = new Fanout(maxReplyBytes);
@@ -247,7 +247,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
   snapshot(): Iterable<Uint8Array> {
-    return this.snapshotWith(this.#savedHistoryBytes);
+    const saved = this.#savedHistoryBytes;
+    return this.snapshotWith(typeof saved === "number" ? saved : saved());
   }
 
   /** @internal Like `snapshot`, with at most this many bytes of history. */

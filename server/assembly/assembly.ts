@@ -5,8 +5,8 @@ import type { EventEmitter } from "node:events";
 
 import type { Member } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../../runtime/index.js";
-import type { Disk, Runtime, Sockets } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
+import type { Runtime, Sockets } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { Memory, resolveLimits, silentLogger } from "../../transport/index.js";
 import type { Logger, TransportLimits, TransportServer } from "../../transport/index.js";
@@ -21,10 +21,9 @@ import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { clusterViewOf } from "../group/cluster-view.js";
 import { engineOptionsOf } from "../group/config.js";
-import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
-import type { GroupStorage } from "../group/storage.js";
+import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
-import { Identity, MEMBERS_VERSION } from "../identity/identity.js";
+import { MEMBERS_VERSION, type Identity } from "../identity/identity.js";
 import { measureCapacity } from "../membership/capacity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
 import { Joining } from "../membership/joining.js";
@@ -82,7 +81,7 @@ export class Assembly implements NodeParts {
   readonly #limits: Partial<TransportLimits> | undefined;
   /** The memory budget that all connections share, inbound and outbound. */
   readonly #memory: Memory;
-  readonly #disk: Disk;
+  readonly files: NodeFiles;
   readonly freeSpace = new FreeSpace();
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
@@ -91,7 +90,6 @@ export class Assembly implements NodeParts {
   #peers: Peers | undefined;
   #ownClients: OwnClients | undefined;
   readonly metrics: NodeMetrics | undefined;
-  #identity: Identity | undefined;
   /** Aborted by close(). */
   readonly #shutdown = new AbortController();
   readonly events: EventRelay;
@@ -110,7 +108,14 @@ export class Assembly implements NodeParts {
     this.logger = options.logger ?? silentLogger;
     this.#limits = options.limits;
     this.#memory = new Memory(resolveLimits(options.limits).maxBufferedBytes);
-    this.#disk = options.disk ?? nodeDisk;
+    this.files = new NodeFiles({
+      config,
+      disk: options.disk ?? nodeDisk,
+      runtime: this.runtime,
+      logger: this.logger,
+      peers: () => this.peers,
+      observerOf: (group) => (this.#isListed(group) ? this.metrics?.observerOf(group) : undefined),
+    });
     this.startedAt = this.runtime.clock.now();
     const isCurrent = (): boolean => this.groups.get(USERS_GROUP)?.service.isCurrent === true;
     const users = new SystemState((name) => this.#onUserChange(name), isCurrent);
@@ -145,7 +150,7 @@ export class Assembly implements NodeParts {
   }
 
   get identity(): Identity {
-    return this.#identity as Identity;
+    return this.files.identity;
   }
 
   get shutdown(): AbortSignal {
@@ -171,24 +176,20 @@ export class Assembly implements NodeParts {
   }
 
   async start(hasPort: boolean): Promise<void> {
-    const config = this.config;
+    const { config, files } = this;
     try {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
       const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd, this.options.openEtcdFront));
-      const identity = await Identity.open(config, this.runtime, this.#disk);
-      this.#identity = identity;
+      const identity = await files.openIdentity();
       this.#peers = new Peers(config, this.transportOptions, identity);
       // A store without a port has no use for members.
       const names = [...config.groups, ...Object.keys(this.#stateMachines)].filter(
         (name) => hasPort || this.#isListed(name),
       );
-      const observerOf = (group: string) => (this.#isListed(group) ? this.metrics?.observerOf(group) : undefined);
-      const { runtime, logger } = this;
-      const files = new NodeFiles({ config, identity, disk: this.#disk, runtime, logger, observerOf });
       const admission = new AdmissionFilter(identity);
       try {
         await files.open(names);
-        for (const name of names) this.groups.set(name, this.#startGroup(name, admission, files.storageOf(name)));
+        for (const name of names) this.groups.set(name, this.#startGroup(name, admission));
       } finally {
         await files.closeExcept(this.groups);
       }
@@ -206,7 +207,7 @@ export class Assembly implements NodeParts {
         admission,
         cluster: replicated,
         clientFlags: clientFlags(true),
-        measure: () => measureCapacity(config, this.runtime, this.#disk, identity.directory),
+        measure: () => measureCapacity(config, this.runtime, files.reserve.disk, identity.directory),
         clock,
         logger: this.logger,
       });
@@ -233,7 +234,7 @@ export class Assembly implements NodeParts {
       const { shutdown, system } = this;
       const tasks = [files.maintain(shutdown)];
       if (hasPort) {
-        if (identity.isPersistent) this.freeSpace.watch(this.#disk, identity.directory, clock, shutdown);
+        if (identity.isPersistent) this.freeSpace.watch(files.reserve.disk, identity.directory, clock, shutdown);
         tasks.push(joining.join(shutdown), system.name(shutdown), system.logRestoredMembers(shutdown));
       }
       Promise.all(tasks).catch((error: unknown) => {
@@ -244,7 +245,7 @@ export class Assembly implements NodeParts {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
       await this.#stop(0);
-      if (this.#identity === undefined || config.nodes.length > 1) throw error;
+      if (this.#peers === undefined || config.nodes.length > 1) throw error;
       const customGroups = Object.keys(this.options.stateMachines ?? {});
       const { directory, isAlone } = this.identity;
       throw adviseSalvage(error, { directory, isAlone, groups: config.groups, customGroups });
@@ -323,21 +324,23 @@ export class Assembly implements NodeParts {
     return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
   }
 
-  #startGroup(group: string, admission: AdmissionFilter, storage: GroupStorage | null): Group {
+  #startGroup(group: string, admission: AdmissionFilter): Group {
     const { config, identity, peers, runtime } = this;
     const stateMachine = this.#stateMachines[group];
     const isListed = this.#isListed(group);
     const endOf = (member: Member): ClientEnd =>
       admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
     const isFenced = (): boolean => this.system.starts.isFenced(group);
-    return new Group({
+    const maxRaftState = this.options.maxRaftStates?.[group] ?? config.maxRaftState;
+    const started = new Group({
       name: group,
       runtime,
       logger: this.logger,
       listener: this.#listenerOf(group),
       observer: isListed ? this.metrics?.observerOf(group) : undefined,
       watcher: isListed ? this.options.watch?.(group) : undefined,
-      storage,
+      storage: this.files.storageOf(group),
+      space: this.files.space,
       consensus: engineOptionsOf(config, runtime, resolveLimits(this.#limits).maxFrameBytes),
       peers: {
         ids: identity.founders,
@@ -353,7 +356,7 @@ export class Assembly implements NodeParts {
         isFenced,
       },
       service: {
-        maxRaftState: this.options.maxRaftStates?.[group] ?? config.maxRaftState,
+        maxRaftState,
         maxPendingBytes: config.maxPendingBytes,
         maxSessions: config.maxSessions,
         limits: stateLimitsOf(config, runtime),
@@ -369,6 +372,7 @@ export class Assembly implements NodeParts {
           ? { kind: "kv", guard: this.users === null ? undefined : this.access.guard, maxWatches: config.maxWatches }
           : { kind: "custom", stateMachine, settings: this.options.groupSettings?.[group] ?? {} },
     });
+    return this.files.adopt(started, (this.options.groupSettings?.[group]?.maxRaftState ?? maxRaftState) !== -1);
   }
 
   /** Closes a changed user's connections. It waits for a timer, because it is called while a log entry is being applied. */
@@ -412,6 +416,7 @@ export class Assembly implements NodeParts {
   }
 
   async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+    this.files.space.stop();
     // Drain: requests that wait for other nodes still get their replies. Those that cannot finish in time are dropped.
     const drained = this.#transport?.close({ timeoutMs: drainMs });
     for (const group of this.groups.values()) group.kv?.releaseWatches();
@@ -420,15 +425,9 @@ export class Assembly implements NodeParts {
     this.backups.close();
     this.access.close();
     const closing = [...this.groups.values()].map((group) => group.close(diskTimeoutMs));
-    if (this.#identity !== undefined) closing.push(this.#closeIdentity(this.#identity, diskTimeoutMs));
-    const results = await Promise.allSettled(closing);
+    const results = await Promise.allSettled([...closing, this.files.close(closing, diskTimeoutMs)]);
     await this.#peers?.close();
     throwFirst(results);
-  }
-
-  #closeIdentity(identity: Identity, timeoutMs: number): Promise<void> {
-    const late = (): Error => new CloseTimeoutError(identity.directory, timeoutMs);
-    return withDeadline(this.runtime.clock, "close", { timeoutMs }, identity.close(), late);
   }
 }
 

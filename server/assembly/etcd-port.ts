@@ -77,7 +77,12 @@ export async function loadEtcdPort(
       client: parts.clients.pooledOf(group),
       memory: parts.transportOptions.memory as Memory,
       auth: authHostOf(parts),
-      cluster: { id: parts.id, members, isReady: () => notReady(nodeStatus(parts)).length === 0 },
+      cluster: {
+        id: parts.id,
+        members,
+        isReady: () => notReady(nodeStatus(parts)).length === 0,
+        isDiskFull: () => parts.files.space.keeper.state === "full",
+      },
       storeName: `${config.clusterId} ${group.name}`,
       instanceId: () => identity.instanceId ?? "",
     };

@@ -1,20 +1,25 @@
-// Opens the files of a node's groups, and repairs them with `replaceLostData`. A node that finds damage takes a new incarnation, and
+// Opens a node's files, guards their space (../space/), and repairs them with `replaceLostData`. A node that finds damage takes a new incarnation, and
 // starts the affected groups empty, on a storage that leaves their files alone. It then asks its cluster to replace it (joining.ts).
 // Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up.
 
-import type { Disk, Runtime } from "../../runtime/index.js";
-import { isDamage, type CorruptLogError } from "../../storage/index.js";
+import { join } from "node:path";
+
+import { withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
+import { isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
-import { groupDirectory } from "../group/group.js";
+import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
-import type { Identity } from "../identity/identity.js";
+import { Identity } from "../identity/identity.js";
 import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
+import type { Peers } from "../peers/peers.js";
+import { SpaceGate } from "../space/gate.js";
+import { GroupSpace } from "../space/group-space.js";
 
 export interface NodeFilesOptions {
   readonly config: ResolvedNode;
-  readonly identity: Identity;
+  readonly peers: () => Peers;
   readonly disk: Disk;
   readonly runtime: Runtime;
   readonly logger: Logger;
@@ -24,11 +29,38 @@ export interface NodeFilesOptions {
 const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
 
 export class NodeFiles {
+  readonly reserve: Reserve;
+  readonly space: SpaceGate;
+  #identity: Identity | undefined;
   readonly #options: NodeFilesOptions;
   readonly #storages = new Map<string, GroupStorage>();
 
   constructor(options: NodeFilesOptions) {
+    const { config, disk, logger, peers, runtime } = options;
+    const dir = join(config.dataDir, `node-${config.myid}`);
     this.#options = options;
+    this.reserve = new Reserve(dir, disk);
+    this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
+  }
+
+  get identity(): Identity {
+    return this.#identity as Identity;
+  }
+
+  /** Call it first. @throws what `Identity.open` throws. */
+  async openIdentity(): Promise<Identity> {
+    const { config, runtime } = this.#options;
+    if (config.enableDataPersistence) await this.reserve.load();
+    return (this.#identity = await Identity.open(config, runtime, this.reserve.disk));
+  }
+
+  /** Makes the node keep space for a group's snapshots. */
+  adopt(group: Group, takesSnapshots: boolean): Group {
+    const { clock } = this.#options.runtime;
+    const storage = this.#storages.get(group.name);
+    if (storage !== undefined)
+      this.space.keeper.groups.push(new GroupSpace(group, storage.durable, takesSnapshots, clock));
+    return group;
   }
 
   /** Returns a group's storage, or null if the node has no persistence. */
@@ -38,8 +70,10 @@ export class NodeFiles {
 
   /** Call `closeExcept` even if this fails. @throws what `openStorage` throws; ConfigError if `replaceLostData` is a mistake. */
   async open(groups: readonly string[]): Promise<void> {
-    const { config, identity, logger, runtime } = this.#options;
+    const { config, logger, runtime } = this.#options;
+    const { identity } = this;
     if (!config.enableDataPersistence) return;
+    await this.space.keeper.open();
     const nothingLost = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
     if (identity.isDamaged) logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
     // Wait for all groups even if one fails, so that those that did open can be closed.
@@ -49,7 +83,8 @@ export class NodeFiles {
   }
 
   async #open(group: string): Promise<void> {
-    const { config, identity, logger, runtime } = this.#options;
+    const { config, logger, runtime } = this.#options;
+    const { identity } = this;
     const options = this.#optionsOf(group);
     if (!identity.damagedGroups.includes(group)) {
       try {
@@ -68,7 +103,9 @@ export class NodeFiles {
   }
 
   #optionsOf(group: string): GroupStorageOptions {
-    const { config, disk, identity, logger, observerOf, runtime } = this.#options;
+    const { config, logger, observerOf, runtime } = this.#options;
+    const { identity } = this;
+    const { disk } = this.reserve;
     const observer = observerOf(group);
     return {
       group,
@@ -83,8 +120,10 @@ export class NodeFiles {
 
   /** Finishes the repair of a damaged node, and then scrubs node.json. Resolves when `signal` is aborted. @throws DiskFailedError */
   async maintain(signal: AbortSignal): Promise<void> {
-    const { config, identity, logger, runtime } = this.#options;
+    const { config, logger, runtime } = this.#options;
+    const { identity } = this;
     if (!identity.isPersistent) return;
+    this.space.keeper.start();
     try {
       if (identity.isDamaged) {
         await identity.repaired;
@@ -102,13 +141,25 @@ export class NodeFiles {
   }
 
   async #scrubIdentity(): Promise<void> {
-    const { identity, logger } = this.#options;
+    const { logger } = this.#options;
+    const { identity } = this;
     const dir = identity.directory;
     try {
       if (await identity.scrub()) logger.error({ dir }, "node.json was damaged and is replaced; check the disk");
     } catch (err) {
       logger.warn({ dir, err }, "a scrub or repair of node.json has failed; retrying");
     }
+  }
+
+  /** Closes node.json and the reserve after the groups, which may need both. @throws CloseTimeoutError */
+  close(closingGroups: readonly Promise<unknown>[], timeoutMs: number): Promise<void> {
+    const close = async (): Promise<void> => {
+      await Promise.allSettled(closingGroups);
+      await this.#identity?.close();
+      await this.reserve.close();
+    };
+    const late = (): Error => new CloseTimeoutError(this.reserve.directory, timeoutMs);
+    return withDeadline(this.#options.runtime.clock, "close", { timeoutMs }, close(), late);
   }
 
   /** Closes the storages that no group has taken over. */

@@ -16,6 +16,7 @@ type ListenerParts = Pick<
   | "runtime"
   | "shutdown"
   | "peers"
+  | "files"
   | "groups"
   | "listed"
   | "users"
@@ -32,6 +33,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   for (const server of [node.peer, node.client]) server.addService(makeNodeService(actions, parts.access));
   for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
   node.peer.addService(joining.service);
+  node.peer.addService(parts.files.space.service);
   node.peer.addService(makePeerService((...who) => joining.meet(...who)));
   const { service: announcements, followers: observer } = parts.system.announcements;
   for (const server of [node.peer, node.client]) server.addService(announcements);

@@ -13,6 +13,7 @@ import type { EtcdStatus } from "../protocol/status.js";
 import type { Access } from "../users/access.js";
 import type { UserStore } from "../users/users.js";
 import type { EventRelay } from "./node-events.js";
+import type { NodeFiles } from "./node-files.js";
 import type { OwnClients } from "./own-clients.js";
 
 /** A node's open port for etcd's API. */
@@ -33,6 +34,7 @@ export interface NodeParts {
   readonly logger: Logger;
   readonly startedAt: number;
   readonly freeSpace: FreeSpace;
+  readonly files: NodeFiles;
   readonly isClosing: boolean;
   readonly identity: Identity;
   readonly peers: Peers;

@@ -18,6 +18,7 @@ export type StatusParts = Pick<
   | "runtime"
   | "startedAt"
   | "freeSpace"
+  | "files"
   | "isClosing"
   | "identity"
   | "peers"
@@ -72,6 +73,8 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
     freeDiskBytes: parts.freeSpace.bytes ?? null,
+    diskSpace: parts.files.space.keeper.state,
+    reserveBytes: parts.files.reserve.bytes,
     isDamaged: parts.identity.isDamaged,
     damageFound: parts.identity.damageFound,
     engine: parts.config.engine,

@@ -11,7 +11,7 @@ const POLL_INTERVAL_MS = 500;
  */
 export function watchDisk(
   clock: Clock,
-  stats: () => Pick<StorageStats, "syncs" | "waitingWrites" | "busyBytes">,
+  stats: () => Pick<StorageStats, "health" | "syncs" | "waitingWrites" | "busyBytes">,
   onHang: () => void,
 ): () => void {
   let timer: TimerHandle;
@@ -19,8 +19,9 @@ export function watchDisk(
   // Count polls rather than elapsed time: after this process stalls, the disk's completions may be waiting in the event loop.
   let idlePolls = 0;
   const poll = (): void => {
-    const { syncs, waitingWrites, busyBytes } = stats();
-    idlePolls = syncs === before && waitingWrites > 0 ? idlePolls + 1 : 0;
+    const { health, syncs, waitingWrites, busyBytes } = stats();
+    // A full disk answers at once, and has a report of its own.
+    idlePolls = syncs === before && waitingWrites > 0 && health !== "full" ? idlePolls + 1 : 0;
     before = syncs;
     timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
     if (idlePolls * POLL_INTERVAL_MS > diskPatienceMs(busyBytes)) onHang();

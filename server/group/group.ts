@@ -16,6 +16,7 @@ import { GroupWatch, type GroupObserver, type GroupWatcher } from "../monitoring
 import { forwarding } from "../peers/forward.js";
 import { localEnd } from "../peers/local-end.js";
 import type { GroupStatus } from "../protocol/status.js";
+import { addsNoKeys } from "../space/deletes.js";
 import { watchDisk } from "./disk-watch.js";
 import { Integrity } from "./integrity.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
@@ -81,7 +82,7 @@ export class Group {
   /** Starts the group. @throws StateMachineError */
   constructor(options: GroupOptions) {
     const durable = options.storage?.durable ?? null;
-    const { name, runtime, logger, observer, state } = options;
+    const { name, runtime, logger, observer, space, state } = options;
     const { ids, myid, ends, members, admission, isFenced } = options.peers;
     const { engine, config, logLimits, maxFrameBytes } = options.consensus;
     this.name = name;
@@ -119,19 +120,21 @@ export class Group {
       ...(watch && { watch: <E, R>(replicated: Replicated<E, R>) => watch.state(replicated) }),
     };
     if (state.kind === "kv") {
-      this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches: state.maxWatches });
+      const savesHistory = (): boolean => space.keeper.hasRoomForHistory(this.kv?.status().historyBytes ?? 0);
+      this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches: state.maxWatches, savesHistory });
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };
       this.own = null;
-      const service = observer === undefined ? this.kv.service : this.#timed(this.kv.service, observer);
+      const guarded = space.guard(this.kv.service, this, addsNoKeys);
+      const service = observer === undefined ? guarded : this.#timed(guarded, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
     } else {
       const { stateMachine } = state;
-      const { isOpen, ...settings } = state.settings;
+      const { isOpen, addsNoData = () => false, ...settings } = state.settings;
       this.kv = null;
       this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
-      const { service } = this.own;
+      const service = space.guard(this.own.service, this, addsNoData);
       this.servers.peer.addService(service);
       if (isOpen) this.servers.client.addService(forwarding(service, ends));
     }

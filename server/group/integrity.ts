@@ -30,6 +30,8 @@ interface IntegrityOptions extends IntegritySettings, Pick<ComparerOptions, "gro
 }
 
 export class Integrity {
+  /** Asks the leader for a log entry without an effect. */
+  readonly logNoop: () => Promise<unknown>;
   readonly #options: IntegrityOptions;
   readonly #scrubber: Scrubber | undefined;
   readonly #comparer: Comparer;
@@ -39,10 +41,10 @@ export class Integrity {
   constructor(options: IntegrityOptions) {
     const { replica, storage } = options;
     this.#options = options;
-    const logNoop = async (): Promise<unknown> => {
+    const logNoop = (this.logNoop = async (): Promise<unknown> => {
       const leader = options.endOf(replica.raft.leaderHint() ?? -1);
       return leader?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
-    };
+    });
     const durable = storage?.durable as ScrubberOptions["storage"] | undefined;
     const scrubber = (this.#scrubber = durable && new Scrubber({ ...options, storage: durable, logNoop }));
     if (storage !== null) storage.durable.onDamage = (error) => scrubber?.onDamage(error);

@@ -8,6 +8,7 @@ import type { Logger } from "../../transport/index.js";
 import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { GroupObserver, GroupWatcher } from "../monitoring/observer.js";
+import type { SpaceGate } from "../space/gate.js";
 import type { Engine } from "./engines.js";
 import type { IntegritySettings } from "./integrity.js";
 import type { GroupStorage } from "./storage.js";
@@ -28,6 +29,9 @@ export interface GroupSettings extends Pick<
   readonly maxRaftState?: number;
   /** Lets clients in other processes call the group, through any node. By default only the nodes may call it. */
   readonly isOpen?: boolean;
+  /** Returns whether a command adds nothing to the state, like a delete. While the disk is full, only such commands are accepted. */
+  // eslint-disable-next-line typescript/no-explicit-any -- as above
+  readonly addsNoData?: (command: any) => boolean;
 }
 
 /** The consensus engine of a group, and its limits. */
@@ -88,6 +92,8 @@ export interface GroupOptions {
   readonly watcher: GroupWatcher | undefined;
   /** The open storage, which the group closes, or null to keep everything in memory. */
   readonly storage: GroupStorage | null;
+  /** Admits writes by the disk space that is left. */
+  readonly space: SpaceGate;
   readonly consensus: GroupEngineOptions;
   readonly peers: GroupPeerOptions;
   readonly service: GroupServiceOptions;

@@ -137,6 +137,9 @@ export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): b
   return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
 }
 
+/** "freeing" means that the node is short of space and replaces its logs with snapshots, and "full" that this was not enough. */
+export type DiskSpace = "ok" | "freeing" | "full";
+
 /** The status of a node, as plain data. */
 export interface NodeStatus {
   readonly id: number;
@@ -162,6 +165,10 @@ export interface NodeStatus {
   readonly persistent: boolean;
   /** The free space for the data directory, sampled every two seconds, or null if it is unknown. Release 0.2.0 omits it. */
   readonly freeDiskBytes?: number | null;
+  /** Whether the disk has room for more data. Release 0.2.0 omits it. */
+  readonly diskSpace?: DiskSpace;
+  /** The part of `freeDiskBytes` that the node holds in reserve. Release 0.2.0 omits it. */
+  readonly reserveBytes?: number;
   /** Whether the node has started with damaged files, and waits for its cluster to replace it. Release 0.2.0 omits it. */
   readonly isDamaged?: boolean;
   /** How often the node has found damage at its start, or later in node.json. Release 0.2.0 omits it. */

@@ -194,7 +194,8 @@ export class CommandBatcher extends Batcher {
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
   for (const [index, why, isVersion, code] of denials) {
     const usual = isVersion === true ? VersionError : NotPermittedError;
-    const error = code === undefined ? new usual(why) : new KvraftError(code, why);
+    const named = typeof isVersion === "string" ? isVersion : code;
+    const error = named === undefined ? new usual(why) : new KvraftError(named, why);
     error.maybeApplied = isCopy && code === undefined;
     fail(calls[index] as Call, error);
   }

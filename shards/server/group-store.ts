@@ -40,7 +40,7 @@ export class GroupStore extends KvStore {
   readonly #newStore: () => KvStore;
   readonly #shardOf: ShardOf;
 
-  constructor(savedHistoryBytes?: number, maxReplyBytes?: number, shardOf: ShardOf = hashFolder) {
+  constructor(savedHistoryBytes?: number | (() => number), maxReplyBytes?: number, shardOf: ShardOf = hashFolder) {
     super(savedHistoryBytes, maxReplyBytes);
     this.#newStore = () => new KvStore(savedHistoryBytes, maxReplyBytes);
     this.#shardOf = shardOf;

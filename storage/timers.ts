@@ -1,5 +1,4 @@
-// Sealing: a bad record counts as damage only if a later record proves that it was durable (format.ts). So an empty record follows
-// the last one soon after the log goes idle. Every release reads it as a record without changes.
+// The timers of the durable storage.
 
 import type { Clock, TimerHandle } from "../runtime/index.js";
 
@@ -35,5 +34,31 @@ export class IdleTimer {
       if (leftMs >= 1) this.#wait(leftMs);
       else this.#onIdle();
     }, ms);
+  }
+}
+
+/** Pauses that can be ended early. */
+export class Pauses {
+  readonly #clock: Clock;
+  readonly #ends = new Set<() => void>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  wait(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#clock.clearTimeout(timer);
+        this.#ends.delete(end);
+        resolve();
+      };
+      const timer = this.#clock.setTimeout(end, ms);
+      this.#ends.add(end);
+    });
+  }
+
+  endAll(): void {
+    for (const end of [...this.#ends]) end();
   }
 }

@@ -1,0 +1,200 @@
+// Admission control by disk space. The leader lets a write that adds data into the log only if it and a majority have room for it.
+// Otherwise the write would block their logs, and with them the deletes that could make room. A node that is short of space tells its
+// peers so at every tick, and hands its groups to one that is not. A node of release 0.2.0 ignores that, and counts as having room.
+
+import { makeService, type Caller, type Handler, type Service } from "../../labrpc/internal.js";
+import type { Clock } from "../../runtime/index.js";
+import { Method, RequestArgsAt, Status, type Denial, type Reply } from "../../service/internal.js";
+import { sizeOf, type Reserve } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { Group } from "../group/group.js";
+import type { Peers } from "../peers/peers.js";
+import type { DiskSpace } from "../protocol/status.js";
+import { SpaceKeeper, TICK_MS } from "./keeper.js";
+
+const SPACE_SERVICE = "Space";
+/** A peer's report counts for this long. */
+const REPORT_MS = 4 * TICK_MS;
+/** A write waits for space for at most this long, and then its client repeats it. */
+const MAX_WAIT_MS = 5000;
+/** A leader that is freeing its log hands its groups over after this long. */
+const PATIENCE_MS = 1000;
+
+export interface GateOptions {
+  readonly reserve: Reserve;
+  readonly dir: string;
+  readonly myid: number;
+  readonly peers: () => Pick<Peers, "ids" | "call" | "isConnected">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** A request with commands that add data. */
+interface Write {
+  readonly group: Group;
+  readonly indexes: readonly number[];
+  readonly bytes: number;
+  readonly sinceMs: number;
+  readonly submit: () => unknown;
+  readonly resolve: (reply: unknown) => void;
+}
+
+export class SpaceGate {
+  readonly keeper: SpaceKeeper;
+  /** The RPC with which peers report their space. */
+  readonly service: Service;
+  readonly #options: GateOptions;
+  /** The peers that are short of space, by id. */
+  readonly #reports = new Map<number, { readonly state: DiskSpace; readonly atMs: number }>();
+  #reported: DiskSpace = "ok";
+  #shortSinceMs = 0;
+  #waiting: Write[] = [];
+  #admittedBytes = 0;
+  #isStopped = false;
+
+  constructor(options: GateOptions) {
+    this.#options = options;
+    this.keeper = new SpaceKeeper({
+      ...options,
+      demand: () => this.#waiting.reduce((sum, { bytes }) => sum + bytes, this.#admittedBytes),
+      isDispensable: ({ group }) => {
+        const voters = votersOf(group);
+        const hasRoom = (id: number): boolean => options.peers().isConnected(id) && this.#stateOf(id) === "ok";
+        return 2 * voters.filter(hasRoom).length > voters.length;
+      },
+      onChange: (isTick) => this.#onChange(isTick),
+    });
+    this.service = makeService(SPACE_SERVICE, {
+      Report: (state: unknown, caller?: Caller) => {
+        const id = Number(caller?.name);
+        if (state === "freeing" || state === "full") this.#reports.set(id, { state, atMs: options.clock.now() });
+        else this.#reports.delete(id);
+        this.#release();
+        return true;
+      },
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.keeper.stop();
+    this.#release();
+  }
+
+  /** Returns a group's service with admission control. `addsNoData` may get a malformed command, which the service then refuses. */
+  guard(inner: Service, group: Group, addsNoData: (command: never) => boolean): Service {
+    // Users and members must stay changeable, because a change of members is a way out.
+    if (group.name === USERS_GROUP) return inner;
+    const request = inner.handlers.get(Method.request) as Handler;
+    const guarded = (args: unknown, caller?: Caller): unknown => {
+      const submit = (): unknown => request(args as never, caller);
+      if ((!this.keeper.isTight && this.#reports.size === 0) || !group.isLeader) return submit();
+      const data = dataIn(args, addsNoData);
+      if (data === null) return submit();
+      return new Promise((resolve) => {
+        const write = { group, ...data, sinceMs: this.#options.clock.now(), submit, resolve };
+        // A write does not overtake those that wait, or a large one might wait forever.
+        if (this.#waiting.some((each) => each.group === group) || !this.#decide(write)) this.#waiting.push(write);
+        if (this.#waiting.length > 0) this.keeper.check();
+      });
+    };
+    return makeService(inner.name, { ...Object.fromEntries(inner.handlers), [Method.request]: guarded });
+  }
+
+  /** Submits or refuses a write. Returns false if it has to wait. */
+  #decide({ group, indexes, bytes, sinceMs, submit, resolve }: Write): boolean {
+    const { clock, myid } = this.#options;
+    const verdict = group.isLeader ? this.#verdictOn(group, bytes) : "admit";
+    if (verdict === "admit") {
+      this.#admittedBytes += bytes;
+      const reply = new Promise((settle) => settle(submit()));
+      resolve(reply.finally(() => (this.#admittedBytes -= bytes)));
+    } else if (verdict !== "wait") {
+      const why = `${verdict.why}, so this write was refused; reads and deletes still work. Delete keys or free disk space, and writes resume automatically`;
+      const denials = indexes.map((index): Denial => [index, why, "DISK_FULL"]);
+      resolve([Status.denied, myid, denials] satisfies Reply);
+    } else if (this.#isStopped || clock.now() >= sinceMs + MAX_WAIT_MS) {
+      resolve([Status.retry, myid] satisfies Reply);
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  #verdictOn(group: Group, bytes: number): "admit" | "wait" | { why: string } {
+    const { myid } = this.#options;
+    const { keeper } = this;
+    const voters = votersOf(group);
+    const live = [myid, ...activeFollowersOf(group)];
+    const having = (...states: DiskSpace[]): number[] => live.filter((id) => states.includes(this.#stateOf(id)));
+    const isMajority = (ids: readonly number[]): boolean => 2 * ids.length > voters.length;
+    const full = having("full").toSorted((a, b) => a - b);
+    if (full.length > 0 && !isMajority(having("ok", "freeing"))) {
+      const whose = full.length === 1 ? `disk of node ${full[0]} is` : `disks of nodes ${full.join(", ")} are`;
+      return { why: `the ${whose} full` };
+    }
+    if (keeper.state !== "ok" || (having("freeing").length > 0 && !isMajority(having("ok")))) return "wait";
+    if (keeper.covers(this.#admittedBytes + bytes)) return "admit";
+    return bytes > keeper.largestWrite
+      ? { why: `the disk of node ${myid} is too full for ${bytes} more bytes` }
+      : "wait";
+  }
+
+  #stateOf(id: number): DiskSpace {
+    return id === this.#options.myid ? this.keeper.state : (this.#reports.get(id)?.state ?? "ok");
+  }
+
+  #release(): void {
+    const held = new Set<Group>();
+    this.#waiting = this.#waiting.filter((write) => {
+      const isWaiting = (held.has(write.group) && !this.#isStopped) || !this.#decide(write);
+      if (isWaiting) held.add(write.group);
+      return isWaiting;
+    });
+  }
+
+  #onChange(isTick: boolean): void {
+    const { clock, peers } = this.#options;
+    const { state } = this.keeper;
+    const nowMs = clock.now();
+    if (this.#reported === "ok") this.#shortSinceMs = nowMs;
+    if (state !== this.#reported || (isTick && state !== "ok")) {
+      for (const id of peers().ids) void peers().call(id, `${SPACE_SERVICE}.Report`, state);
+      if (state === "full" || (state === "freeing" && nowMs >= this.#shortSinceMs + PATIENCE_MS)) this.#handOver();
+    }
+    this.#reported = state;
+    for (const [id, { atMs }] of this.#reports) if (nowMs >= atMs + REPORT_MS) this.#reports.delete(id);
+    this.#release();
+  }
+
+  /** Transfers each group to a follower with room, if those are a majority. A transfer that fails is repeated at the next tick. */
+  #handOver(): void {
+    for (const { group } of this.keeper.groups) {
+      const roomy = activeFollowersOf(group).filter((id) => this.#stateOf(id) === "ok");
+      if (!group.isLeader || 2 * roomy.length <= votersOf(group).length) continue;
+      group.raft.transferLeadership(roomy[0], { timeoutMs: TICK_MS }).catch(() => {});
+    }
+  }
+}
+
+function votersOf({ raft }: Group): number[] {
+  return raft.members().latest.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+}
+
+/** Returns the voters that answer the leader, the one with the longest log first. */
+function activeFollowersOf({ raft }: Group): number[] {
+  const followers = raft.status().followers.filter(({ active, isVoter }) => active && isVoter);
+  return followers.sort((a, b) => b.matchIndex - a.matchIndex).map(({ id }) => id);
+}
+
+/** Returns the commands of a request that add data, or null if there are none or the request is malformed. */
+function dataIn(args: unknown, addsNoData: (command: never) => boolean): Pick<Write, "indexes" | "bytes"> | null {
+  try {
+    const slots = (args as never[][])[RequestArgsAt.slots] as never[];
+    const indexes = slots.flatMap((slot, index) => (slot === null || addsNoData(slot) ? [] : index));
+    return indexes.length === 0 ? null : { indexes, bytes: sizeOf(indexes.map((index) => slots[index])) };
+  } catch {
+    return null;
+  }
+}

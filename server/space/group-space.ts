@@ -1,0 +1,134 @@
+import { poll, type Clock } from "../../runtime/index.js";
+import { DiskFullError, type DurableStorage } from "../../storage/index.js";
+import type { Group } from "../group/group.js";
+
+/** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
+const OVERHEAD_BYTES = 16 << 10;
+const POLL_MS = 10;
+const STEP_TIMEOUT_MS = 1000;
+const MAX_NOOPS = 1024;
+/** An attempt that has failed is repeated after this long, or after this many times its duration. */
+const MIN_RETRY_MS = 1000;
+const RETRY_FACTOR = 4;
+
+/** "behind" means that the replica has not applied its log, for example because the group has no leader. */
+export type Outcome = "freed" | "no room" | "behind";
+
+/** The files of one group, as the node's space keeper sees them: what their next snapshot needs, and what it would free. */
+export class GroupSpace {
+  readonly group: Group;
+  readonly #storage: DurableStorage;
+  readonly #takesSnapshots: boolean;
+  readonly #clock: Clock;
+  /** The figures after the last compaction. */
+  #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
+  #compacting: Promise<void> | null = null;
+
+  constructor(group: Group, storage: DurableStorage, takesSnapshots: boolean, clock: Clock) {
+    this.group = group;
+    this.#storage = storage;
+    this.#takesSnapshots = takesSnapshots;
+    this.#clock = clock;
+  }
+
+  /** Whether the log has a write for which there is no space. */
+  get isBlocked(): boolean {
+    return this.#storage.health.state === "full";
+  }
+
+  get isBehind(): boolean {
+    return this.#last?.outcome === "behind";
+  }
+
+  get isSaving(): boolean {
+    return this.#storage.stats().isSavingSnapshot;
+  }
+
+  get logBytes(): number {
+    return this.#storage.stats().logBytes;
+  }
+
+  get fileBytes(): number {
+    const { logBytes, snapshotBytes } = this.#storage.stats();
+    return logBytes + snapshotBytes;
+  }
+
+  /** The estimated size of the next snapshot, without the history. A state is no larger than the snapshot and log that led to it. */
+  get neededBytes(): number {
+    if (!this.#takesSnapshots) return 0;
+    const { kv, raft, service } = this.group;
+    const stored = this.#storage.stats().snapshotBytes + raft.stateSize();
+    return OVERHEAD_BYTES + (kv === null || service.isRestoring ? stored : Math.min(stored, this.#stateBytes));
+  }
+
+  get #stateBytes(): number {
+    return this.group.kv?.status().bytes ?? 0;
+  }
+
+  /**
+   * Whether a snapshot may free `bytes`. After a delete it frees more than the log. With `isSure`, a log does not count as far as
+   * it has added to the state.
+   */
+  mayFree(bytes: number, isSure: boolean): boolean {
+    const last = this.#last;
+    const { failure, kv, service } = this.group;
+    if (!this.#takesSnapshots || failure !== null) return false;
+    if (last === undefined) return true;
+    if (last.outcome !== "freed" && this.#clock.now() >= last.retryAtMs) return true;
+    // Any command of a custom state machine may have made it smaller.
+    if (kv === null) return service.lastApplied > last.applied;
+    const shrinkage = last.stateBytes - this.#stateBytes;
+    return this.fileBytes - last.fileBytes + (isSure ? shrinkage : Math.max(0, shrinkage)) >= bytes;
+  }
+
+  /** Replaces the log with a snapshot. Concurrent calls share the work. @throws the signal's reason, or what the snapshot throws */
+  compact(signal: AbortSignal): Promise<void> {
+    return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));
+  }
+
+  async #compact(signal: AbortSignal): Promise<void> {
+    const begunMs = this.#clock.now();
+    const { service } = this.group;
+    const until = (isDone: () => boolean): Promise<unknown> =>
+      poll(this.#clock, { intervalMs: POLL_MS, timeoutMs: STEP_TIMEOUT_MS, signal }, isDone);
+    const storage = this.#storage;
+    storage.shrink?.();
+    await until(() => storage.closedIndex !== null);
+    const index = storage.closedIndex ?? 0;
+    const hasApplied = (): boolean => service.lastApplied >= index && !service.isRestoring;
+    // A blocked log commits nothing on a single node, so the snapshot must not wait for it.
+    if (!(await until(hasApplied)) && !this.isBlocked) this.#logNoops(index - service.lastApplied);
+    // Only a later index can replace a snapshot, which may hold a history that the next one leaves out.
+    const { snapshotIndex } = storage.stats();
+    if (service.lastApplied === snapshotIndex && (this.group.kv?.status().historyBytes ?? 0) > OVERHEAD_BYTES) {
+      this.#logNoops(1);
+      await until(() => service.lastApplied > snapshotIndex);
+    }
+    const isComplete = hasApplied();
+    const [stateBytes, applied] = [this.#stateBytes, service.lastApplied];
+    // The first call may only have waited for a snapshot that had begun earlier.
+    const hasRoom = service.isRestoring || (await this.#snapshot()) || (await this.#snapshot());
+    await until(() => !this.isSaving);
+    const outcome = !hasRoom || storage.closedIndex === null ? "no room" : isComplete ? "freed" : "behind";
+    const nowMs = this.#clock.now();
+    const retryAtMs = nowMs + (hasRoom ? 0 : Math.max(MIN_RETRY_MS, RETRY_FACTOR * (nowMs - begunMs)));
+    // Entries that were written meanwhile count towards the next compaction.
+    const fileBytes = outcome === "freed" ? storage.stats().snapshotBytes : this.fileBytes;
+    this.#last = { outcome, fileBytes, stateBytes, applied, retryAtMs };
+  }
+
+  /** A segment can go only once the log has passed its highest index, truncated entries included. */
+  #logNoops(count: number): void {
+    for (let i = 0; i < Math.min(count, MAX_NOOPS); i++) this.group.integrity.logNoop().catch(() => {});
+  }
+
+  async #snapshot(): Promise<boolean> {
+    try {
+      await this.group.snapshot();
+      return true;
+    } catch (error) {
+      if (error instanceof DiskFullError) return false;
+      throw error;
+    }
+  }
+}

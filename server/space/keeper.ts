@@ -1,0 +1,230 @@
+// Keeps a node out of the dead end of a full disk, where the log can be freed only by a snapshot for which there is no space.
+//
+// The node holds a reserve (storage/reserve.ts) for the next snapshot of each group, plus a margin for the log. While space is ample,
+// the reserve follows the state in the background. While it is tight, a write is admitted only once the reserve covers it (gate.ts).
+// If the reserve cannot be filled, the node is "freeing": it replaces its logs with snapshots. If that is not enough, it is "full".
+
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import type { Reserve } from "../../storage/index.js";
+import type { Logger } from "../../transport/index.js";
+import type { DiskSpace } from "../protocol/status.js";
+import type { GroupSpace } from "./group-space.js";
+
+export const TICK_MS = 500;
+/** The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few writes. */
+const MARGIN_FRACTION = 1 / 8;
+const MIN_MARGIN_BYTES = 256 << 10;
+/** Space is ample if this much is free beside two more sets of snapshots. It exceeds what can be written between two checks. */
+const AMPLE_BYTES = 256 << 20;
+const AMPLE_CHECK_BYTES = 32 << 20;
+/** While space is ample, the reserve grows by at most this much per check, which leaves the disk to the log. */
+const AMPLE_GROWTH_BYTES = 8 << 20;
+/** A quota does not show in the free space. So after a write has found no space, that figure is not believed for this long. */
+const DISTRUST_MS = 60_000;
+/** A write takes space in the log, and again in the reserve. */
+const WRITE_FACTOR = 2;
+
+export interface KeeperOptions {
+  readonly reserve: Reserve;
+  readonly dir: string;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Returns the bytes of the writes that are in flight or wait for admission. */
+  readonly demand: () => number;
+  /** Whether the group can commit without this node. */
+  readonly isDispensable: (group: GroupSpace) => boolean;
+  /** Called when the state or the reserve may have changed, and at every tick. */
+  readonly onChange: (isTick: boolean) => void;
+}
+
+export class SpaceKeeper {
+  state: DiskSpace = "ok";
+  isTight = false;
+  /** The largest write for which the last check could make room, if it failed to meet the demand. */
+  largestWrite = Infinity;
+  readonly groups: GroupSpace[] = [];
+  readonly #options: KeeperOptions;
+  readonly #stopped = new AbortController();
+  #timer: TimerHandle | undefined;
+  #isChecking = false;
+  #isDue = false;
+  #shortageAtMs = -Infinity;
+  #writtenBytes = 0;
+  #checkAfterBytes = 0;
+  /** The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting behind it. */
+  #hasNoFloor = false;
+
+  constructor(options: KeeperOptions) {
+    this.#options = options;
+    const { clock, reserve } = options;
+    reserve.logFloor = () => this.#logFloor();
+    reserve.onShortage = () => {
+      this.#shortageAtMs = clock.now();
+      this.isTight = true;
+      if (!this.#isChecking) this.check();
+    };
+    reserve.onLogWrite = (bytes) => {
+      this.#writtenBytes += bytes;
+      if (this.#writtenBytes >= this.#checkAfterBytes) this.check();
+    };
+  }
+
+  /** Call it before any group takes writes. */
+  async open(): Promise<void> {
+    this.#judge(await this.#options.reserve.freeBytes());
+  }
+
+  start(): void {
+    this.#timer = this.#options.clock.setTimeout(() => {
+      this.start();
+      this.check();
+      this.#options.onChange(true);
+    }, TICK_MS);
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+    if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
+  }
+
+  /** Whether the reserve covers the state after writes of this size. */
+  covers(bytes: number): boolean {
+    const needed = this.#neededBytes();
+    return !this.isTight || this.#options.reserve.bytes >= needed + marginOf(needed) + WRITE_FACTOR * bytes;
+  }
+
+  /** Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends on it. */
+  hasRoomForHistory(bytes: number): boolean {
+    return this.state === "ok" || bytes <= marginOf(this.#neededBytes()) / 4;
+  }
+
+  /** Checks the space now, or after the check in progress. */
+  check(): void {
+    this.#isDue = true;
+    if (!this.#isChecking && this.#timer !== undefined) void this.#checkWhileDue();
+  }
+
+  async #checkWhileDue(): Promise<void> {
+    const { logger, onChange } = this.#options;
+    this.#isChecking = true;
+    while (this.#isDue && !this.#stopped.signal.aborted) {
+      this.#isDue = false;
+      this.#writtenBytes = 0;
+      try {
+        await this.#check();
+      } catch (err) {
+        if (this.#stopped.signal.aborted) break;
+        // The reserve must not hold up writes for a fault of its own. If the disk is failing, they find that out themselves.
+        logger.warn({ err }, "keeping disk space in reserve has failed; retrying");
+        this.isTight = false;
+        this.state = "ok";
+      }
+      onChange(false);
+    }
+    this.#isChecking = false;
+  }
+
+  #judge(freeBytes: number | undefined): void {
+    const needed = this.#neededBytes();
+    const isDistrusted = this.#options.clock.now() < this.#shortageAtMs + DISTRUST_MS || this.state !== "ok";
+    this.isTight = isDistrusted || (freeBytes ?? 0) < AMPLE_BYTES + 2 * needed;
+    this.#checkAfterBytes = this.isTight ? marginOf(needed) / 4 : AMPLE_CHECK_BYTES;
+  }
+
+  async #check(): Promise<void> {
+    const { demand, reserve } = this.#options;
+    const freeBytes = await reserve.freeBytes();
+    this.#judge(freeBytes);
+    const needed = this.#neededBytes();
+    const margin = marginOf(needed);
+    if (!this.isTight) return this.#follow(freeBytes === Infinity ? 0 : needed + 2 * margin);
+    const wanted = WRITE_FACTOR * demand();
+    let spare = await this.#fill(wanted);
+    // A node that is well may use one of its two margins, and one that was short must regain both.
+    if (this.state === "ok" && !this.#isBlocked() && spare >= wanted - margin) {
+      this.largestWrite = Infinity;
+      return this.#compactEarly(freeBytes ?? Infinity, margin);
+    }
+    const isSure = this.state === "full";
+    for (const group of this.groups.toSorted((a, b) => b.logBytes - a.logBytes)) {
+      if (spare >= wanted && !this.#isBlocked()) break;
+      const worthBytes = Math.min(margin / 4, spare < wanted ? wanted - spare : Infinity);
+      if (!group.mayFree(worthBytes, isSure)) continue;
+      if (this.state === "ok") this.#enter("freeing");
+      this.#hasNoFloor = false;
+      await group.compact(this.#stopped.signal);
+      spare = await this.#fill(wanted);
+    }
+    const fits = spare >= 0 && !this.#isBlocked();
+    this.#hasNoFloor = this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
+    this.largestWrite = spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
+    const isUndecided = this.state === "freeing" && this.groups.some(({ isBehind }) => isBehind);
+    // A log that is blocked although the reserve is complete only has yet to retry.
+    if (!fits && (isUndecided || (spare >= wanted && this.state !== "full"))) return;
+    this.#enter(fits ? "ok" : "full");
+  }
+
+  /** Moves the reserve towards `bytes` in the background. A state that is still being loaded looks small, so the files count too. */
+  async #follow(bytes: number): Promise<void> {
+    const { reserve } = this.#options;
+    this.largestWrite = Infinity;
+    if (reserve.bytes < bytes)
+      return reserve.fill(Math.min(bytes * (1 + MARGIN_FRACTION), reserve.bytes + AMPLE_GROWTH_BYTES));
+    const fileBytes = this.groups.reduce((sum, group) => sum + group.fileBytes, 0);
+    if (reserve.bytes > 2 * Math.max(bytes, fileBytes)) await reserve.trim(bytes);
+  }
+
+  /** Fills the reserve for the snapshots, two margins and `extra`. Returns by how much it exceeds the first two, or falls short. */
+  async #fill(extra: number): Promise<number> {
+    const { reserve } = this.#options;
+    const needed = this.#neededBytes();
+    const bytes = needed + 2 * marginOf(needed);
+    await reserve.fill(bytes + extra);
+    return reserve.bytes - bytes;
+  }
+
+  /** Frees a large log before it uses up the space in which a snapshot can be taken while writes go on. */
+  #compactEarly(freeBytes: number, margin: number): void {
+    for (const group of this.groups) {
+      const { logBytes, neededBytes } = group;
+      const worthBytes = Math.max(neededBytes, margin);
+      if (logBytes < worthBytes || freeBytes >= neededBytes + logBytes || !group.mayFree(worthBytes, false)) continue;
+      // If this fails, a later check finds the node short, and reports the error of its own attempt.
+      group.compact(this.#stopped.signal).catch(() => {});
+    }
+  }
+
+  #neededBytes(): number {
+    return this.groups.reduce((sum, group) => sum + group.neededBytes, 0);
+  }
+
+  #isBlocked(): boolean {
+    return this.groups.some(({ isBlocked }) => isBlocked);
+  }
+
+  /** A snapshot that is being committed has its space already, and needs a few records in the log. */
+  #logFloor(): number {
+    if (this.#hasNoFloor) return 0;
+    const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
+    return needed - this.#options.reserve.drawnBySnapshots;
+  }
+
+  #enter(state: DiskSpace): void {
+    const { dir, logger, onChange, reserve } = this.#options;
+    const before = this.state;
+    if (state === before) return;
+    this.state = state;
+    const figures = { dir, reserveBytes: reserve.bytes, snapshotBytes: this.#neededBytes() };
+    if (state === "freeing") logger.warn(figures, "disk space is short; replacing the logs with snapshots");
+    if (state === "full") {
+      const remedy = 'delete keys, enlarge the disk, or remove other files, such as those named "damaged-*"';
+      logger.error(figures, `the disk is full, and has no room for more data; ${remedy}`);
+    }
+    if (before === "full") logger.info(figures, "the disk has room for more data again");
+    onChange(false);
+  }
+}
+
+function marginOf(neededBytes: number): number {
+  return Math.max(MIN_MARGIN_BYTES, Math.ceil(neededBytes * MARGIN_FRACTION));
+}

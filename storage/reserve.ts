@@ -1,0 +1,177 @@
+// The reserve is a ballast file that holds disk space for the files beside it, also against other programs. Every write goes through
+// `Reserve.disk`. When one finds no space, the file is shortened by just that much and the write is repeated, so that no other program
+// gets much of the space. The logs may not take the part that the next snapshots need, because only a snapshot can free a log.
+
+import type { Disk, DiskFile } from "../runtime/index.js";
+import { isDiskFull } from "./errors.js";
+
+const NAME = "reserve";
+const CHUNK_BYTES = 256 << 10;
+/** File systems free whole blocks, and a write may need some more for metadata. */
+const MIN_DRAW_BYTES = 16 << 10;
+
+/** What a write is for. The first records of a segment count as "other", because a log is freed by beginning a new segment. */
+type Purpose = "log" | "snapshot" | "other";
+
+export class Reserve {
+  readonly directory: string;
+  /** The disk for all other files. Its free space includes the reserve. */
+  readonly disk: Disk;
+  /** The size of the file. */
+  bytes = 0;
+  /** The bytes that snapshots have taken from the reserve since it was last filled. */
+  drawnBySnapshots = 0;
+  /** Returns the size below which the logs may not shorten the reserve. */
+  logFloor: () => number = () => 0;
+  /** Called when a write has found no space. */
+  onShortage: () => void = () => {};
+  onLogWrite: (bytes: number) => void = () => {};
+  readonly #path: string;
+  readonly #inner: Disk;
+  #file: DiskFile | undefined;
+  #draws = 0;
+  #isClosed = false;
+  /** Serializes the operations on the file. */
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(directory: string, inner: Disk) {
+    this.directory = directory;
+    this.#path = `${directory}/${NAME}`;
+    this.#inner = inner;
+    const { freeBytes } = inner;
+    this.disk = {
+      makeDirectory: (path, isPrivate) => this.#withRoom(() => inner.makeDirectory(path, isPrivate)),
+      list: (path) => inner.list(path),
+      read: (path) => inner.read(path),
+      open: async (path, mode) => {
+        const file = await this.#withRoom(() => inner.open(path, mode));
+        return mode === "read" ? file : this.#guarded(file, path, mode === "existing");
+      },
+      rename: (from, to) => this.#withRoom(() => inner.rename(from, to)),
+      remove: (path) => this.#withRoom(() => inner.remove(path)),
+      syncDirectory: (path) => inner.syncDirectory(path),
+      lock: (path) => inner.lock(path),
+      ...(freeBytes && { freeBytes: async (path: string) => (await freeBytes.call(inner, path)) + this.bytes }),
+    };
+  }
+
+  /** Finds the reserve of an earlier run. One that is missing or cannot be opened counts as empty. */
+  load(): Promise<void> {
+    return this.#inTurn(async () => {
+      this.#file = await this.#inner.open(this.#path, "existing").catch(() => undefined);
+      this.bytes = (await this.#file?.size().catch(() => 0)) ?? 0;
+    });
+  }
+
+  /** Returns the free space beside the reserve, or undefined if the disk does not tell. */
+  async freeBytes(): Promise<number | undefined> {
+    return this.#inner.freeBytes?.(this.directory).catch(() => undefined);
+  }
+
+  /** Grows the file to `bytes`, or until the disk is full or a write needs the space. @throws any other error of the disk */
+  async fill(bytes: number): Promise<void> {
+    const draws = this.#draws;
+    try {
+      while (this.bytes < bytes && this.#draws === draws && !this.#isClosed)
+        await this.#inTurn(() => this.#grow(bytes));
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+    }
+    this.drawnBySnapshots = 0;
+  }
+
+  /** Shortens the file to `bytes`. @throws the disk's error */
+  trim(bytes: number): Promise<void> {
+    return this.#inTurn(() => this.#truncate(bytes));
+  }
+
+  /** The file stays, so that the node can start on a full disk. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return this.#inTurn(async () => {
+      await this.#file?.close();
+      this.#file = undefined;
+    });
+  }
+
+  async #grow(bytes: number): Promise<void> {
+    if (this.#isClosed || this.bytes >= bytes) return;
+    this.#file ??= await this.#inner.open(this.#path, "create");
+    this.bytes += await this.#file.write(filler().subarray(0, bytes - this.bytes), this.bytes);
+    // Some file systems allocate blocks only when they write them back.
+    await this.#file.sync();
+  }
+
+  async #truncate(bytes: number): Promise<void> {
+    if (this.#file === undefined || bytes >= this.bytes) return;
+    await this.#file.truncate(bytes);
+    this.bytes = bytes;
+    await this.#file.sync();
+  }
+
+  #inTurn<T>(step: () => Promise<T>): Promise<T> {
+    const done = this.#last.then(step);
+    this.#last = done.catch(() => {});
+    return done;
+  }
+
+  #withRoom<T>(step: () => Promise<T>, purpose: Purpose = "other", bytes = 0): Promise<T> {
+    return step().catch(async (error: unknown) => {
+      if (!/^(ENOSPC|EDQUOT)$/.test((error as NodeJS.ErrnoException).code ?? "")) throw error;
+      this.#draws++;
+      const hasDrawn = await this.#inTurn(() => this.#draw(purpose, bytes)).catch(() => false);
+      this.onShortage();
+      if (!hasDrawn) throw error;
+      return this.#withRoom(step, purpose, bytes);
+    });
+  }
+
+  async #draw(purpose: Purpose, wanted: number): Promise<boolean> {
+    const floor = purpose === "log" ? Math.max(0, this.logFloor()) : 0;
+    const bytes = Math.min(Math.max(wanted, MIN_DRAW_BYTES), this.bytes - floor);
+    if (bytes <= 0 || this.#file === undefined) return false;
+    await this.#truncate(this.bytes - bytes);
+    if (purpose === "snapshot") this.drawnBySnapshots += bytes;
+    return true;
+  }
+
+  /** `isInUse` is false for a new file, until its first sync. */
+  #guarded(file: DiskFile, path: string, isInUse: boolean): DiskFile {
+    const name = path.slice(path.lastIndexOf("/") + 1);
+    const isSegment = name.startsWith("wal-");
+    let purpose: Purpose = name.startsWith("snapshot-") ? "snapshot" : isSegment && isInUse ? "log" : "other";
+    const guard =
+      (write: DiskFile["write"]): DiskFile["write"] =>
+      (bytes, position) => {
+        if (purpose === "log") this.onLogWrite(bytes.length);
+        return this.#withRoom(() => write.call(file, bytes, position), purpose, bytes.length);
+      };
+    return {
+      size: () => file.size(),
+      read: (position, length) => file.read(position, length),
+      write: guard(file.write),
+      ...(file.writeSynced && { writeSynced: guard(file.writeSynced) }),
+      sync: () => {
+        if (isSegment) purpose = "log";
+        return file.sync();
+      },
+      truncate: (size) => file.truncate(size),
+      close: () => file.close(),
+    };
+  }
+}
+
+let noise: Uint8Array | undefined;
+
+/** Returns a chunk of xorshift noise, because zeros take no space on a file system that compresses. */
+function filler(): Uint8Array {
+  if (noise !== undefined) return noise;
+  const words = new Int32Array(CHUNK_BYTES / Int32Array.BYTES_PER_ELEMENT);
+  for (let i = 0, x = 1; i < words.length; i++) {
+    x ^= x << 13;
+    x ^= x >>> 17;
+    x ^= x << 5;
+    words[i] = x;
+  }
+  return (noise = new Uint8Array(words.buffer));
+}

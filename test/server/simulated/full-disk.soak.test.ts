@@ -1,0 +1,86 @@
+import { describe, expect, test } from "vitest";
+
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { CAPACITY, fillUp, limit, overwrite, putUntilRefused, untilAll, VALUE } from "./full-disk.shared.js";
+
+describe.each(ENGINE_NAMES)("%s", (engine) => {
+  test("a leader whose disk alone is full hands over, and returns by itself once the state fits again", () =>
+    withNodes(
+      async (net) => {
+        limit(net, [1]);
+        await net.startAll();
+        const client = net.connect();
+        await client.clerk.put("k", "v");
+        await client.transferLeadership(1);
+        for (let i = 0; i < 80; i++) await client.clerk.put(`big/${i}`, VALUE);
+        await net.until(() => net.node(1).status().diskSpace === "full");
+        await client.clerk.deleteRange("big/");
+        await untilAll(net, "ok");
+        net.crash(2);
+        await client.clerk.append("k", "w");
+        expect(await client.clerk.get("k")).toBe("vw");
+      },
+      { settings: { engine } },
+    ));
+
+  test("a leader with room refuses writes if its followers have none", () =>
+    withNodes(
+      async (net) => {
+        limit(net, [2, 3]);
+        await net.startAll();
+        const client = net.connect();
+        await client.clerk.put("k", "v");
+        await client.transferLeadership(1);
+        const { error } = await putUntilRefused(client.clerk);
+        expect(error).toMatchObject({ code: "DISK_FULL", message: expect.stringContaining("nodes 2, 3 are full") });
+        for (const id of net.ids) net.crash(id, true);
+        await net.startAll();
+        await client.clerk.deleteRange("big/");
+        await net.runtime.clock.sleep(3000);
+        await overwrite(client.clerk, CAPACITY);
+      },
+      { settings: { engine } },
+    ));
+
+  test("concurrent writers to two groups go on while another program takes all that is freed", () =>
+    withNodes(
+      async (net) => {
+        limit(net, net.ids, 2 * CAPACITY);
+        await net.startAll();
+        const clerks = ["kv", "kv", "other", "other"].map((group) => net.connect({ group }).clerk);
+        await Promise.all(clerks.map((clerk) => overwrite(clerk, CAPACITY / 4)));
+        for (const id of net.ids) await fillUp(net, id);
+        await Promise.all(clerks.map((clerk) => overwrite(clerk, CAPACITY / 2)));
+        expect(net.failures).toEqual([]);
+      },
+      { settings: { engine, groups: ["kv", "other"] } },
+    ));
+});
+
+test("a value that does not fit is refused, and smaller ones are not", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], CAPACITY / 2);
+      await net.start(1);
+      const { clerk } = net.connect();
+      await expect(clerk.put("k", VALUE.repeat(20))).rejects.toThrow(/the disk of node 1 is too full for \d+ more/);
+      await clerk.put("k", VALUE);
+    },
+    { nodes: 1 },
+  ));
+
+test("a node takes a snapshot early, while writes go on", () =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      const node = await net.start(1);
+      const { clerk } = net.connect();
+      while (kvOf(net, 1).snapshotIndex === 0) {
+        await clerk.put("k", VALUE);
+        expect(node.status().diskSpace).toBe("ok");
+      }
+      expect(kvOf(net, 1).lastIndex).toBeLessThan(CAPACITY / VALUE.length);
+    },
+    { nodes: 1, settings: { maxHistoryBytes: 0 } },
+  ));
