@@ -112,6 +112,8 @@ export class KvClient implements AsyncDisposable {
       routes,
       group,
       clock: runtime.clock,
+      runtime,
+      status: async (timeoutMs) => (await this.#callAny("Status", [], timeoutMs)).status,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) => (await this.#callAny("AdmitGroup", request, timeoutMs)).admission!,
       connectTo: (other) => new KvClient(optionsForGroup(link, other), other.clusterIdentity),

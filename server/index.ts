@@ -20,8 +20,14 @@ export type { Duration, Size, WithUnits } from "./config/settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
 export type { SeedAddress, Seeds } from "./config/seeds.js";
-export type { ClusterShards, KeyPlace, ShardChangeOptions, ShardJoinOptions } from "./shards/cluster-shards.js";
-export type { PlannedMove, ShardMove, ShardPlan, ShardProgress } from "./shards/plan.js";
+export type {
+  ClusterShards,
+  KeyPlace,
+  ShardChangeOptions,
+  ShardJoinOptions,
+  ShardLeaveOptions,
+} from "./shards/cluster-shards.js";
+export type { AbandonReport, LostShard, PlannedMove, ShardMove, ShardPlan, ShardProgress } from "./shards/plan.js";
 export type { ShardFigures, ShardGroupStatus, ShardsStatus, ShardStatus } from "./shards/store-status.js";
 export { connectTo, listen } from "./deprecated-transport.js";
 export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";

@@ -3,6 +3,11 @@ import { errorOf, KvraftError } from "../runtime/index.js";
 /** The code with which a group of a sharded store denies a call that was not routed. */
 export const SHARDED = "SHARDED";
 
+/** Returns the end of an error that a lost group may have caused. */
+export function ifLost(name: string): string {
+  return `if the group is lost for good, see "kvraft shards leave ${name} --abandon --dry-run"`;
+}
+
 /** The group holds no shard map, or the map has no first configuration. Code `NOT_SHARDED`. */
 export class NotShardedError extends errorOf("NOT_SHARDED") {}
 

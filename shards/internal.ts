@@ -1,10 +1,20 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
+export { Abandoner, type SavedShards } from "./abandon/abandoner.js";
+export { AbandonKeeper, type KeeperOptions } from "./abandon/keeper.js";
+export {
+  isHalfAbandoned,
+  placementsAt,
+  planAbandon,
+  type AbandonPlan,
+  type Fate,
+  type Reports,
+} from "./abandon/plan.js";
 export { makeMapClerk, makeRouter } from "./client/clerk.js";
 export { ignoreExpected } from "./client/group-link.js";
 export { checkGroup, DEFAULT_SHARDS, groupName, MAX_SHARDS, withoutIdentity } from "./config.js";
-export { SHARDED } from "./errors.js";
+export { ifLost, SHARDED } from "./errors.js";
 export { groupsOf, PLACEMENTS, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";

@@ -19,12 +19,14 @@ export const CURRENT_KEY = `${STATE}current`;
 /** While this key exists, no move begins. It has a lease. */
 export const PAUSE_KEY = `${STATE}paused`;
 export const PLACEMENTS = `${STATE}shards/`;
-const PROBLEMS = `${STATE}problems/`;
+export const PROBLEMS = `${STATE}problems/`;
 export const LEFTOVERS = `${STATE}leftovers/`;
 /** The last known addresses of each group that has left the configuration, for the shards that it still has. */
 const DEPARTED = `${STATE}departed/`;
 /** The identity of each group's cluster. It has a key of its own, which release 0.2.0 ignores. */
 export const IDENTITIES = `${STATE}identities/`;
+/** One `Abandonment` for each group that was given up, until it has returned. Release 0.2.0 ignores them. */
+export const ABANDONED = `${STATE}abandoned/`;
 export const CONFIGS = `${MAP_FOLDER}/configs/`;
 
 /** The facts about a sharded store that never change. */
@@ -47,7 +49,7 @@ export interface Placement {
   readonly shard: number;
   /** The group that clients may call, or null before the shard has been created. */
   readonly owner: ShardGroup | null;
-  /** Rises by one with each owner of the shard, and by two if a move is cancelled. A restore raises it to the new first revision. */
+  /** Rises by one with each owner of the shard, and by two if a move is cancelled. A restore or the loss of its group raises it to the new first revision. */
   readonly epoch: number;
   /** The target of the move that has begun, or null. */
   readonly to: ShardGroup | null;
@@ -64,6 +66,15 @@ export interface Leftover {
   readonly group: ShardGroup;
 }
 
+/** A lost group that has been given up. */
+export interface Abandonment {
+  readonly group: ShardGroup;
+  /** The epoch under which its shards were fenced. Their new owners have the next one. */
+  readonly epoch: number;
+  /** The names of the groups that may still serve a stale copy, including this one. */
+  readonly unchecked: readonly string[];
+}
+
 /** The whole map at one revision. */
 export interface ShardMapState {
   readonly revision: number;
@@ -78,6 +89,8 @@ export interface ShardMapState {
   readonly leftovers: readonly Leftover[];
   /** @internal The recorded identity of each group's cluster, by the group's name. */
   readonly identities?: ReadonlyMap<string, string>;
+  /** @internal Absent if there is none. */
+  readonly abandoned?: readonly Abandonment[];
 }
 
 interface StoredPlacement extends Pick<Placement, "owner" | "epoch" | "to" | "phase"> {
@@ -111,9 +124,9 @@ export function groupsOf(state: Pick<ShardMapState, "config" | "placements" | "i
 // eslint-disable-next-line typescript/no-unnecessary-type-parameters -- each key of the map has its own type
 const parse = <T>(entry: Pick<Entry, "value"> | null | undefined): T | undefined =>
   entry ? (JSON.parse(String(entry.value)) as T) : undefined;
-const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];
+export const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];
 /** The condition that a key has not been written since a state was read. It does not notice a deletion. */
-const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
+export const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
 
 /** Adds the fate of a shard's move to the problem that a mover has reported. `goal` is the group that should have the shard. */
 function problemOf({ cancelled, phase }: StoredPlacement, goal: string | null, reported: string | null): string | null {
@@ -143,7 +156,11 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   const leftovers = entries
     .flatMap((entry) => (entry.key.startsWith(LEFTOVERS) ? (parse<StoredLeftover>(entry) ?? []) : []))
     .filter(({ group, isDormant }) => isDormant !== true || newest.has(group.name));
+  const abandoned = entries.flatMap((entry) =>
+    entry.key.startsWith(ABANDONED) ? (parse<Abandonment>(entry) ?? []) : [],
+  );
   return {
+    ...(abandoned.length > 0 && { abandoned }),
     revision,
     config,
     placements,

@@ -3,6 +3,8 @@
 
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 
+/** This leaves 10^15 revisions before numbers stop being exact. */
+export const MAX_FLOOR = 8e15;
 /** Lua's JSON library writes 14 significant digits, so its etcd clients cannot name a higher revision. */
 const SMALL_LIMIT = 1e14;
 /** The small scale reaches its limit in 2038. */

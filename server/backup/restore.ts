@@ -24,7 +24,7 @@ import { nodeSettings, type EngineName, type NodeAddress } from "../config/setti
 import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
-import { floorAt, scaleWarning } from "./floor.js";
+import { floorAt, MAX_FLOOR, scaleWarning } from "./floor.js";
 import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
 import { checkEmpty, nodeDirectory, RETRY_ADVICE, writeClusters } from "./restore-directories.js";
@@ -112,8 +112,6 @@ export interface RestoreReport extends RestoredCluster {
 
 const OPTIONS =
   "dataDir nodes shardGroups engine clusterId above skipMissedJobs trial runtime disk signal timeoutMs".split(" ");
-/** This leaves 10^15 revisions before numbers stop being exact. */
-const MAX_FLOOR = 8e15;
 /** The clock of the machine that took the backup may be this far ahead of this one. */
 const MAX_SKEW_MS = 60_000;
 

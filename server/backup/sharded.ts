@@ -4,7 +4,7 @@
 // the first capture, each capture is compared with the map, and the file gets its end mark only if no shard has moved by the end.
 
 import { KvraftError, onAbort, type CallOptions } from "../../runtime/index.js";
-import { MoveBlockedError, ShardMemberAt } from "../../shards/internal.js";
+import { ifLost, MoveBlockedError, ShardMemberAt } from "../../shards/internal.js";
 import type { ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { BackupError } from "./errors.js";
@@ -59,7 +59,10 @@ export class PausedStore {
     for (const { group, report, error } of await this.#controller.reports(this.#state, this.#limits)) {
       if (report === null) {
         const advice = "a backup needs every group; start a majority of its nodes, and see `kvraft shards`";
-        throw new BackupError("UNAVAILABLE", `${describe(group)} does not reply (${error}); ${advice}`);
+        throw new BackupError(
+          "UNAVAILABLE",
+          `${describe(group)} does not reply (${error}); ${advice}; ${ifLost(group.name)}`,
+        );
       }
       // A group that is about to join has nothing to back up.
       if (report.member === null && this.#placementsOf(group).length === 0) continue;
@@ -88,7 +91,10 @@ export class PausedStore {
     // A lost pause is the likelier cause.
     await this.finish();
     const advice = "check its addresses and its data directories";
-    throw new BackupError("UNAVAILABLE", `${describe(group)} lacks shards that the map gives it; ${advice}`);
+    throw new BackupError(
+      "UNAVAILABLE",
+      `${describe(group)} lacks shards that the map gives it; ${advice}; ${ifLost(group.name)}`,
+    );
   }
 
   /** Ends the pause. @throws BackupError if a shard has moved in spite of it. */

@@ -7,6 +7,7 @@ import { VersionError } from "../../service/internal.js";
 import {
   GroupInUseError,
   groupsOf,
+  ifLost,
   type GroupReport,
   type ShardGroup,
   type ShardMapState,
@@ -124,7 +125,9 @@ function checkShards(state: ShardMapState, given: ShardGroup, report: GroupRepor
   const missing = missingShard(state, given.name, report);
   if (missing === undefined) return;
   const what = `the name "${given.name}" belongs to the group with shard ${missing}`;
-  throw new GroupInUseError(`${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name`);
+  throw new GroupInUseError(
+    `${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name; ${ifLost(given.name)}`,
+  );
 }
 
 /** Returns no users if there is nothing to copy: without authentication, and for a group in the map's own cluster. */

@@ -5,20 +5,26 @@ import { RemoteError } from "../../labrpc/internal.js";
 import {
   CALL_OPTIONS,
   checkOptions,
+  integer,
   InvalidArgumentError,
   KvraftError,
   mustBe,
   poll,
   number,
 } from "../../runtime/index.js";
-import { TimeoutError, withDeadline, within, type CallOptions, type Clock } from "../../runtime/index.js";
+import { TimeoutError, withDeadline, within, type CallOptions, type Clock, type Runtime } from "../../runtime/index.js";
 import { checkGroup, firstConfig, folderOf, groupsOf, GroupInUseError, joinGroups } from "../../shards/internal.js";
 import { leaveGroups, moveShard, NotShardedError, shardOf, targetOf } from "../../shards/internal.js";
 import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { MAX_FLOOR } from "../backup/floor.js";
+import type { BackupBytes } from "../backup/format.js";
 import { addressText } from "../config/address-text.js";
 import { resolveSeeds } from "../config/seeds.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
+import type { NodeStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
+import { Abandoning, withRepeatAdvice } from "./abandon.js";
+import { MAP_IS_LOST, type GroupProbe } from "./lost-group.js";
 import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
 import type { Admission, AdmitRequest } from "./protocol.js";
@@ -42,6 +48,18 @@ export interface ShardJoinOptions extends ShardChangeOptions {
   readonly clusterId?: string | undefined;
 }
 
+export interface ShardLeaveOptions extends ShardChangeOptions {
+  /**
+   * Gives up a lost group: **its data are lost**, and the other groups get its shards empty, or as `from` has them. Switch its machines
+   * off first. If the call ends early, repeat it. Default: false.
+   */
+  readonly abandon?: boolean | undefined;
+  /** With `abandon`: a backup of the store or of the lost group, as a file name or as bytes. */
+  readonly from?: BackupBytes | string | undefined;
+  /** With `abandon`: a number above every revision of the lost group. It is needed only if those are ahead of the clock. */
+  readonly above?: number | undefined;
+}
+
 /** The place of a key in a sharded store. `to` is the target of a move that has begun. */
 export interface KeyPlace {
   readonly folder: string;
@@ -55,18 +73,22 @@ export interface KeyPlace {
 export interface ShardsAccess<Client> {
   readonly routes: StoreRoutes;
   readonly clock: Clock;
+  readonly runtime: Runtime;
   /** The key/value group that holds the map. */
   readonly group: string;
   /** Returns the addresses of the client's cluster. */
   readonly addresses: () => readonly string[];
   readonly admit: (request: AdmitRequest, timeoutMs: number) => Promise<Admission>;
-  readonly connectTo: (group: ShardGroup) => Client;
+  readonly connectTo: (group: ShardGroup) => Client & GroupProbe;
+  /** Returns the status of any node of the client's cluster. */
+  readonly status: (timeoutMs: number) => Promise<NodeStatus>;
 }
 
 const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
 const POLL_MS = 50;
 const DEFAULT_SAMPLE_MS = 1000;
 const ADMIT_TIMEOUT_MS = 20_000;
+const MAP_TIMEOUT_MS = 10_000;
 const MAX_LOST_REQUESTS = 3;
 const RETRY_MS = 250;
 const NODE_CLOSING = ["ABORTED", "CLOSED", "STOPPED"];
@@ -145,10 +167,24 @@ export class ClusterShards<Client = unknown> {
   /**
    * Moves all shards of a group to the other groups, and takes the group out of the store. Keep it running for another 30 seconds,
    * so that its clients get their last replies.
-   * @throws InvalidArgumentError if the group is unknown, or is the last one.
+   * @throws InvalidArgumentError if the group is unknown, or is the last one. With `abandon`: GroupInUseError if it is not lost;
+   * BackupFileError; MoveBlockedError if no group can take a shard.
+   * @example
+   * const { abandoned } = await client.shards.leave("west", { abandon: true, from: "kv.backup", dryRun: true });
    */
-  async leave(name: string, options: ShardChangeOptions = {}): Promise<ShardPlan> {
-    checkOptions("shards.leave", options, CHANGE_OPTIONS);
+  async leave(name: string, options: ShardLeaveOptions = {}): Promise<ShardPlan> {
+    // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
+    (options?.from as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
+    checkOptions("shards.leave", options, [...CHANGE_OPTIONS, "abandon", "from", "above"]);
+    const { abandon = false, from, above, ...others } = options;
+    if (typeof abandon !== "boolean") throw mustBe("abandon", "true or false", abandon);
+    if (abandon) return this.#abandon(name, options);
+    if (from !== undefined || above !== undefined)
+      throw new InvalidArgumentError("from and above need abandon; a group that replies takes its data along");
+    return this.#leave(name, others);
+  }
+
+  #leave(name: string, options: ShardChangeOptions): Promise<ShardPlan> {
     return this.#change("shards.leave", options, async ({ config }, call) => {
       if (!hasGroup(config, name) && (await this.#hasLeft(name, config.number, call))) return config;
       const next = leaveGroups(config, [name]);
@@ -156,6 +192,28 @@ export class ClusterShards<Client = unknown> {
       throw new InvalidArgumentError(
         `group "${name}" is the last one, and its shards need an owner; join another first`,
       );
+    });
+  }
+
+  async #abandon(name: string, options: ShardLeaveOptions): Promise<ShardPlan> {
+    checkChangeOptions(options);
+    const { abandon: _, from, above, dryRun = false, wait = true, onProgress, ...limits } = options;
+    if (above !== undefined) integer(0, MAX_FLOOR)(above, "above");
+    let abandoning: Abandoning | undefined;
+    const work = async (call: CallOptions): Promise<ShardPlan> => {
+      const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS });
+      if (!groupsOf(state).has(name)) return this.#leave(name, { ...call, dryRun, wait, onProgress });
+      abandoning = new Abandoning(this.#access, { name, from, above, dryRun, onProgress }, call);
+      const plan = await abandoning.run(state);
+      abandoning.isFenced = false;
+      if (!dryRun && wait) await this.#settled(plan, call, onProgress);
+      return plan;
+    };
+    return within(this.#access.clock, "shards.leave", limits, work).catch((error: unknown) => {
+      if (abandoning?.isFenced) throw withRepeatAdvice(error, name);
+      if (abandoning === undefined && error instanceof KvraftError && ["TIMEOUT", "UNAVAILABLE"].includes(error.code))
+        error.message = `the shard map does not reply (${error.message}); ${MAP_IS_LOST}`;
+      throw error;
     });
   }
 
@@ -241,34 +299,34 @@ export class ClusterShards<Client = unknown> {
     next: (state: ShardMapState, call: CallOptions) => ShardConfig | Promise<ShardConfig>,
     afterStoring?: (call: CallOptions) => Promise<unknown>,
   ): Promise<ShardPlan> {
-    for (const [field, value] of Object.entries({ dryRun, wait }))
-      if (typeof value !== "boolean") throw mustBe(field, "true or false", value);
-    if (onProgress !== undefined && typeof onProgress !== "function")
-      throw mustBe("onProgress", "a function", onProgress);
+    checkChangeOptions({ dryRun, wait, onProgress });
     let last: ShardProgress | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
       const plan = await this.#store(next, dryRun, call, afterStoring);
       if (dryRun || !wait) return plan;
-      return poll(
-        this.#access.clock,
-        { intervalMs: POLL_MS, ...(call.signal && { signal: call.signal }) },
-        async () => {
-          const state = await this.#state(call);
-          const progress = progressOf(state, plan);
-          const isNew = JSON.stringify(last) !== JSON.stringify(progress);
-          last = progress;
-          if (isNew) onProgress?.(progress);
-          const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
-          const isDone = state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number);
-          return isDone && plan;
-        },
-      );
+      await this.#settled(plan, call, (progress) => {
+        last = progress;
+        onProgress?.(progress);
+      });
+      return plan;
     };
     return within(this.#access.clock, name, limits, work).catch((error: unknown) => {
       if (last === undefined || !(error instanceof KvraftError) || error.code !== "TIMEOUT") throw error;
       const what = `${name}: ${last.done} of ${last.total} shards have moved within ${limits.timeoutMs} ms`;
       const advice = "the change is stored, and the mover continues; repeat the call to wait again";
       throw new TimeoutError([what, ...last.problems, advice].join("; "), true);
+    });
+  }
+
+  /** Waits until the shards have reached a plan's configuration, or a later one. */
+  async #settled(plan: ShardPlan, call: CallOptions, onProgress: ShardChangeOptions["onProgress"]): Promise<void> {
+    let last: string | undefined;
+    await poll(this.#access.clock, { intervalMs: POLL_MS, ...(call.signal && { signal: call.signal }) }, async () => {
+      const state = await this.#state(call);
+      const progress = progressOf(state, plan);
+      if (last !== (last = JSON.stringify(progress))) onProgress?.(progress);
+      const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
+      return state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number);
     });
   }
 
@@ -325,6 +383,13 @@ export class ClusterShards<Client = unknown> {
     const timer = clock.setTimeout(wake, Math.max(0, ms));
     await withDeadline(clock, "shards", call, slept).finally(() => clock.clearTimeout(timer));
   }
+}
+
+function checkChangeOptions({ dryRun = false, wait = true, onProgress }: ShardChangeOptions): void {
+  for (const [field, value] of Object.entries({ dryRun, wait }))
+    if (typeof value !== "boolean") throw mustBe(field, "true or false", value);
+  if (onProgress !== undefined && typeof onProgress !== "function")
+    throw mustBe("onProgress", "a function", onProgress);
 }
 
 const hasGroup = ({ groups }: ShardConfig, name: string): boolean => groups.some((group) => group.name === name);

@@ -1,6 +1,6 @@
 import { withDeadline } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, StoppedError } from "../../service/internal.js";
-import type { GroupEnds, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { ifLost, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
 import { Discovery } from "../client/discovery.js";
 import type { LinkOptions } from "../client/link.js";
@@ -17,7 +17,7 @@ import { ANNOUNCEMENTS_SERVICE, type MapReceipt } from "../protocol/members.js";
  */
 const REFUSAL_GRACE_MS = 1000;
 
-const STRANGER_ADVICE = "check the group's addresses and its data directories, or restore the store from a backup";
+const STRANGER_ADVICE = "check the group's addresses and its data directories";
 
 interface ConnectionOwner {
   /** Whether calls without a reply should fail instead of being retried. */
@@ -51,7 +51,8 @@ export class GroupConnection {
    * addresses and cluster id were right once, so another cluster there is a reused machine and no mistake of the caller.
    */
   ends(hasJoined = false): GroupEnds {
-    const advice = this.group.clusterIdentity === undefined ? undefined : STRANGER_ADVICE;
+    const advice =
+      this.group.clusterIdentity === undefined ? undefined : `${STRANGER_ADVICE}; ${ifLost(this.group.name)}`;
     const router = new Router(this.discovery, this.#options.runtime.clock, advice);
     const servers = router.servers(this.group.group ?? DEFAULT_GROUP, () => this.#fatalError(hasJoined));
     const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);

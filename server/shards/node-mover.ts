@@ -79,7 +79,19 @@ export class NodeMover {
         describeStep(event),
       );
     };
-    const onState = (state: ShardMapState): void => keeper.notice(state);
+    const abandonKeeper = routes().abandonKeeper({
+      signal,
+      onReturned: ({ name }, shards) =>
+        logger.warn(
+          { shardGroup: name, shards },
+          `abandoned group ${name} has returned, and its shards are now frozen; switch it off`,
+        ),
+      onError: (err) => logger.error({ ...fields, err }, "following an abandoned group has failed"),
+    });
+    const onState = (state: ShardMapState): void => {
+      keeper.notice(state);
+      abandonKeeper.notice(state);
+    };
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
     const moving = routes().controller().runMover({ signal, onEvent, onState });
     Promise.all([moving, keeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {

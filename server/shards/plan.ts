@@ -1,6 +1,7 @@
 // Pure functions that turn the shard map into what an operator sees of a change: its moves, and its progress.
 
 import { targetOf, type GroupSample, type ShardConfig, type ShardMapState } from "../../shards/internal.js";
+import type { BackupHeader } from "../backup/format.js";
 
 /** One shard's way to another group. `from` is null if the shard is being created. */
 export interface ShardMove {
@@ -19,6 +20,26 @@ export interface PlannedMove extends ShardMove {
 export interface ShardPlan {
   readonly config: ShardConfig;
   readonly moves: readonly PlannedMove[];
+  /** Set if the change gives up a lost group. */
+  readonly abandoned?: AbandonReport;
+}
+
+/** A shard whose only copy was in a lost group. Its size is that in the backup, or null if the shard begins empty. */
+export interface LostShard {
+  readonly shard: number;
+  readonly to: string;
+  readonly keys: number | null;
+  readonly bytes: number | null;
+}
+
+export interface AbandonReport {
+  readonly lost: readonly LostShard[];
+  /** The first revision of the lost shards, and the version of each of their keys. */
+  readonly revision: number;
+  /** The addresses of the group's nodes that still run. Switch them off. */
+  readonly running: readonly string[];
+  /** When and how the backup was taken, or null if there is none. */
+  readonly backup: BackupHeader | null;
 }
 
 export interface ShardProgress {

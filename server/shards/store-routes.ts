@@ -1,8 +1,15 @@
 import type { Clerk } from "../../kvraft/internal.js";
-import { closeWithin } from "../../runtime/index.js";
+import { closeWithin, type CallOptions } from "../../runtime/index.js";
 import { ClosedError, type CallRouter } from "../../service/internal.js";
-import { createMap, makeMapClerk, makeRouter, ShardController } from "../../shards/internal.js";
-import type { GroupEnds, ShardGroup, ShardOptions } from "../../shards/internal.js";
+import {
+  Abandoner,
+  AbandonKeeper,
+  createMap,
+  makeMapClerk,
+  makeRouter,
+  ShardController,
+} from "../../shards/internal.js";
+import type { GroupEnds, KeeperOptions, ShardGroup, ShardOptions } from "../../shards/internal.js";
 import type { LinkOptions } from "../client/link.js";
 import { GroupConnection } from "./group-connection.js";
 
@@ -40,6 +47,16 @@ export class StoreRoutes {
 
   controller(): ShardController {
     return new ShardController(this.#shardOptions());
+  }
+
+  /** The caller must close it. */
+  abandoner(call: CallOptions): Abandoner {
+    return new Abandoner(this.#shardOptions(), call);
+  }
+
+  abandonKeeper(options: Omit<KeeperOptions, keyof ShardOptions>): AbandonKeeper {
+    const endsOf = (group: ShardGroup): GroupEnds => this.open(group).ends(true);
+    return new AbandonKeeper({ ...this.#shardOptions(), endsOf, ...options });
   }
 
   /** Creates the router of some clerks. `onRestored` gets a test for the keys whose leases a restored group has lost. */

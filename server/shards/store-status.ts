@@ -1,6 +1,7 @@
 // Pure functions that combine the shard map and two rounds of the groups' reports into the status of a sharded store.
 
-import { targetOf, type GroupSample, type ShardMapState, type ShardReport } from "../../shards/internal.js";
+import { ifLost, isHalfAbandoned, targetOf } from "../../shards/internal.js";
+import type { GroupSample, ShardMapState, ShardReport } from "../../shards/internal.js";
 
 /** Sizes and rates. Each is null if the group has not replied, and the rates are also null without a sample. */
 export interface ShardFigures {
@@ -90,7 +91,7 @@ export function statusOf(
   });
   const groups = first.map(({ group: { name, servers }, report, error: silence }): ShardGroupStatus => {
     const owned = shards.filter(({ owner }) => owner === name);
-    const error = report === null ? silence : lossOf(owned, report.shards);
+    const error = troubleOf(state, name, report === null ? silence : lossOf(owned, report.shards));
     const totals = FIGURES.map((field) => {
       const isKnown = error === null && (later !== null || field === "keys" || field === "bytes");
       return [field, isKnown ? sum(owned.map((each) => each[field] ?? 0)) : null] as const;
@@ -113,7 +114,13 @@ function lossOf(owned: readonly ShardStatus[], reports: readonly ShardReport[]):
   const lost = owned.filter(({ shard, epoch }) => (epochs.get(shard) ?? 0) < epoch);
   if (lost.length === 0) return null;
   const what = `it replies, but lacks ${lost.length} of its ${owned.length} shards`;
-  return `${what}; check its addresses and its data directories, or restore the store from a backup`;
+  return `${what}; check its addresses and its data directories`;
+}
+
+function troubleOf(state: ShardMapState, name: string, error: string | null): string | null {
+  if (isHalfAbandoned(state, name))
+    return `it is being abandoned; if that command has ended, repeat "kvraft shards leave ${name} --abandon", with --from if it had that`;
+  return error === null ? null : `${error}; ${ifLost(name)}`;
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);

@@ -77,7 +77,10 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
     if (first === undefined) return isChanged;
     const places = missed.map(({ place, error }) => `${place} (${error.message})`).join(", ");
     const what = `the change of user "${name}" has not reached ${places}`;
-    throw new KvraftError(first.error.code, `${what}; repeat it once all clusters of the store reply`);
+    throw new KvraftError(
+      first.error.code,
+      `${what}; repeat it once all clusters of the store reply, or "kvraft shards" shows how to abandon a lost one`,
+    );
   } finally {
     await Promise.all(clusters.map(({ client }) => client.close()));
   }

@@ -4,7 +4,7 @@
 import { Backoff, forkRandom, type Runtime } from "../../runtime/index.js";
 import type { ShardMapState } from "../map.js";
 
-export type MapView = Pick<ShardMapState, "config" | "placements" | "identities">;
+export type MapView = Pick<ShardMapState, "config" | "placements" | "identities" | "abandoned">;
 
 export interface DirectoryOptions {
   readonly runtime: Runtime;

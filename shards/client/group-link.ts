@@ -66,7 +66,11 @@ export class GroupLink {
     (ends as Partial<ChangingServers>).onChange?.((changed) => {
       if (this.#ends === ends) this.pool.servers = changed;
     });
-    ends.onDisconnected?.(() => this.onDisconnected?.());
+    ends.onDisconnected?.(() => {
+      // A write that first needs a session is not sent until the group replies. So it is not in doubt if the group never returns.
+      this.pool.retireSessions();
+      this.onDisconnected?.();
+    });
     ends.onRestored?.(() => {
       this.pool.retireSessions();
       this.onRestored?.();

@@ -293,10 +293,15 @@ export class Router implements CallRouter {
   #recall(target: Target, placements: readonly Placement[]): void {
     const { runtime, inDoubtMs = LEAVE_GRACE_MS } = this.#options;
     const isOverdue = runtime.clock.now() - (target.leftAt ?? Infinity) >= inDoubtMs;
+    // An abandoned group's reply would mean nothing, because its writes are lost.
+    const fences = (this.#directory.view?.abandoned ?? []).filter(({ group }) => group.name === target.link.name);
+    const isAbandoned = (sent: number, placement: Placement | undefined): boolean =>
+      fences.some(({ epoch }) => sent <= epoch && epoch <= (placement?.epoch ?? 0));
     for (const { call, inner, shard, epoch } of target.relays) {
       if (inner === undefined || placements[shard]?.epoch === epoch) continue;
       if (!call.isCommand || !inner.wasSent) endEarly(inner, () => RECALLED);
-      else if (isOverdue) endEarly(inner, () => new GroupLeftError(call.options.name ?? "the call", target.link.name));
+      else if (isOverdue || isAbandoned(epoch, placements[shard]))
+        endEarly(inner, () => new GroupLeftError(call.options.name ?? "the call", target.link.name));
     }
     if (target.leftAt !== undefined && target.relays.size === 0) this.#closeTarget(target);
   }

@@ -7,7 +7,7 @@
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
-import { MoveBlockedError } from "../errors.js";
+import { ifLost, MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
 import { Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
@@ -58,7 +58,7 @@ const MAX_RETRY_MS = 5000;
 class Cancellation extends Error {}
 
 export function silenceOf({ name, servers }: ShardGroup): string {
-  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes`;
+  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes; ${ifLost(name)}`;
 }
 
 /** Returns whether a live move that can still be cancelled leads to a group that should no longer get the shard. */
@@ -235,7 +235,7 @@ export class Move {
 
   #missing({ name, servers }: ShardGroup): MoveBlockedError {
     const what = `group ${name} at ${servers.join(",")} does not have shard ${this.#placement.shard}`;
-    return new MoveBlockedError(`${what}; check its addresses and its data directories`);
+    return new MoveBlockedError(`${what}; check its addresses and its data directories; ${ifLost(name)}`);
   }
 
   /** Checks the target's capacity. It must be done before the freeze, because a target refuses no install. */

@@ -106,6 +106,8 @@ function ageOf(ms: number): string {
   return `${counted(Math.max(0, Math.floor(ms / length)), unit)} ago`;
 }
 
+export const describeTime = (ms: number, nowMs: number): string => `${timeOf(ms)}, ${ageOf(nowMs - ms)}`;
+
 function listed(names: readonly string[]): string {
   const more = names.length > MAX_LISTED ? `, and ${names.length - MAX_LISTED} more (see --json)` : "";
   return names.length === 0 ? "none" : names.slice(0, MAX_LISTED).join(", ") + more;
@@ -138,7 +140,7 @@ export function describeBackup(backup: BackupInspection, nowMs: number): string 
   return table([
     ["backup", `intact, ${bytes(backup.bytes)}, written by kvraft ${release}`],
     ["sha256", sha256],
-    ["taken", `${timeOf(createdAtMs)}, ${ageOf(nowMs - createdAtMs)}`],
+    ["taken", describeTime(createdAtMs, nowMs)],
     ...(shards ? [["store", `${counted(shards.count, "shard")}, configuration ${shards.config}`]] : []),
     ...clusters.flatMap(({ clusterId, engine, groups }) => [
       ["cluster", `${clusterId}, engine ${engine}`],

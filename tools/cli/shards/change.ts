@@ -3,7 +3,7 @@
 import { boolean, KvraftError, nonEmpty, setting } from "../../../runtime/index.js";
 import type { ShardChangeOptions } from "../../../server/shards/cluster-shards.js";
 import type { ShardPlan, ShardProgress } from "../../../server/shards/plan.js";
-import { groupsOf, LEAVE_GRACE_MS } from "../../../shards/internal.js";
+import { groupsOf, ifLost, LEAVE_GRACE_MS } from "../../../shards/internal.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { forThisCluster, type ClientContext, type CommandResult } from "../options.js";
@@ -123,7 +123,7 @@ function follow(request: Request, outside: Outside): Promise<ShardPlan> {
 }
 
 /** Formats one row for each pair of groups between which shards move. */
-function describeMoves(moves: readonly Move[]): string {
+export function describeMoves(moves: readonly Move[]): string {
   if (moves.length === 0) return "no shard needs to move";
   const pairs = new Map<string, Move[]>();
   for (const move of moves) {
@@ -140,6 +140,9 @@ function describeMoves(moves: readonly Move[]): string {
     return [...pair.split(" "), String(own.length), total("keys", numberText), size, size === "?" ? "?" : largest];
   });
   const silent = new Set(moves.flatMap(({ from, bytes: size }) => (size === null ? (from ?? []) : [])));
-  const notes = Array.from(silent, (name) => `group ${name} did not reply; its shards can move only while it does`);
+  const notes = Array.from(
+    silent,
+    (name) => `group ${name} did not reply; its shards can move only while it does; ${ifLost(name)}`,
+  );
   return [table([["from", "to", "shards", "keys", "size", "largest"], ...rows]), ...notes].join("\n");
 }

@@ -14,6 +14,7 @@ import { readFlags, type Texts } from "../command.js";
 import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments } from "../value.js";
+import { abandonFlags, abandonGroup, checkAbandonFlags } from "./abandon.js";
 import { changeFlags, joinFlags, makeChange } from "./change.js";
 import { counted, showStatus } from "./status.js";
 
@@ -26,7 +27,7 @@ const ownFlags = {
     "for init: number of shards, which can never change",
   ),
 };
-const shardsFlags = { ...ownFlags, ...changeFlags, ...joinFlags };
+const shardsFlags = { ...ownFlags, ...changeFlags, ...joinFlags, ...abandonFlags };
 
 interface Action {
   readonly operands: readonly string[];
@@ -50,7 +51,7 @@ const ACTIONS: Readonly<Record<string, Action>> = {
   },
   init: { operands: [], flags: ["count"], run: init },
   join: { operands: ["NAME", "HOST:PORT,..."], flags: [...CHANGE_FLAGS, ...Object.keys(joinFlags)], run: makeChange },
-  leave: { operands: ["NAME"], flags: CHANGE_FLAGS, run: makeChange },
+  leave: { operands: ["NAME"], flags: [...CHANGE_FLAGS, ...Object.keys(abandonFlags)], run: leave },
   move: { operands: ["SHARD", "NAME"], flags: CHANGE_FLAGS, run: makeChange },
   where: { operands: ["KEY"], flags: [], run: where },
 };
@@ -61,11 +62,13 @@ Examples:
   kvraft shards init             make this empty cluster hold the shard map
   kvraft shards join east host1:7001,host2:7001,host3:7001
   kvraft shards leave east --dry-run
+  kvraft shards leave west --abandon --from kv.backup --dry-run
   kvraft shards move 17 east
   kvraft shards where acme/orders/7
 
 Connect to the cluster that holds the map. An accepted change goes on if this
-command is interrupted. --timeout does not limit the wait for the moves.
+command is interrupted, but --abandon must then be repeated. --timeout does not
+limit the wait for the moves.
 `;
 
 /** Adds `kvraft shards`, which shows and manages a sharded store. */
@@ -102,10 +105,15 @@ function parse([typed = "status", ...given]: readonly string[], texts: Texts): r
   }
   if (name === "move") readText(integer(0, MAX_SHARDS - 1), args[0] as string, "SHARD");
   if (name === "join") nonEmpty(args.at(1), "the addresses");
+  checkAbandonFlags(texts);
   return [name, ...args];
 }
 
 const joinAddresses = (words: readonly string[]): string => words.map((word) => word.replace(/,$/, "")).join(",");
+
+function leave(...[context, args, texts, outside]: Parameters<Action["run"]>): Promise<CommandResult> {
+  return (readFlags(abandonFlags, texts).abandon ? abandonGroup : makeChange)(context, args, texts, outside);
+}
 
 async function init({ client, limits }: ClientContext, _: readonly string[], texts: Texts): Promise<CommandResult> {
   const { count } = readFlags(ownFlags, texts);

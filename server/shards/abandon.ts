@@ -1,0 +1,181 @@
+// `shards.leave` with `abandon`: checks that a group is lost, chooses the new first revision, and has its shards given to the others.
+
+import { createReadStream } from "node:fs";
+import { tmpdir } from "node:os";
+
+import { InvalidArgumentError, KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
+import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { nodeDisk } from "../../storage/index.js";
+import { revisionOfClock } from "../backup/floor.js";
+import type { BackupBytes } from "../backup/format.js";
+import { findShards, type SavedCopies } from "../backup/saved-shards.js";
+import { Spool } from "../backup/spool.js";
+import type { ShardsAccess } from "./cluster-shards.js";
+import { checkLost } from "./lost-group.js";
+import { planOf, type AbandonReport, type LostShard, type ShardPlan, type ShardProgress } from "./plan.js";
+
+export interface AbandonRequest {
+  readonly name: string;
+  readonly from: BackupBytes | string | undefined;
+  readonly above: number | undefined;
+  readonly dryRun: boolean;
+  readonly onProgress: ((progress: ShardProgress) => void) | undefined;
+}
+
+const REPORT_MS = 5000;
+/** The check that the group is lost is repeated if reading the backup has taken longer than this. */
+const RECHECK_MS = 10_000;
+
+export class Abandoning {
+  /** Whether the group's shards have been given up, so that only repeating the call gets them an owner. */
+  isFenced = false;
+  readonly #access: ShardsAccess<unknown>;
+  readonly #request: AbandonRequest;
+  readonly #call: CallOptions;
+  /** The shards that this call has refilled, or would. */
+  readonly #lost = new Map<number, LostShard>();
+
+  constructor(access: ShardsAccess<unknown>, request: AbandonRequest, call: CallOptions) {
+    this.#access = access;
+    this.#request = request;
+    this.#call = call;
+  }
+
+  /** `state` must have the group. */
+  async run(state: ShardMapState): Promise<ShardPlan> {
+    const { name, from } = this.#request;
+    const { runtime } = this.#access;
+    const group = groupsOf(state).get(name) as ShardGroup;
+    // A group that returns after the fence cannot take its shards back, so it must not keep them from getting an owner.
+    const check = async (): Promise<string[]> =>
+      isHalfAbandoned(state, name) ? [] : checkLost(this.#access, state, group, this.#call);
+    let running = await check();
+    const retryAdvice = "then repeat the command, or set TMPDIR to another directory";
+    const spool = new Spool({ directory: tmpdir(), disk: nodeDisk, runtime, retryAdvice });
+    try {
+      const checkedAtMs = runtime.clock.now();
+      const saved = from === undefined ? undefined : await this.#read(from, state, spool);
+      if (runtime.clock.now() - checkedAtMs > RECHECK_MS) running = await check();
+      const { revision, ...plan } = await this.#giveAway(group, saved);
+      const lost = [...this.#lost.values()].sort((a, b) => a.shard - b.shard);
+      const abandoned: AbandonReport = { lost, revision, running, backup: saved?.header ?? null };
+      return { ...plan, abandoned };
+    } finally {
+      await spool.close();
+    }
+  }
+
+  async #read(from: BackupBytes | string, state: ShardMapState, spool: Spool): Promise<SavedCopies> {
+    const shards = placementsAt(state, this.#request.name).map(({ shard }) => shard);
+    const read = async (): Promise<SavedCopies> => {
+      const { clusterId, clusterIdentity } = await this.#access.status(REPORT_MS);
+      const bytes = typeof from === "string" ? fileBytes(from, this.#call.signal) : from;
+      return findShards(bytes, shards, { state, clusterId, clusterIdentity }, spool);
+    };
+    return withDeadline(this.#access.runtime.clock, "shards.leave", this.#call, read());
+  }
+
+  async #giveAway(group: ShardGroup, saved: SavedCopies | undefined): Promise<ShardPlan & { revision: number }> {
+    const { name, dryRun, onProgress } = this.#request;
+    const controller = this.#access.routes.controller();
+    const abandoner = this.#access.routes.abandoner(this.#call);
+    const lostShard = ({ placement: { shard }, to }: Fate & { readonly to: string }): LostShard => {
+      const { keys = null, bytes = null } = saved?.contents.get(shard) ?? {};
+      return { shard, to, keys, bytes };
+    };
+    let first: ShardPlan | undefined;
+    let samples: GroupSample[] | undefined;
+    try {
+      for (;;) {
+        const state = await controller.state(this.#call);
+        // The reports must be newer than the placements that they are compared with.
+        samples = await this.#sampleOthers(state, samples);
+        const reports: Reports = new Map(samples.flatMap(({ group: g, report }) => (report ? [[g.name, report]] : [])));
+        const plan = planAbandon(state, name, reports, saved?.contents ?? new Map());
+        const floor = this.#floorOf(state, reports, saved);
+        const refills = plan.fates.filter((fate) => fate.kind === "refill");
+        first ??= planOf(state, plan.config, samples);
+        const moves = first.moves.filter(({ shard }) => !refills.some(({ placement }) => placement.shard === shard));
+        first = { config: plan.config, moves };
+        if (dryRun) for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
+        else if (plan.config !== state.config) {
+          await controller.propose(plan.config, this.#call);
+          continue;
+        } else {
+          let done = 0;
+          const total = plan.fates.filter((fate) => "to" in fate).length;
+          const onFenced = (): void => {
+            this.isFenced = true;
+            onProgress?.({ done, total, moving: [], problems: [] });
+          };
+          const onPlaced = (fate: Fate): void => {
+            if (fate.kind === "refill") this.#lost.set(fate.placement.shard, lostShard(fate));
+            onProgress?.({ done: ++done, total, moving: [], problems: [] });
+          };
+          if (!(await abandoner.run({ state, group, plan, floor, saved: saved?.read, onFenced, onPlaced }))) continue;
+        }
+        checkDecided(name, plan, dryRun);
+        return { ...first, revision: floor };
+      }
+    } finally {
+      await abandoner.close();
+    }
+  }
+
+  /** A group that was silent a moment ago is not waited for again. */
+  async #sampleOthers(state: ShardMapState, earlier: readonly GroupSample[] = []): Promise<GroupSample[]> {
+    const silent = earlier.filter(({ report }) => report === null);
+    const skipped = [this.#request.name, ...silent.map(({ group }) => group.name)];
+    const groups = [...groupsOf(state).values()].filter(({ name }) => !skipped.includes(name));
+    const asked = { ...state, config: { ...state.config, groups }, placements: [] };
+    const limits = { ...this.#call, timeoutMs: REPORT_MS };
+    return [...silent, ...(await this.#access.routes.controller().reports(asked, limits))];
+  }
+
+  /** Nobody knows how far the lost group had counted, so the floor follows the clock, on the scale that the store's numbers have. */
+  #floorOf(state: ShardMapState, reports: Reports, saved: SavedCopies | undefined): number {
+    const { above } = this.#request;
+    const { runtime } = this.#access;
+    const copies = [...reports.values()].flatMap(({ shards }) => shards);
+    const numbers = [
+      ...[state.revision, state.store.floor, saved?.highestNumber ?? 0],
+      ...[...state.placements, ...(state.abandoned ?? [])].map(({ epoch }) => epoch),
+      ...copies.map(({ epoch, revision }) => Math.max(epoch, revision)),
+    ];
+    // A cancelled move uses the next two epochs, and an earlier command the next one.
+    const known = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + 2;
+    const nowMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+    const floor = revisionOfClock(nowMs, known);
+    if (floor > known || above !== undefined) return Math.max(floor, known + 1);
+    const what = `the store's revisions are ahead of this machine's clock (${new Date(nowMs).toISOString()}), so tokens could go back`;
+    const advice = `set the clock, or set above (--above) to a number above every revision of the lost group, which may exceed ${known}`;
+    throw new InvalidArgumentError(`${what}; ${advice}`, "above");
+  }
+}
+
+function checkDecided(name: string, { fates }: AbandonPlan, dryRun: boolean): void {
+  const fate = fates.find((each) => each.kind === "undecided");
+  if (fate === undefined) return;
+  const what = `shard ${fate.placement.shard} was moving between groups ${name} and ${fate.other}`;
+  const why = `${fate.other}, which may have its only copy, does not reply`;
+  const advice = `start that group, or abandon it too${dryRun ? " after this one" : ""}`;
+  throw new MoveBlockedError(`${what}, and ${why}; ${advice}`);
+}
+
+async function* fileBytes(file: string, signal: AbortSignal | undefined): AsyncGenerator<Uint8Array> {
+  try {
+    yield* createReadStream(file, { highWaterMark: 1 << 20, ...(signal && { signal }) });
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new InvalidArgumentError(`the backup ${file} cannot be read (${code})`, "from");
+  }
+}
+
+/** Adds the way on to an error that has ended the call after the point of no return. */
+export function withRepeatAdvice(error: unknown, name: string): unknown {
+  if (!(error instanceof KvraftError) || error.code === "BUSY") return error;
+  error.message += `. Group ${name} is given up, and some of its shards may have no owner until you repeat the command`;
+  error.maybeApplied = true;
+  return error;
+}

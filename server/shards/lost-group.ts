@@ -1,0 +1,101 @@
+// Decides whether a group counts as lost. Both the caller and a node of the map's cluster ask it, because either may be cut off.
+
+import { KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { GroupInUseError, ignoreExpected, ShardMemberAt } from "../../shards/internal.js";
+import type { GroupReport, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import type { NodeStatus } from "../protocol/status.js";
+import { UnavailableError } from "../protocol/unavailable.js";
+import type { ShardsAccess } from "./cluster-shards.js";
+
+/** The parts of a client of the group's cluster that this file needs. */
+export interface GroupProbe {
+  statusOfAll(timeoutMs: number): Promise<readonly { readonly status: NodeStatus | null }[]>;
+  close(): Promise<void>;
+}
+
+/** A group gets this long to reply, which is enough for an election. */
+const REPLY_MS = 4000;
+const ADMIT_MS = 20_000;
+/** The verdicts of the map's node that say nothing about the group. */
+const INCONCLUSIVE = ["BUSY", "ABORTED", "CLOSED", "STOPPED", "TIMEOUT"];
+
+export const MAP_IS_LOST =
+  "the group with the shard map cannot be abandoned; if it is lost, restore the whole store from a backup, or from one " +
+  'stopped node of each cluster with "kvraft backup FILE --from-dir DIR --shard-dirs DIRS"';
+
+/** Returns the addresses of the group's nodes that still run. @throws GroupInUseError if it is not lost; NOT_PERMITTED */
+export async function checkLost(
+  access: ShardsAccess<unknown>,
+  state: ShardMapState,
+  group: ShardGroup,
+  call: CallOptions,
+): Promise<string[]> {
+  const { name, servers } = group;
+  const alone = { ...state, config: { ...state.config, groups: [group] }, placements: [] };
+  const asking = Promise.all([
+    access.routes.controller().reports(alone, { ...call, timeoutMs: REPLY_MS }),
+    statusesOf(access.connectTo(group)),
+    isReachedByMap(access, group),
+  ]);
+  const [[sample], statuses, isReached] = await withDeadline(access.runtime.clock, "shards.leave", call, asking);
+  const report = sample?.report ?? null;
+  const owned = state.placements.filter(({ owner }) => owner?.name === name);
+  const own = statuses.filter((status) => isNodeOf(status, state, group));
+  const refuse = (what: string, advice: string): never => {
+    throw new GroupInUseError(`group ${name} at ${servers.join(",")} is not lost: ${what}; ${advice}`);
+  };
+  const leave = `"kvraft shards leave ${name}" without --abandon moves its shards with their data`;
+  if (report?.mapOf === state.store.id) refuse("it replies, and holds the shard map", leave);
+  if (report !== null && isGroup(report, state, group)) refuse("it replies", leave);
+  if (report === null && isReached && owned.length > 0) refuse("the nodes of the shard map reach it", leave);
+  if (report === null && isMajority(own, group))
+    refuse("a majority of its nodes is running", "repair it, or switch all its machines off and repeat the command");
+  return report === null ? own.map(({ advertised }) => advertised) : [];
+}
+
+async function statusesOf(client: GroupProbe): Promise<NodeStatus[]> {
+  try {
+    const samples = await client.statusOfAll(REPLY_MS / 2).catch(ignoreExpected);
+    return samples?.flatMap(({ status }) => status ?? []) ?? [];
+  } finally {
+    await client.close();
+  }
+}
+
+/** Returns whether the cluster that has replied is the group. Without an identity, only its shards tell it from a wiped one. */
+function isGroup({ member, shards }: GroupReport, { store, placements }: ShardMapState, group: ShardGroup): boolean {
+  if (group.clusterIdentity !== undefined) return true;
+  if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return false;
+  const owned = placements.filter(({ owner }) => owner?.name === group.name);
+  const isThere = ({ shard, epoch }: (typeof owned)[number]): boolean =>
+    shards.some((each) => each.shard === shard && each.epoch >= epoch);
+  return owned.length === 0 || owned.some(isThere);
+}
+
+function isNodeOf({ clusterIdentity, groups }: NodeStatus, { store }: ShardMapState, group: ShardGroup): boolean {
+  if (group.clusterIdentity !== undefined) return clusterIdentity === group.clusterIdentity;
+  const { sharding } = groups[group.group ?? DEFAULT_GROUP] ?? {};
+  return sharding?.store === store.id && sharding.name === group.name;
+}
+
+function isMajority(statuses: readonly NodeStatus[], { group = DEFAULT_GROUP }: ShardGroup): boolean {
+  return statuses.some(({ groups }) => {
+    const voters = groups[group]?.members?.members.filter(({ isVoter }) => isVoter) ?? [];
+    return 2 * voters.filter(({ id }) => statuses.some((status) => status.id === id)).length > voters.length;
+  });
+}
+
+/** The check of a join passes only if the group has its shards. The node also checks that the caller is an operator. */
+async function isReachedByMap({ admit, group: mapGroup }: ShardsAccess<unknown>, group: ShardGroup): Promise<boolean> {
+  try {
+    await admit([mapGroup, group, true], ADMIT_MS);
+    return true;
+  } catch (error) {
+    if (!(error instanceof KvraftError)) throw error;
+    if (error.code === "NOT_PERMITTED")
+      throw new KvraftError(error.code, `only operators may abandon a group: ${error.message}`);
+    if (error instanceof UnavailableError || INCONCLUSIVE.includes(error.code)) throw error;
+    return false;
+  }
+}

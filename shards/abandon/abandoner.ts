@@ -1,0 +1,154 @@
+// Gives the shards of a lost group to the others. The caller does this instead of the mover, because only it has the backup.
+//
+// The group first leaves the configuration, and its shards are fenced in the map. Each shard is then installed at its new group, one
+// epoch above the fence, and the map points the clients there. The caller may die between any two steps. The next one fences anew
+// under a higher epoch, which also stops an earlier caller that is still alive. Copies that were never placed are the keeper's.
+
+import { KvraftError, type CallOptions } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3, randomToken } from "../../service/internal.js";
+import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
+import type { ShardGroup } from "../config.js";
+import { MoveBlockedError } from "../errors.js";
+import { groupsOf, ShardMap, type Placement, type ShardMapState } from "../map.js";
+import { Copy } from "../mover/copy.js";
+import { Groups } from "../mover/groups.js";
+import type { ShardOptions } from "../options.js";
+import { Outcome, ShardKind, type ExportPart, type InstallResult } from "../protocol.js";
+import { emptySnapshot, Export } from "../server/transfer.js";
+import type { AbandonPlan, Fate } from "./plan.js";
+import { keyOf, Records } from "./records.js";
+
+/** Calls `use` with each of these shards that a backup has, one at a time. */
+export type SavedShards = (
+  shards: readonly number[],
+  use: (shard: number, store: KvStore) => Promise<void>,
+) => Promise<void>;
+
+export interface AbandonRun {
+  /** The map that the plan was made for. */
+  readonly state: ShardMapState;
+  readonly group: ShardGroup;
+  readonly plan: AbandonPlan;
+  /** A number above every revision, version and epoch that the lost group has given out. */
+  readonly floor: number;
+  readonly saved: SavedShards | undefined;
+  /** Called once the group is fenced. */
+  readonly onFenced: () => void;
+  readonly onPlaced: (fate: Fate) => void;
+}
+
+type Read = (offset: number, maxBytes: number) => ExportPart | Outcome | Promise<ExportPart | Outcome>;
+
+/** A request to a group that has replied a moment ago fails after this time, because that group may be lost too. */
+const REQUEST_MS = 30_000;
+
+export class Abandoner {
+  readonly #options: ShardOptions;
+  readonly #map: ShardMap;
+  readonly #records: Records;
+  readonly #groups: Groups;
+  readonly #call: CallOptions;
+  readonly #request: CallOptions;
+
+  constructor(options: ShardOptions, call: CallOptions) {
+    this.#options = options;
+    this.#map = new ShardMap(options.map);
+    this.#records = new Records(options.map);
+    this.#groups = new Groups(options);
+    this.#call = call;
+    this.#request = { ...call, timeoutMs: REQUEST_MS };
+  }
+
+  /** Carries out a plan whose configuration is the newest. Returns false if the map has changed, so that it needs a new plan. */
+  async run({ state: before, group, plan: { fates }, floor, saved, onFenced, onPlaced }: AbandonRun): Promise<boolean> {
+    if (!(await this.#records.fence(before, group, floor, fates, this.#call))) return false;
+    onFenced();
+    const state = await this.#readInTurn(group, floor);
+    const groups = groupsOf(state);
+    let isDone = true;
+    const place = async (fate: Fate & { readonly to: string }, read: Read): Promise<void> => {
+      const { shard } = fate.placement;
+      const owner = groups.get(fate.to);
+      const placement = state.placements[shard] as Placement;
+      const isPlanned = placement.epoch === (fate.kind === "refill" ? floor : fate.placement.epoch);
+      const isPlaced =
+        isPlanned &&
+        owner !== undefined &&
+        (await this.#install(state, owner, shard, floor + 1, read)) &&
+        (await this.#records.place(state, group, placement, { owner, epoch: floor + 1 }, this.#call));
+      if (isPlaced) return onPlaced(fate);
+      await this.#readInTurn(group, floor);
+      isDone = false;
+    };
+    const streamOf = (chunks: Iterable<Uint8Array>): Read => {
+      const stream = new Export(randomToken(this.#options.runtime), chunks);
+      return (offset, maxBytes) => stream.read(offset, maxBytes);
+    };
+
+    for (const fate of fates) {
+      if (fate.kind === "complete") await this.#complete(state, fate.placement);
+      else if (fate.kind === "divert") await place(fate, await this.#freeze(state, fate.placement));
+    }
+    const refills = new Map(fates.flatMap((fate) => (fate.kind === "refill" ? [[fate.placement.shard, fate]] : [])));
+    await saved?.([...refills.keys()], async (shard, store) => {
+      await place(refills.get(shard) as Fate & { to: string }, streamOf(rebasedSnapshot(store, floor, new Set())));
+      refills.delete(shard);
+    });
+    for (const fate of refills.values()) await place(fate, streamOf(emptySnapshot(floor)));
+    const { placements } = await this.#map.read(this.#call);
+    const isOpen = ({ kind, placement }: Fate): boolean =>
+      kind === "complete" && placements[placement.shard]?.owner?.name === group.name;
+    return isDone && !fates.some(isOpen);
+  }
+
+  close(): Promise<void> {
+    return this.#groups.close();
+  }
+
+  /** Reads the map, unless a later command has fenced the group. If both went on, they would fence each other forever. */
+  async #readInTurn(group: ShardGroup, floor: number): Promise<ShardMapState> {
+    const state = await this.#map.read(this.#call);
+    if (!state.abandoned?.some((each) => keyOf(each.group) === keyOf(group) && each.epoch > floor)) return state;
+    throw new KvraftError("BUSY", `another command is abandoning group ${group.name}, and has taken over`);
+  }
+
+  /** Takes the last steps of a move whose target has the whole shard. The mover would wait for the lost owner first. */
+  async #complete(state: ShardMapState, placement: Placement): Promise<void> {
+    const { shard, epoch, phase } = placement;
+    if (phase === undefined) return void (await this.#map.finish(placement, undefined, this.#call));
+    await this.#map.publish(placement, this.#call);
+    const now = (await this.#map.read(this.#call)).placements[shard] as Placement;
+    if (now.epoch !== epoch || now.phase !== "published") return;
+    const to = now.to as ShardGroup;
+    const activate = [ShardKind.activate, [state.store.id, to.name], shard, epoch + 1] as const;
+    if ((await this.#groups.submit(to, activate, this.#request)) !== Outcome.done)
+      throw new MoveBlockedError(`group ${to.name} no longer has shard ${shard}`);
+    await this.#map.finish(placement, "published", this.#call);
+  }
+
+  async #freeze(state: ShardMapState, { shard, owner, epoch }: Placement): Promise<Read> {
+    const group = owner as ShardGroup;
+    await this.#groups.submit(group, [ShardKind.freeze, [state.store.id, group.name], shard, epoch], this.#request);
+    return (offset, maxBytes) =>
+      this.#groups.query(group, [ShardKind.export, shard, epoch, offset, maxBytes], this.#request);
+  }
+
+  /** Returns false if the source has changed, or the target has a newer copy. */
+  async #install(state: ShardMapState, to: ShardGroup, shard: number, epoch: number, read: Read): Promise<boolean> {
+    const member = [state.store.id, to.name] as const;
+    const { shards, partBytes, clusterVersion = 0 } = await this.#groups.enroll(state, to, this.#request);
+    const old = shards.find((each) => each.shard === shard);
+    if (old !== undefined && old.epoch > epoch) return false;
+    // An earlier command, or a move from the lost group, has left a copy that no client has used.
+    if (old?.state === "serving" && old.epoch < epoch)
+      await this.#groups.submit(to, [ShardKind.freeze, member, shard, old.epoch], this.#request);
+    const attempt = (old?.attempt ?? 0) + 1;
+    const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
+      const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;
+      const isChecked = checksums !== undefined && clusterVersion >= CLUSTER_VERSION_3;
+      return this.#groups.submit(to, isChecked ? [...plain, checksums[1], false] : plain, this.#request);
+    };
+    const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });
+    return (await copy.finish()) === "installed";
+  }
+}

@@ -1,0 +1,123 @@
+// Decides what becomes of each shard that a lost group owns or receives. All functions here are pure.
+
+import { InvalidArgumentError } from "../../runtime/index.js";
+import { leaveGroups, type ShardConfig } from "../config.js";
+import { MoveBlockedError } from "../errors.js";
+import type { Placement, ShardMapState } from "../map.js";
+import type { GroupReport, ShardReport } from "../protocol.js";
+
+/** The reports of the other groups that reply, by name. */
+export type Reports = ReadonlyMap<string, GroupReport>;
+
+export type Size = Pick<ShardReport, "keys" | "bytes">;
+
+export type Fate =
+  /** Only the lost group had the shard. Another group gets it empty, or from a backup. */
+  | { readonly kind: "refill"; readonly placement: Placement; readonly to: string }
+  /** The shard was leaving the lost group, and its target has all of it. The move is completed. */
+  | { readonly kind: "complete"; readonly placement: Placement }
+  /** A live move was bringing the shard to the lost group. Its owner resumes. */
+  | { readonly kind: "cancel"; readonly placement: Placement }
+  /** The same for a move below cluster version 3, whose owner cannot resume. A third group gets the owner's copy. */
+  | { readonly kind: "divert"; readonly placement: Placement; readonly to: string }
+  /** The other end of the shard's move may have the only copy, and does not reply. */
+  | { readonly kind: "undecided"; readonly placement: Placement; readonly other: string };
+
+export interface AbandonPlan {
+  /** The configuration without the lost group. It is that of the map if nothing has to change. */
+  readonly config: ShardConfig;
+  readonly fates: readonly Fate[];
+}
+
+const NOTHING: Size = { keys: 0, bytes: 0 };
+
+/** Returns the shards that a group owns or receives. */
+export function placementsAt({ placements }: ShardMapState, name: string): Placement[] {
+  return placements.filter(({ owner, to }) => owner?.name === name || to?.name === name);
+}
+
+/** Returns whether a group has been given up, but the command has ended before all its shards had new owners. */
+export function isHalfAbandoned(state: ShardMapState, name: string): boolean {
+  const fences = (state.abandoned ?? []).flatMap(({ group, epoch }) => (group.name === name ? epoch : []));
+  return state.placements.some(({ owner, epoch }) => owner?.name === name && fences.includes(epoch));
+}
+
+/** `saved` has the sizes of the shards in the backup. @throws InvalidArgumentError, MoveBlockedError */
+export function planAbandon(
+  state: ShardMapState,
+  name: string,
+  reports: Reports,
+  saved: ReadonlyMap<number, Size>,
+): AbandonPlan {
+  const isMember = state.config.groups.some((group) => group.name === name);
+  const left = isMember ? leaveGroups(state.config, [name]) : state.config;
+  if (left.groups.length === 0) {
+    const advice = 'join another first, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
+    throw new InvalidArgumentError(`group "${name}" is the last one, and its shards need an owner; ${advice}`);
+  }
+  const targets = new Targets(left, reports);
+  const shards = [...left.shards];
+  const fates = placementsAt(state, name).map((placement): Fate => {
+    const { shard, owner, epoch, to, phase } = placement;
+    if (owner !== null && owner.name !== name) {
+      if (phase !== undefined) return { kind: "cancel", placement };
+      const size = reports.get(owner.name)?.shards.find((each) => each.shard === shard && each.epoch === epoch);
+      if (size === undefined) return { kind: "undecided", placement, other: owner.name };
+      return { kind: "divert", placement, to: targets.choose(shard, size, owner.name) };
+    }
+    if (to !== null && to.name !== name && phase !== "cancelled") {
+      const report = reports.get(to.name);
+      if (report?.shards.some((each) => isWholeCopy(each, placement))) return { kind: "complete", placement };
+      if (report === undefined && !isAbandoned(state, to.name)) return { kind: "undecided", placement, other: to.name };
+    }
+    shards[shard] = targets.choose(shard, saved.get(shard) ?? NOTHING, null);
+    return { kind: "refill", placement, to: shards[shard] };
+  });
+  const isSame = !isMember && shards.every((owner, shard) => owner === left.shards[shard]);
+  return { config: isSame ? state.config : { ...left, number: state.config.number + 1, shards }, fates };
+}
+
+function isWholeCopy(copy: ShardReport, { shard, epoch }: Placement): boolean {
+  return copy.shard === shard && copy.epoch === epoch + 1 && (copy.state === "installed" || copy.state === "serving");
+}
+
+function isAbandoned({ abandoned = [], config }: ShardMapState, name: string): boolean {
+  return abandoned.some(({ group }) => group.name === name) && !config.groups.some((group) => group.name === name);
+}
+
+/** The groups that reply, with the capacity that each has left. */
+class Targets {
+  readonly #config: ShardConfig;
+  readonly #groups: { readonly name: string; keys: number; bytes: number; shards: number }[];
+
+  constructor(config: ShardConfig, reports: Reports) {
+    this.#config = config;
+    this.#groups = config.groups.flatMap(({ name }) => {
+      const report = reports.get(name);
+      if (report === undefined) return [];
+      const shards = config.shards.filter((owner) => owner === name).length;
+      return { name, keys: report.freeKeys ?? Infinity, bytes: report.freeBytes ?? Infinity, shards };
+    });
+  }
+
+  /** Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError */
+  choose(shard: number, { keys, bytes }: Size, except: string | null): string {
+    const others = this.#groups.filter(({ name }) => name !== except);
+    const roomy = others.filter((group) => keys <= Math.max(0, group.keys) && bytes <= Math.max(0, group.bytes));
+    const wanted = roomy.find(({ name }) => name === this.#config.shards[shard]);
+    const target = wanted ?? roomy.toSorted((a, b) => a.shards - b.shards)[0];
+    if (target !== undefined) {
+      target.keys -= keys;
+      target.bytes -= bytes;
+      if (wanted === undefined) target.shards++;
+      return target.name;
+    }
+    const join = 'join another group, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
+    if (others.length > 0) {
+      const what = `shard ${shard} has ${keys} keys and ${bytes} bytes, and no group has capacity for it`;
+      throw new MoveBlockedError(`${what}; raise maxKeys or maxStateBytes, or ${join}`);
+    }
+    const why = except === null ? "" : `, which cannot return to group ${except} below cluster version 3`;
+    throw new MoveBlockedError(`no group replies that could take shard ${shard}${why}; start one, or ${join}`);
+  }
+}
