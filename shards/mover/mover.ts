@@ -210,7 +210,9 @@ export class Mover {
       const to = targetOf(state, placement);
       if (to === null) return [];
       const pair = `${owner?.name ?? ""} ${to.name}`;
-      const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement)]);
+      // Abandoning a group takes back even a published move, whose job would wait for that group forever.
+      const fences = state.abandoned?.flatMap((each) => (each.group.name === to.name ? each.epoch : []));
+      const key = JSON.stringify([shard, epoch, owner, to, isUnwanted(state, placement), ...(fences ?? [])]);
       const work: Work = (job) => (job.move = new Move(this.#context, state, placement, to, job.stop.signal)).run();
       // A shard that does not fit its target must not keep the pair's other shards from moving.
       if (placement.to === null && (this.#jobs.get(key)?.failures ?? 0) > 0) return [[key, work]];

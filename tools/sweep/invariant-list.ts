@@ -54,6 +54,7 @@ export const INVARIANTS = {
   usersAgree: "every cluster of a store has the store's users",
   damageRepaired: "damage to a minority is repaired without an operator",
   replicasAgree: "replicas differ only if a step has made them",
+  abandonedIsSilent: "an abandoned group that returns serves nothing",
   // For scenarios without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

@@ -17,6 +17,7 @@ export const STEP_WEIGHTS = {
   upgrade: 4,
   joinGroup: 3,
   leaveGroup: 3,
+  abandonGroup: 4,
   moveShard: 2,
   backup: 2,
   restore: 3,
@@ -44,7 +45,7 @@ const CIRCUMSTANCES = [
 export type Feature = StepKind | (typeof CIRCUMSTANCES)[number];
 export const FEATURES: readonly Feature[] = [...STEP_KINDS, ...CIRCUMSTANCES];
 
-export const SHARD_STEPS: readonly StepKind[] = ["joinGroup", "leaveGroup", "moveShard"];
+export const SHARD_STEPS: readonly StepKind[] = ["joinGroup", "leaveGroup", "abandonGroup", "moveShard"];
 
 /** Whether the product supports both features in one store. The etcd port refuses a sharded store. */
 export function isSupported(one: Feature, other: Feature): boolean {

@@ -13,6 +13,8 @@ import { Pool } from "./pool.js";
 export const LIVENESS_MS = 45_000;
 /** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
 const AFTERMATH_MS = 8000;
+/** The time of day at which a run begins. It makes revisions as large as in a real restore. */
+const EPOCH_MS = Date.UTC(2030, 0, 1);
 const LOOK_MS = 50;
 const RETRY_MS = 300;
 
@@ -81,6 +83,8 @@ export class Fleet {
     this.pool = new Pool(Array.from({ length: servers }, (_, number) => new FleetMachine(number, context)));
   }
 
+  readonly timeOfDay = (): number => EPOCH_MS + this.clock.now();
+
   get sites(): Site[] {
     return this.stores.flatMap(({ sites }) => sites);
   }
@@ -116,7 +120,7 @@ export class Fleet {
   /** Returns a new client of a cluster. By default it is the operator's, and has the addresses of all members. */
   connect(site: Site, options: ConnectOptions = {}): KvClient {
     const { secret = SECRET, host = this.operatorHost, nodes = site.addresses, ...others } = options;
-    const runtime = { clock: this.clock, random: this.makeRandom() };
+    const runtime = { clock: this.clock, random: this.makeRandom(), timeOfDay: this.timeOfDay };
     const logger = this.#loggerOf(`${host.name} of ${site.name}`);
     const { clusterId } = site;
     return connect({

@@ -1,6 +1,7 @@
 // The operator's inventory: the stores, their clusters, and each cluster's nodes.
 
 import type { NodeAddress } from "../../../server/internal.js";
+import { shardOf } from "../../../shards/internal.js";
 import type { Machine } from "../../../sim/internal.js";
 import type { NodeSettings } from "../nodes/index.js";
 import type { Feature } from "./features.js";
@@ -94,6 +95,8 @@ export class Store {
   readonly shardMap = { groupsMade: 0, haveGroupsLeft: false };
   backup: Backup | null = null;
   restores = 0;
+  /** For each shard that was lost with its group, when it had an owner again. */
+  readonly lostUntilMs = new Map<number, number>();
   /** Whether a step has made replicas differ. Until then, a comparison that says so is a false alarm. */
   mayDiverge = false;
   readonly features = new Set<Feature>();
@@ -113,6 +116,11 @@ export class Store {
 
   get isSharded(): boolean {
     return this.plan.shards > 0;
+  }
+
+  /** Returns whether a key's shard has been lost at some moment since this time. */
+  wasLost(key: string, sinceMs: number): boolean {
+    return this.isSharded && (this.lostUntilMs.get(shardOf(key, this.plan.shards)) ?? -Infinity) >= sinceMs;
   }
 
   /** Everything that a step claims if no other step may touch the store meanwhile. */

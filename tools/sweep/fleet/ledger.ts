@@ -35,9 +35,9 @@ export class Ledger {
     return write;
   }
 
-  /** Records that the store is restored from a backup that began at this time. Only the writes before it are certain to survive. */
-  restore(backupAtMs: number): void {
-    for (const write of [...this.#writes.values()].flat()) {
+  /** Records that keys are restored from a backup that began at this time. Only the writes before it are certain to survive. */
+  restore(backupAtMs: number, isRestored: (key: string) => boolean = () => true): void {
+    for (const write of [...this.#writes.values()].flat().filter(({ key }) => isRestored(key))) {
       write.mayBeUndone ||= (write.acknowledgedAtMs ?? Infinity) >= backupAtMs;
     }
   }

@@ -6,7 +6,8 @@ import type { Fleet } from "./fleet.js";
 import type { Site } from "./inventory.js";
 import type { StepPlan } from "./plan.js";
 import { Programs } from "./programs/programs.js";
-import * as backups from "./steps/backups.js";
+import { abandonGroup } from "./steps/abandon.js";
+import { backup, restore, trial } from "./steps/backups.js";
 import * as damage from "./steps/damage.js";
 import { foundStore } from "./steps/founding.js";
 import * as members from "./steps/members.js";
@@ -21,9 +22,12 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   ...members,
   ...nodes,
   ...shards,
-  ...backups,
   ...users,
   ...damage,
+  backup,
+  restore,
+  trial,
+  abandonGroup,
   killSpares,
 };
 const STORE_NAMES = "abcdefghijklmnopqrstuvwxyz";

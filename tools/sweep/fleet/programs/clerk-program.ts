@@ -17,7 +17,7 @@ export class ClerkProgram extends Program {
   /** The value of the key as of the last event of the watch. */
   #watched = "";
   /** The last append that has been acknowledged, and that no restore can have undone. */
-  #expected = { text: "", restores: 0 };
+  #expected = { text: "", restores: 0, sinceMs: 0 };
   /** The store's number of restores when the client was last known to use the newest cluster. */
   #restores: number;
 
@@ -40,9 +40,9 @@ export class ClerkProgram extends Program {
   }
 
   override problemSince(sinceMs: number): string | null {
-    const { text, restores } = this.#expected;
-    const isWatched =
-      !this.#plan.coordinates || restores < this.store.restores || ` ${this.#watched}`.includes(` ${text}`);
+    const { text, restores, sinceMs: sentAtMs } = this.#expected;
+    const mayBeUndone = restores < this.store.restores || this.store.wasLost(this.key, sentAtMs);
+    const isWatched = !this.#plan.coordinates || mayBeUndone || ` ${this.#watched}`.includes(` ${text}`);
     return super.problemSince(sinceMs) ?? (isWatched ? null : `the watch of ${this.name} is at "${this.#watched}"`);
   }
 
@@ -70,10 +70,11 @@ export class ClerkProgram extends Program {
   async #write(): Promise<void> {
     const { clerk } = this.#client;
     const { restores } = this.store;
+    const sinceMs = this.fleet.clock.now();
     await this.append(async ({ key, text }) => {
       const isDone = await clerk.append(key, text).then(() => true, this.#excuse);
       if (!isDone) return false;
-      this.#expected = { text, restores };
+      this.#expected = { text, restores, sinceMs };
       this.#restores = restores;
       return true;
     });
@@ -83,8 +84,8 @@ export class ClerkProgram extends Program {
   }
 
   /** Returns false for the errors that the manual announces, and throws any other. */
-  #excuse = (error: unknown, restores = this.#restores): false => {
-    const isRestored = restores < this.store.restores;
+  #excuse = (error: unknown, restores = this.#restores, wasLost = false): false => {
+    const isRestored = wasLost || restores < this.store.restores;
     if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
       return false;
     if (this.store.shardMap.haveGroupsLeft && codeOf(error) === "GROUP_LEFT") return false;
@@ -95,6 +96,7 @@ export class ClerkProgram extends Program {
   async #watch(): Promise<void> {
     const { clerk } = this.#client;
     const restores = this.#restores;
+    const sinceMs = this.fleet.clock.now();
     const { entries, revision } = await clerk.list(this.key);
     this.#watched = String(entries[0]?.value ?? "");
     try {
@@ -106,7 +108,7 @@ export class ClerkProgram extends Program {
         this.#watched = value;
       }
     } catch (error) {
-      this.#excuse(error, restores);
+      this.#excuse(error, restores, this.store.wasLost(this.key, sinceMs));
     }
   }
 
@@ -115,7 +117,8 @@ export class ClerkProgram extends Program {
     const { ledger } = this.store;
     const { highestToken } = ledger;
     const restores = this.#restores;
-    const excuse = (error: unknown): false => this.#excuse(error, restores);
+    const sinceMs = this.fleet.clock.now();
+    const excuse = (error: unknown): false => this.#excuse(error, restores, this.store.wasLost(LOCK, sinceMs));
     const lock = await this.#client.clerk.lock(LOCK, { ttlMs: LOCK_TTL_MS }).catch(excuse);
     if (lock === false) return;
     const { token } = lock;

@@ -11,10 +11,7 @@ import { checkKeys } from "../verdict.js";
 import { readFiles, writeFiles } from "./files.js";
 import { isHome, wholeStore, type Step, type StepContext } from "./step.js";
 
-/** The time of day at which a run begins. It makes revisions as large as in a real restore. */
-const EPOCH_MS = Date.UTC(2030, 0, 1);
-
-async function takeBackup({ fleet, involved }: StepContext, store: Store): Promise<Backup> {
+export async function takeBackup({ fleet, involved }: StepContext, store: Store): Promise<Backup> {
   involved.push(...store.sites);
   const sites = store.sites.map(({ name, clusterId, isGroup }) => ({ name, clusterId, isGroup }));
   return (store.backup = await fleet.command(store.home, "backup", async (client) => {
@@ -44,7 +41,7 @@ async function restoreTo(
   fleet.note(
     `restore${trial ? " --trial" : ""} of ${store.name} to ${sites.flatMap(({ members }) => members.map(nameOf)).join(", ")}`,
   );
-  const runtime = { clock, random: fleet.makeRandom(), timeOfDay: () => EPOCH_MS + clock.now() };
+  const runtime = { clock, random: fleet.makeRandom(), timeOfDay: fleet.timeOfDay };
   const disk = new SimDisk(runtime).mount();
   const shardGroups =
     groups.length === 0 ? undefined : Object.fromEntries(groups.map(({ name, nodes }) => [name, nodes]));

@@ -1,0 +1,134 @@
+// The step in which a shard group is lost for good, and the operator gives it up.
+
+import { KvraftError, type Random } from "../../../../runtime/index.js";
+import type { KvClient, ShardLeaveOptions } from "../../../../server/internal.js";
+import { shardOf } from "../../../../shards/internal.js";
+import { chance, pick } from "../../index.js";
+import { codeOf, type Fleet } from "../fleet.js";
+import { directoryOf, nameOf, type Site } from "../inventory.js";
+import { checkKeys } from "../verdict.js";
+import { takeBackup } from "./backups.js";
+import { isHome, wholeStore, type Step } from "./step.js";
+
+/** A move of these small shards takes up to about this long. */
+const MOVE_MS = 120;
+/** A client that waits for a silent group reads the map at least once in this time. */
+const MAP_READ_MS = 6000;
+
+/** Destroys a group, often in the middle of a move, and abandons it. The command may be killed, and the group may return. */
+export const abandonGroup: Step = {
+  fits: (site) => site.isGroup && !isHome(site) && site.store.groups.length > 1,
+  claims: wholeStore,
+  async run(site, context) {
+    const { fleet, programs, random, involved } = context;
+    const { store, name } = site;
+    const { clock, pool } = fleet;
+    const old = chance(random, 0.5) ? store.backup : null;
+    const backup = chance(random, 0.5) ? (old ?? (await takeBackup(context, store))) : null;
+    involved.splice(0, involved.length, ...store.sites.filter((other) => other !== site));
+    await programs.served(store);
+    if (chance(random, 0.7)) await beginMove(fleet, site, random);
+
+    const isWiped = chance(random, 0.6);
+    fleet.note(`group ${name} is ${isWiped ? "destroyed" : "switched off"}`);
+    store.shardMap.haveGroupsLeft = true;
+    const members = [...site.members];
+    for (const member of members) pool.stop(member, true);
+    const doomed = await doomedShards(fleet, site);
+    for (const shard of doomed) store.lostUntilMs.set(shard, Infinity);
+    store.ledger.restore(backup?.beganAtMs ?? -Infinity, (key) => doomed.includes(shardOf(key, store.plan.shards)));
+    const options = { abandon: true, ...(backup && { from: backup.bytes }) };
+    await abandon(fleet, site, options, chance(random, 0.3) ? random.int(0, MOVE_MS) : null);
+    for (const shard of doomed) store.lostUntilMs.set(shard, clock.now());
+    site.isGroup = false;
+    store.sites.splice(store.sites.indexOf(site), 1);
+    await programs.served(store);
+    await checkKeys(fleet, store.home, clock.now());
+    if (chance(random, 0.3)) await takeBackup(context, store);
+
+    if (!isWiped) await bringBack(fleet, site);
+    for (const member of members) {
+      const machine = pool.machineOf(member);
+      pool.retire(member);
+      if (!isWiped) continue;
+      machine.disk.lose(directoryOf(member));
+      machine.retired.splice(machine.retired.indexOf(member), 1);
+    }
+  },
+};
+
+/** Begins a move from or to the group, and returns at some moment of it. */
+async function beginMove(fleet: Fleet, site: Site, random: Random): Promise<void> {
+  const { store } = site;
+  // Below cluster version 3, a shard on its way to a lost group needs a third one, as the manual says.
+  const mayReceive = store.groups.length > 2 || ![store.plan.home, ...store.plan.groups].some(({ isHeld }) => isHeld);
+  const others = store.groups.filter((other) => other !== site);
+  const { name } = mayReceive && chance(random, 0.5) ? site : pick(random, others);
+  const shard = random.int(0, store.plan.shards - 1);
+  await fleet.command(store.home, `shards move ${shard} ${name} --no-wait`, ({ shards }) =>
+    shards.move(shard, name, { wait: false }),
+  );
+  await fleet.clock.sleep(random.int(0, MOVE_MS));
+}
+
+/** Returns the shards that may lose writes: those of the group, and those that a mover can still give it without its help. */
+async function doomedShards(fleet: Fleet, { store, name }: Site): Promise<number[]> {
+  const { placements } = await fleet.command(store.home, "shards", ({ shards }) => shards.controller().state());
+  return placements.flatMap(({ shard, owner, to, phase }) =>
+    owner?.name === name || (to?.name === name && (phase === undefined || phase === "published")) ? shard : [],
+  );
+}
+
+/** Runs the command until it succeeds. Its first run is killed `killAfterMs` after it has fenced the group, unless that is null. */
+async function abandon(
+  fleet: Fleet,
+  site: Site,
+  options: ShardLeaveOptions,
+  killAfterMs: number | null,
+): Promise<void> {
+  const { store, name } = site;
+  let kills = killAfterMs !== null;
+  const run = async (client: KvClient, report: (progress: string) => void): Promise<void> => {
+    const kill = new AbortController();
+    const onProgress = (progress: unknown): void => {
+      report(JSON.stringify(progress));
+      if (kills) fleet.clock.setTimeout(() => kill.abort(), killAfterMs as number);
+      kills = false;
+    };
+    try {
+      await client.shards.leave(name, { ...options, onProgress, signal: kill.signal });
+    } catch (error) {
+      // A fault can make the other groups miss the command's question.
+      if (codeOf(error) === "MOVE_BLOCKED") throw new KvraftError("UNAVAILABLE", (error as Error).message);
+      if (!kill.signal.aborted) throw error;
+      fleet.note("the command is killed, and repeated");
+      await run(client, report);
+    }
+  };
+  await fleet.command(store.home, `shards leave ${name} --abandon${options.from ? " --from BACKUP" : ""}`, run);
+}
+
+/** Starts an abandoned group again, and waits until it serves nothing. A client with an old map could use it until then. */
+async function bringBack(fleet: Fleet, site: Site): Promise<void> {
+  const { clock, pool } = fleet;
+  while (clock.now() < fleet.calmAtMs) await clock.sleep(fleet.calmAtMs - clock.now());
+  await clock.sleep(MAP_READ_MS);
+  fleet.note(`group ${site.name} returns`);
+  for (const member of site.members) pool.start(member);
+  const { placements } = await fleet.command(site.store.home, "shards", ({ shards }) => shards.controller().state());
+  await fleet.until("abandonedIsSilent", () => {
+    const problems = site.members.flatMap((member) => {
+      const { node } = pool.machineOf(member);
+      if (node?.status().groups["kv"]?.isCaughtUp !== true) return `${nameOf(member)} has not caught up`;
+      const serving =
+        node
+          .groupOf("kv")
+          .kv?.shards()
+          .filter(({ state }) => state === "serving") ?? [];
+      return serving.map(({ shard, epoch }) => {
+        return `${nameOf(member)} serves shard ${shard} at epoch ${epoch}; the map has ${placements[shard]?.epoch}`;
+      });
+    });
+    return problems[0] ?? null;
+  });
+}
