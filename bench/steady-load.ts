@@ -21,7 +21,7 @@ export interface SteadyFigures {
   readonly maxMs: number;
 }
 
-const keyOf = (i: number): string => `customer/${String(i).padStart(7, "0")}`;
+export const keyOf = (i: number): string => `customer/${String(i).padStart(7, "0")}`;
 
 /** Writes each key once, as fast as the cluster accepts them. */
 export async function fillState(

@@ -15,6 +15,8 @@ const OPTIONS = [
   "onFailure",
   "onFollowerDataLoss",
   "onAmnesia",
+  "sendsChecksums",
+  "onBadSnapshot",
 ];
 
 /** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */

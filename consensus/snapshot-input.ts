@@ -1,6 +1,5 @@
 // Checks and collects the snapshots that a service hands to its log.
-import { concatBytes, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
-import { checksum } from "../storage/index.js";
+import { concatBytes, extendChecksum, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
 
 /** `takenIndex` is the highest index that applyCh has delivered. @throws InvalidArgumentError */
 export function checkSnapshotIndex(index: number, takenIndex: number): void {
@@ -26,7 +25,7 @@ export async function collect(chunks: AsyncIterable<Uint8Array>): Promise<Snapsh
   let crc = 0;
   for await (const chunk of chunks) {
     buffers.push(concatBytes([chunk]));
-    if (chunk.length > 0) crc = checksum(chunk, crc);
+    crc = extendChecksum(crc, chunk);
   }
   return Object.assign(new SnapshotBlob(buffers), { checksum: crc });
 }

@@ -78,6 +78,7 @@ const START_OPTIONS = [
   "config",
   "onFollowerDataLoss",
   "onAmnesia",
+  "onBadSnapshot",
   "engine",
 ];
 

@@ -5,8 +5,6 @@ import { assert } from "./errors.js";
 export interface BlobFile {
   /** False once the file has been closed and cannot be read any more. */
   readonly isOpen: boolean;
-  /** The CRC-32 of the bytes that were written to the file. */
-  readonly checksum?: number;
   read(offset: number, length: number): Promise<Uint8Array>;
 }
 
@@ -70,7 +68,6 @@ export class SnapshotBlob {
   /** Records that `file` holds the bytes, and drops them from memory if `release` has been called. */
   movedTo(file: BlobFile): void {
     this.#file = file;
-    this.checksum ??= file.checksum;
     if (this.#isReleased) this.#chunks = null;
   }
 

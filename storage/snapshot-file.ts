@@ -56,10 +56,6 @@ export class DataFile implements BlobFile {
     this.#checksums = checksums;
   }
 
-  get checksum(): number {
-    return this.#checksums.total;
-  }
-
   /** @throws CorruptLogError if the bytes differ from those that were written. */
   async read(offset: number, length: number): Promise<Uint8Array> {
     this.wasRead = true;

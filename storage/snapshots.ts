@@ -37,6 +37,7 @@ class NewSnapshot {
     this.#crc = checksums.total;
     this.file = new DataFile(path, out.file, checksums);
     this.data = SnapshotBlob.inFile(this.file, checksums.length);
+    this.data.checksum = checksums.total;
   }
 
   /** Appends the trailer, then syncs and renames the file. @throws DiskFullError; retry later. */
@@ -101,7 +102,7 @@ export class Snapshots {
     const file = taken ?? (await receive(this.#directory, index, chunksOf(data), ""));
     try {
       // A snapshot from another server has waited in memory since its checksum was verified.
-      const isIntact = (data.checksum ?? file.file.checksum) === file.file.checksum;
+      const isIntact = (data.checksum ??= file.data.checksum) === file.data.checksum;
       assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
       await file.finish(about);
     } catch (error) {
@@ -185,6 +186,7 @@ export async function openSnapshot(directory: Directory, index: number): Promise
     const parts: Uint8Array[] = [];
     const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => void parts.push(chunk));
     const data = new SnapshotBlob(parts);
+    data.checksum = checksums.total;
     const dataFile = new DataFile(path, file, checksums);
     data.movedTo(dataFile);
     return { snapshot: { index, about, data }, file: dataFile };

@@ -1,5 +1,4 @@
-import { SnapshotBlob } from "../../runtime/index.js";
-import { checksum } from "../../storage/index.js";
+import { extendChecksum, SnapshotBlob } from "../../runtime/index.js";
 import type { ReplicaConfig } from "./config.js";
 import type { ServerLog, Slice, Snapshot } from "./types.js";
 
@@ -41,7 +40,7 @@ export class IncomingSnapshot {
       this.#outOfOrder.delete(this.received);
       this.parts.push(next);
       this.received += next.length;
-      if (next.length > 0) this.#checksum = checksum(next, this.#checksum);
+      this.#checksum = extendChecksum(this.#checksum, next);
     }
     return true;
   }

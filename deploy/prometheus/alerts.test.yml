@@ -135,6 +135,45 @@ tests:
           - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
             exp_annotations:
               summary: "a has found a damaged file. It replaces the file by itself; check its disk."
+  - name: KvraftBadSnapshot
+    interval: 1m
+    input_series:
+      - series: 'kvraft_bad_snapshots{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftBadSnapshot, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftBadSnapshot
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "A snapshot has reached a with a wrong checksum. Check the memory and the network."
+  - name: KvraftReplicaDiverged
+    interval: 1m
+    input_series:
+      - series: 'kvraft_rebuilds{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftReplicaDiverged, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftReplicaDiverged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "The state of a has differed from the majority's. It rebuilds by itself; check its memory."
+  - name: KvraftReplicasConflict
+    interval: 1m
+    input_series:
+      - series: 'kvraft_replicas_conflict{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftReplicasConflict, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftReplicasConflict
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "The replicas of group kv differ, and no majority agrees. Start all voters, and run kvraft verify."
   - name: KvraftRepairWaits
     interval: 1m
     input_series:

@@ -67,6 +67,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} has no room for more data. Delete keys, or free some space."
+      - alert: KvraftBadSnapshot
+        expr: kvraft_bad_snapshots > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A snapshot has reached {{ $labels.instance }} with a wrong checksum. Check the memory and the network."
+      - alert: KvraftReplicaDiverged
+        expr: kvraft_rebuilds > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The state of {{ $labels.instance }} has differed from the majority's. It rebuilds by itself; check its memory."
+      - alert: KvraftReplicasConflict
+        expr: kvraft_replicas_conflict == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The replicas of group {{ $labels.group }} differ, and no majority agrees. Start all voters, and run kvraft verify."
       - alert: KvraftDiskNearlyFull
         expr: kvraft_disk_free_bytes < 2 * sum without (group) (kvraft_snapshot_bytes) + 256 * 2^20
         for: 5m

@@ -3,8 +3,7 @@
 // A snapshot will not do. Replicas keep different amounts of history, and collect deleted items at different times. That changes
 // where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted key.
 
-import { encodeBriefly, getOrMake } from "../../runtime/index.js";
-import { checksum } from "../../storage/index.js";
+import { encodeBriefly, extendChecksum, getOrMake } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
 import { costOf, ITEM_BYTES, type Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
@@ -70,7 +69,7 @@ function* leaseChunks(leases: Iterable<TimedLeaseRow>, used: LeaseIds | null): G
   for (const row of leases) {
     const [id, , isOwn] = row;
     const hasEnded = isOwn && used?.of(id).has(id) === false;
-    if (!hasEnded) sum = (sum + checksum(encodeBriefly(row), 0)) >>> 0;
+    if (!hasEnded) sum = (sum + extendChecksum(0, encodeBriefly(row))) >>> 0;
     if (++rows % ROWS_PER_CHUNK === 0) yield PAUSE;
   }
   yield encodeBriefly(sum);

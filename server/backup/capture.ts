@@ -1,6 +1,5 @@
-import { concatBytes, type Clock } from "../../runtime/index.js";
+import { extendChecksum, concatBytes, type Clock } from "../../runtime/index.js";
 import { joinChunks } from "../../service/internal.js";
-import { continueCrc } from "./format.js";
 import type { Piece } from "./protocol.js";
 
 /** The most bytes in one reply. */
@@ -46,7 +45,7 @@ export class Capture {
       const slice = this.#rest.subarray(0, room);
       this.#rest = this.#rest.subarray(slice.length);
       taken.push(slice);
-      this.#crc = continueCrc(this.#crc, slice);
+      this.#crc = extendChecksum(this.#crc, slice);
       room -= slice.length;
     } while (room > 0 && (this.#rest.length > 0 || this.#clock.now() < end));
     return { bytes: concatBytes(taken), isLast: false, crc: this.#crc };

@@ -9,7 +9,15 @@
 
 import { crc32 } from "node:zlib";
 
-import { concatBytes, decode, encode, InvalidArgumentError, isCount, SnapshotBlob } from "../../runtime/index.js";
+import {
+  extendChecksum,
+  concatBytes,
+  decode,
+  encode,
+  InvalidArgumentError,
+  isCount,
+  SnapshotBlob,
+} from "../../runtime/index.js";
 import { BackupFileError } from "./errors.js";
 
 const ONE_CLUSTER = 1;
@@ -86,7 +94,7 @@ export async function* writeBackup(
     view.setUint32(5, payload.length);
     view.setUint32(9, crc32(bytes.subarray(0, 9)));
     bytes.set(payload, HEAD_BYTES);
-    crc = continueCrc(crc, payload);
+    crc = extendChecksum(crc, payload);
     view.setUint32(HEAD_BYTES + payload.length, crc);
     return bytes;
   };
@@ -97,10 +105,6 @@ export async function* writeBackup(
   }
   yield frame(TYPES.end, new Uint8Array(0));
 }
-
-/** zlib resets the CRC if an empty buffer has no memory behind it. */
-export const continueCrc = (crc: number, payload: Uint8Array): number =>
-  payload.length === 0 ? crc : crc32(payload, crc);
 
 function preamble(format: number): Uint8Array {
   const bytes = new Uint8Array(PREAMBLE_BYTES);
@@ -135,7 +139,7 @@ export async function* readParts(source: BackupBytes): AsyncGenerator<BackupPart
       if (view.getUint32(9) !== crc32(head.subarray(0, 9))) throw damaged("has a wrong checksum");
       if (view.getUint32(1) !== number) throw damaged(`is out of order: part ${view.getUint32(1)} stands in its place`);
       const payload = await input.takeAll(view.getUint32(5));
-      crc = continueCrc(crc, payload);
+      crc = extendChecksum(crc, payload);
       if (viewOf(await input.takeAll(CRC_BYTES)).getUint32(0) !== crc) throw damaged("has a wrong checksum");
       if (head[0] === TYPES.end) {
         if (!order.isComplete) throw damaged("ends the backup before its last group");

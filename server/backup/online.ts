@@ -3,6 +3,7 @@
 // If the cluster holds a shard map, the clusters of the store's groups follow it in the same file (sharded.ts).
 
 import {
+  extendChecksum,
   checkOptions,
   KvraftError,
   number,
@@ -17,7 +18,7 @@ import { randomToken, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { BackupError } from "./errors.js";
-import { continueCrc, writeBackup, type BackupPart } from "./format.js";
+import { writeBackup, type BackupPart } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type BackupOptions } from "./options.js";
 import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type PlannedGroup } from "./protocol.js";
 import { IDLE_MS } from "./sender.js";
@@ -236,13 +237,13 @@ class Download {
     for (let next = 0, crc = 0, isLast = false; !isLast; next++) {
       const piece = await this.#pull(id, next);
       // A node of release 0.2.0 sends no checksum, but repeats its last piece on request. That shows damage on the way.
-      const expected = piece.crc ?? continueCrc(crc, (await this.#pull(id, next)).bytes);
+      const expected = piece.crc ?? extendChecksum(crc, (await this.#pull(id, next)).bytes);
       isLast = piece.isLast;
       if (isLast) await this.#release();
       this.#progress(name, piece.bytes.length, this.#totalBytes);
       yield piece.bytes;
       // The file's own checksum has been computed by now, so the bytes were never without one.
-      crc = continueCrc(crc, piece.bytes);
+      crc = extendChecksum(crc, piece.bytes);
       if (crc !== expected) throw damagedInTransit(id, name);
     }
   }

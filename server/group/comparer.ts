@@ -21,8 +21,11 @@ const CALL_TIMEOUT_MS = 2000;
 const MIN_POLL_MS = 50;
 const MAX_POLL_MS = 2000;
 
-/** `isPending` says that the replica has no digest for the entry yet, but will have one. */
-type DigestReply = readonly [digest: string | null, isPending: boolean];
+interface DigestReply {
+  readonly digest: string | null;
+  /** Whether the replica has no digest for the entry yet, but will have one. */
+  readonly isPending: boolean;
+}
 
 /** What the replicas have said about one entry. */
 export interface Digests {
@@ -105,14 +108,14 @@ export class Comparer {
       const voters = this.#log.members().committed.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
       const ask = async (id: number): Promise<DigestReply | null> => {
         const reply = await this.#call<DigestReply>(id, "Digest", [index]);
-        if (typeof reply?.[0] === "string") digests.set(id, reply[0]);
+        if (typeof reply?.digest === "string") digests.set(id, reply.digest);
         return reply;
       };
       const replies = await Promise.all(voters.filter((id) => !digests.has(id)).map(ask));
       signal.throwIfAborted();
       const common = majorityDigest(digests, voters);
       const majority = voters.filter((id) => common !== undefined && digests.get(id) === common);
-      const isPending = replies.some((reply) => reply?.[1] === true);
+      const isPending = replies.some((reply) => reply?.isPending === true);
       const found = { digests, voters, majority, isPending, isSilent: replies.includes(null) };
       if (isEnough(found)) return found;
       await this.#options.clock.sleep(pauseMs, signal);
@@ -130,7 +133,7 @@ export class Comparer {
     const digest = this.#digests.get(index) ?? null;
     const isHashing = this.#latest?.index === index && !this.#latest.isDone;
     const isBehind = replica.lastApplied < index && !replica.isRebuilding;
-    return [digest, digest === null && (isHashing || isBehind)];
+    return { digest, isPending: digest === null && (isHashing || isBehind) };
   }
 
   /** Restarts the timer after which this node begins a comparison if it leads. */

@@ -1,5 +1,4 @@
-import type { Clock } from "../../runtime/index.js";
-import { checksum } from "../../storage/index.js";
+import { extendChecksum, type Clock } from "../../runtime/index.js";
 
 /** Hashing pauses after this much work, or after this many bytes if the clock stands still, as it does in a simulation. */
 const SLICE_MS = 2;
@@ -22,8 +21,7 @@ export async function digestOf(chunks: Iterable<Uint8Array>, options: DigestOpti
   let bytes = 0;
   let slice = { atMs: clock.now(), bytes };
   for (const chunk of chunks) {
-    // For an empty buffer without memory, zlib returns 0 instead of the seed.
-    if (chunk.length > 0) crc = checksum(chunk, crc);
+    crc = extendChecksum(crc, chunk);
     bytes += chunk.length;
     const workedMs = clock.now() - slice.atMs;
     if (share === 1 || (workedMs < SLICE_MS && bytes - slice.bytes < SLICE_BYTES)) continue;

@@ -2,7 +2,7 @@ import { poll, type Disk, type Runtime } from "../../runtime/index.js";
 import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
 import type { DurableStorage, LogWitness, StorageHealth, StoredState } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
-import { readMarker } from "./rebuilder.js";
+import { DIVERGED_FILE, readMarker } from "./rebuilder.js";
 import { describeRecovery } from "./status.js";
 
 const RETRY_MS = 500;
@@ -71,6 +71,8 @@ export class GroupStorage {
     if (!(durable instanceof DeferredStorage)) return;
     await poll(this.#options.runtime.clock, { intervalMs: RETRY_MS, signal }, async () => {
       try {
+        // The state that had diverged has gone aside with the files.
+        await this.directory.remove([DIVERGED_FILE]);
         await durable.open(() => this.#open());
         return true;
       } catch (error) {

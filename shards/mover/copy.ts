@@ -1,8 +1,8 @@
 // Carries the parts of a shard's export from its owner to the target of a move.
 
+import { extendChecksum } from "../../runtime/index.js";
 import { MoveBlockedError } from "../errors.js";
 import { Outcome, type ExportPart, type InstallResult } from "../protocol.js";
-import { extendChecksum } from "../server/transfer.js";
 
 /** A part below this fraction of the largest one shows that the copy has caught up with the writes. */
 const SMALL_PART = 1 / 4;

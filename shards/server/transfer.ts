@@ -3,8 +3,6 @@
 // Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value. A running CRC-32 is computed as
 // each chunk is encoded, and every part carries it to the target's log.
 
-import { crc32 } from "node:zlib";
-import { concatBytes, decode, encodeBriefly, InvariantError, Queue } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/internal.js";
 import { KvStore, rebasedSnapshot, RestoredState, type WriteContext, type WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
@@ -17,12 +15,6 @@ export const SHARDS_VERSION = 2;
 
 /** A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them. */
 type Changes = [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
-
-/** Returns the CRC-32 of a stream after `bytes`, given the one before them. */
-export function extendChecksum(checksum: number, bytes: Uint8Array): number {
-  // zlib returns 0 for an empty array that has no buffer.
-  return bytes.length === 0 ? checksum : crc32(bytes, checksum);
-}
 
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
 export function emptySnapshot(floor: number): Iterable<Uint8Array> {

@@ -227,7 +227,14 @@ export const TABLE: Record<string, Row> = {
   ),
   connect: withRequired(ofConnect, (options) => server.connect(options)),
   "new KvClient": withRequired(ofConnect, (options) => new server.KvClient(options)),
-  ...methods("KvClient", client, { ready: [], status: [], canStop: [1], transferLeadership: [1], snapshot: [1] }),
+  ...methods("KvClient", client, {
+    ready: [],
+    status: [],
+    verify: [],
+    canStop: [1],
+    transferLeadership: [1],
+    snapshot: [1],
+  }),
   ...methods("ClusterMembers", (runtime) => client(runtime).members, {
     list: [],
     add: ["2=127.0.0.1:1"],

@@ -1,8 +1,9 @@
 // Files that are damaged while their node runs.
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { ENGINE_NAMES, VERIFY_INTERVAL_MS } from "../../../server/config/settings.js";
+import { SnapshotBlob } from "../../../runtime/index.js";
 import { openStore } from "../../../server/index.js";
 import { EntryKind } from "../../../service/index.js";
 import { SimDisk, simulate } from "../../../sim/index.js";
@@ -45,6 +46,34 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         expect(await client.clerk.get("account")).toBe(VALUE);
         expect(kvOf(net, 1).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
         expect(net.machine(1).disk.names(directoryOf(1))).toContain(`damaged-${name}`);
+      },
+      { nodes: 0, spares: 2, settings: { engine } },
+    ));
+
+  test("a snapshot that is damaged on its way is discarded, reported and sent again", () =>
+    withNodes(
+      async (net) => {
+        const pool = new Pool(net);
+        await pool.found(1);
+        const client = pool.connect(1);
+        await client.clerk.put("account", VALUE + " ".repeat(200_000));
+        await takeSnapshot(net, 1);
+        net.crash(1);
+        await pool.found(1);
+        // This damage comes after the sender has checked its file.
+        const { read } = SnapshotBlob.prototype as { read: (this: SnapshotBlob, ...range: number[]) => Uint8Array };
+        const spy = vi.spyOn(SnapshotBlob.prototype, "read").mockImplementation(async function (...range) {
+          const bytes = Buffer.from(await read.apply(this, range));
+          if (!bytes.includes(VALUE)) return bytes;
+          spy.mockRestore();
+          return bytes.fill("balance=9000", bytes.indexOf(VALUE), bytes.indexOf(VALUE) + VALUE.length);
+        });
+        onTestFinished(() => spy.mockRestore());
+        await pool.join(2, 1);
+        await client.members.add(net.addressOf(2), { timeoutMs: 20_000 });
+        await client.transferLeadership(2);
+        expect((await client.clerk.get("account")).trim()).toBe(VALUE);
+        expect(await net.node(2).metrics()).toContain('kvraft_bad_snapshots{group="kv"} 1');
       },
       { nodes: 0, spares: 2, settings: { engine } },
     ));

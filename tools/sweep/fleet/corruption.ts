@@ -1,15 +1,17 @@
 // The ways in which a disk returns wrong bytes without an error from the write.
 
+import { posix } from "node:path";
+
 import type { Random } from "../../../runtime/index.js";
 import type { SimDisk } from "../../../sim/internal.js";
-import { checksum, CorruptLogError, scanSegment } from "../../../storage/index.js";
+import { ALIGNMENT, checksum, CorruptLogError, FRAME_HEADER_BYTES, scanSegment } from "../../../storage/index.js";
 import { pick } from "../index.js";
 
 const KINDS = ["flipped bit", "stale block", "lost block", "misdirected write", "unreadable sector"] as const;
 const BLOCK_BYTES = [16, 128, 512, 4096];
-const SEGMENT = /^wal-(\d+)\.log$/;
+const SEGMENT = /^wal-(?<sequence>\d+)\.log$/;
 /** The files that a node reads: its identity, its log, its snapshots while they are written and afterwards, and its markers. */
-const IN_USE = /^(node\.json|wal-\d+\.log|snapshot-\d+\.snap(-\d+\.tmp)?|diverged)$/;
+const IN_USE = /^(node\.json|wal-\d+\.log|snapshot-\d+\.data(-\d+\.tmp)?|diverged)$/;
 
 /** One piece of damage. */
 export interface Corruption {
@@ -35,7 +37,7 @@ export class Corrupter {
     this.#remember();
   }
 
-  /** Damages a random file, or returns null if that happens to change nothing. */
+  /** Damages a random file, and returns null if that happens to change nothing that is ever read. */
   strike(): Corruption | null {
     const disk = this.#disk;
     const random = this.#random;
@@ -57,7 +59,10 @@ export class Corrupter {
     const wrong = this.#wrongBytes(kind, right, position);
     this.#remember();
     if (Buffer.compare(wrong, right) === 0) return null;
+    const padding = this.#paddingOf(path);
+    const isHarmless = wrong.every((byte, i) => byte === right[i] || padding.has(position + i));
     disk.overwrite(path, position, wrong);
+    if (isHarmless) return null;
     const hasWrong = (each: string): boolean =>
       Buffer.compare(disk.peek(each).subarray(position, position + wrong.length), wrong) === 0;
     const before = disk.peek(path);
@@ -92,20 +97,37 @@ export class Corrupter {
    * later record or a seal is durable, damage there looks like a write that a power loss has torn.
    */
   #limitOf(path: string): number {
-    const [, directory = "", name = ""] = /^(.*)\/(.*)$/.exec(path) ?? [];
-    const [, sequence] = SEGMENT.exec(name) ?? [];
-    if (sequence === undefined) return this.#disk.peek(path).length;
+    const { dir: directory, base: name } = posix.parse(path);
+    if (!SEGMENT.test(name)) return this.#disk.peek(path).length;
     const later = this.#disk.names(directory).filter((other) => SEGMENT.test(other) && other > name);
     const isClosed = later.some((other) => (this.#scan(directory, other)?.frames.length ?? 0) > 1);
     const scanned = this.#scan(directory, name);
     return (isClosed ? scanned?.end : scanned?.syncedEnd) ?? 0;
   }
 
+  /** Returns the positions that may only align a record, which no checksum covers. */
+  #paddingOf(path: string): Set<number> {
+    const { dir, base } = posix.parse(path);
+    const bytes = this.#disk.peek(path);
+    // A snapshot ends with one record, and with the four bytes of its length.
+    const trailer = base.startsWith("snapshot") ? [bytes.length - 4 - ALIGNMENT] : [];
+    const frames = SEGMENT.test(base) ? (this.#scan(dir, base)?.frames ?? []) : [];
+    const padding = new Set<number>();
+    for (const end of [
+      ...trailer,
+      ...frames.map(({ offset, payload }) => offset + FRAME_HEADER_BYTES + payload.length),
+    ]) {
+      const last = trailer.length > 0 ? end + ALIGNMENT : Math.ceil(end / ALIGNMENT) * ALIGNMENT;
+      for (let at = end; at < last; at++) if (bytes[at] === 0) padding.add(at);
+    }
+    return padding;
+  }
+
   /** Reads the durable part of a segment, or returns null if that is damaged already. */
   #scan(directory: string, name: string): ReturnType<typeof scanSegment> | null {
     const bytes = Buffer.from(this.#disk.peek(`${directory}/${name}`, "durable"));
     try {
-      return scanSegment(name, bytes, Number(SEGMENT.exec(name)?.[1]), checksum);
+      return scanSegment(name, bytes, Number(SEGMENT.exec(name)?.groups?.["sequence"]), checksum);
     } catch (error) {
       if (error instanceof CorruptLogError) return null;
       throw error;

@@ -1,0 +1,135 @@
+/**
+ * What scrubbing and comparing cost at a large state. Three `kvraft serve` processes with synced disks on loopback are restarted
+ * with both off and with both running without a pause, in alternating pairs. See --help.
+ */
+import { availableParallelism, loadavg } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+import type { KvClient } from "../server/index.js";
+import { percentile, rateOf } from "./figures.js";
+import { ask, finding, findingsTable, MB, storeOf, type Finding } from "./goals.js";
+import { Nodes, serving } from "./nodes.js";
+import { fillState, keyOf, runSteadyLoad } from "./steady-load.js";
+
+const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
+const PROBE = new URL("./probe.js", import.meta.url).href;
+const VALUE_BYTES = 1000;
+const STEADY_PUTS_PER_SECOND = 200;
+const CALLERS = 64;
+const SETTLE_MS = 5000;
+const MAX_COST = 0.03;
+const MAX_PAUSE_MS = 50;
+
+const HELP = `npm run bench -- integrity [options]
+
+  --megabytes 1000    the size of the store
+  --pairs 3           how often to measure with and without
+  --seconds 10        the length of each measurement
+  --dir build/bench   where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    megabytes: { type: "string", default: "1000" },
+    pairs: { type: "string", default: "3" },
+    seconds: { type: "string", default: "10" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+const bytes = Number(options.megabytes) * MB;
+const seconds = Number(options.seconds);
+const plan = { keys: Math.ceil(bytes / VALUE_BYTES), valueBytes: VALUE_BYTES };
+
+interface Phase {
+  /** The fraction of a core that one idle node uses, with all its threads. */
+  readonly idleShare: number;
+  /** The longest uninterrupted work of any node under a light load. */
+  readonly pauseMs: number;
+  readonly putsPerSecond: number;
+}
+
+async function measurePhase(nodes: Nodes, client: KvClient): Promise<Phase> {
+  const readAll = <Q extends "cpu" | "pause">(what: Q) => Promise.all(nodes.ids.map((id) => ask(nodes, id, what)));
+  const before = await readAll("cpu");
+  await sleep(seconds * 1000);
+  const spentMicros = (await readAll("cpu")).map((micros, i) => micros - (before[i] as number));
+  await readAll("pause");
+  await runSteadyLoad([client.clerk], { ...plan, seconds, putsPerSecond: STEADY_PUTS_PER_SECOND });
+  const pauses = await readAll("pause");
+  const value = "x".repeat(VALUE_BYTES);
+  let puts = 0;
+  const put = (): Promise<void> => client.clerk.put(keyOf((++puts * 7_368_787) % plan.keys), value);
+  const { perSecond: putsPerSecond } = await rateOf(CALLERS, seconds * 1000, put);
+  const idleShare = percentile(spentMicros, 0.5) / (seconds * 1e6);
+  return { idleShare, pauseMs: Math.max(...pauses.map(({ ownMs }) => ownMs)), putsPerSecond };
+}
+
+async function measure(): Promise<Finding[]> {
+  let verifyInterval = 0;
+  const flags = ["--max-old-space-size=4096", "--import", PROBE];
+  const argumentsOf: ReturnType<typeof serving> = (...args) =>
+    serving({ maxStateBytes: 2 * bytes, verifyInterval })(...args);
+  await using nodes = await Nodes.prepare(PROGRAM, options.dir, 3, argumentsOf, flags);
+  await nodes.startAll();
+  await using client = nodes.connect();
+  await fillState([client.clerk], plan);
+  const restarted = async (intervalMs: number): Promise<Phase> => {
+    // Each phase begins with a short log, so that none has to take a snapshot.
+    await Promise.all(nodes.ids.map((id) => client.snapshot(id, { timeoutMs: 600_000 })));
+    for (const id of nodes.ids)
+      await nodes.until(client, (each) => each.id === id && !storeOf(each).disk?.isSavingSnapshot);
+    await nodes.terminate(...nodes.ids);
+    verifyInterval = intervalMs;
+    await nodes.startAll();
+    for (const id of nodes.ids)
+      await nodes.until(client, (each) => each.id === id && storeOf(each).isCaughtUp === true);
+    await sleep(SETTLE_MS);
+    return measurePhase(nodes, client);
+  };
+  const pairs: (readonly [off: Phase, on: Phase])[] = [];
+  while (pairs.length < Number(options.pairs)) pairs.push([await restarted(0), await restarted(1)]);
+  const begun = performance.now();
+  const { isIntact } = await client.verify();
+  return [
+    ...findingsOf(pairs),
+    finding("kvraft verify", `${((performance.now() - begun) / 1000).toFixed(0)} s`, "intact", isIntact),
+  ];
+}
+
+function findingsOf(pairs: readonly (readonly [off: Phase, on: Phase])[]): Finding[] {
+  const spread = (values: readonly number[], text: (value: number) => string): string =>
+    `${text(percentile(values, 0.5))} (${text(Math.min(...values))} to ${text(Math.max(...values))})`;
+  const percent = (share: number): string => `${(100 * share).toFixed(1)} %`;
+  const shares = pairs.map(([off, on]) => on.idleShare - off.idleShare);
+  const losses = pairs.map(([off, on]) => 1 - on.putsPerSecond / off.putsPerSecond);
+  const [without, withBoth] = [0, 1].map((side) => Math.max(...pairs.map((pair) => pair[side]?.pauseMs ?? 0)));
+  const goal = `under ${percent(MAX_COST)}`;
+  return [
+    finding(
+      "CPU time of a node, as a share of one core",
+      spread(shares, percent),
+      goal,
+      percentile(shares, 0.5) < MAX_COST,
+    ),
+    finding("put throughput lost", spread(losses, percent), goal, percentile(losses, 0.5) < MAX_COST),
+    finding("longest pause with both off", `${without?.toFixed(0)} ms`),
+    finding(
+      "with both running",
+      `${withBoth?.toFixed(0)} ms`,
+      `at most ${MAX_PAUSE_MS} ms`,
+      (withBoth ?? 0) <= MAX_PAUSE_MS,
+    ),
+  ];
+}
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
+if (options.help) console.log(HELP);
+else {
+  const findings = await measure();
+  const load = (loadavg()[0] as number).toFixed(1);
+  console.log(`${availableParallelism()} cores with a load of ${load}, node ${process.version}`);
+  console.log(findingsTable(findings));
+}
