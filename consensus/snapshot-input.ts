@@ -1,5 +1,6 @@
 // Checks and collects the snapshots that a service hands to its log.
-import { concatBytes, extendChecksum, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
+import { concatBytes, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
+import { extendChecksum } from "../storage/index.js";
 
 /** `takenIndex` is the highest index that applyCh has delivered. @throws InvalidArgumentError */
 export function checkSnapshotIndex(index: number, takenIndex: number): void {

@@ -24,7 +24,6 @@ export { TimeSlicer, turnsOf, WorkBudget } from "./time-slicer.js";
 export { Backoff } from "./backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
-export { extendChecksum } from "./checksum.js";
 export { ChunkedArray } from "./chunked-array.js";
 export { MICROTASK } from "./microtask.js";
 export { formatTimeOfDay, realRuntime, sleepOn } from "./real.js";

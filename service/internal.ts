@@ -1,6 +1,7 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
+export { extendChecksum } from "../storage/index.js";
 export { BatcherPool, type ChangingServers } from "./client/batcher-pool.js";
 export { WAITING_MS } from "./client/batcher.js";
 export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./client/call.js";

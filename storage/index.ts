@@ -9,6 +9,7 @@ export {
   StorageClosedError,
   withAdvice,
 } from "./errors.js";
+export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./deferred.js";
 export { coalesce, Directory } from "./files.js";
 export { ALIGNMENT, checksum, FRAME_HEADER_BYTES } from "./format.js";

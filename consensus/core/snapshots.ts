@@ -1,4 +1,5 @@
-import { extendChecksum, SnapshotBlob } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
+import { extendChecksum } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
 import type { ServerLog, Slice, Snapshot } from "./types.js";
 

@@ -3,7 +3,8 @@
 // A snapshot will not do. Replicas keep different amounts of history, and collect deleted items at different times. That changes
 // where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted key.
 
-import { encodeBriefly, extendChecksum, getOrMake } from "../../runtime/index.js";
+import { encodeBriefly, getOrMake } from "../../runtime/index.js";
+import { extendChecksum } from "../../service/internal.js";
 import type { Int64 } from "../etcd-commands.js";
 import { costOf, ITEM_BYTES, type Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";

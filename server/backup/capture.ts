@@ -1,4 +1,5 @@
-import { extendChecksum, concatBytes, type Clock } from "../../runtime/index.js";
+import { concatBytes, type Clock } from "../../runtime/index.js";
+import { extendChecksum } from "../../storage/index.js";
 import { joinChunks } from "../../service/internal.js";
 import type { Piece } from "./protocol.js";
 

@@ -9,15 +9,8 @@
 
 import { crc32 } from "node:zlib";
 
-import {
-  extendChecksum,
-  concatBytes,
-  decode,
-  encode,
-  InvalidArgumentError,
-  isCount,
-  SnapshotBlob,
-} from "../../runtime/index.js";
+import { concatBytes, decode, encode, InvalidArgumentError, isCount, SnapshotBlob } from "../../runtime/index.js";
+import { extendChecksum } from "../../storage/index.js";
 import { BackupFileError } from "./errors.js";
 
 const ONE_CLUSTER = 1;

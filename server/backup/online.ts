@@ -3,7 +3,6 @@
 // If the cluster holds a shard map, the clusters of the store's groups follow it in the same file (sharded.ts).
 
 import {
-  extendChecksum,
   checkOptions,
   KvraftError,
   number,
@@ -13,6 +12,7 @@ import {
   watchDeadline,
   withDeadline,
 } from "../../runtime/index.js";
+import { extendChecksum } from "../../storage/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { randomToken, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";

@@ -1,4 +1,5 @@
-import { extendChecksum, type Clock } from "../../runtime/index.js";
+import type { Clock } from "../../runtime/index.js";
+import { extendChecksum } from "../../storage/index.js";
 
 /** Hashing pauses after this much work, or after this many bytes if the clock stands still, as it does in a simulation. */
 const SLICE_MS = 2;

@@ -1,6 +1,6 @@
 // Carries the parts of a shard's export from its owner to the target of a move.
 
-import { extendChecksum } from "../../runtime/index.js";
+import { extendChecksum } from "../../service/internal.js";
 import { MoveBlockedError } from "../errors.js";
 import { Outcome, type ExportPart, type InstallResult } from "../protocol.js";
 

@@ -3,7 +3,8 @@
 // Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value. A running CRC-32 is computed as
 // each chunk is encoded, and every part carries it to the target's log.
 
-import { NO_LIMITS } from "../../service/internal.js";
+import { concatBytes, decode, encodeBriefly, InvariantError, Queue } from "../../runtime/index.js";
+import { extendChecksum, NO_LIMITS } from "../../service/internal.js";
 import { KvStore, rebasedSnapshot, RestoredState, type WriteContext, type WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
 

@@ -28,7 +28,7 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "any-server-reads-locally",
     bug: "any server serves reads from its applied state",
-    edits: [[RSM, "    await this.log.readBarrier(options);\n", ""]],
+    edits: [[RSM, "    if (this.#rebuild === null) await this.log.readBarrier(options);\n", ""]],
     scripts: [...store, ...machine],
     sweep: 1000,
   },

@@ -165,8 +165,8 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
       [
         RSM,
-        "    if (this.#maxRaftState > 0) this.#snapshotIfLarge();",
-        "    if (this.#maxRaftState > 0) this.#snapshotIfLarge();\n    this.#lastApplied = message.index;",
+        "    this.#compaction.snapshotIfLarge();",
+        "    this.#compaction.snapshotIfLarge();\n    this.#lastApplied = message.index;",
       ],
     ],
     scripts: [...machine, ...clerks],

@@ -5,7 +5,7 @@ export const storageFaultMutants: readonly Mutant[] = [
   {
     name: "backup-parts-not-chained",
     bug: "a part of another backup passes its checksum",
-    edits: [["server/backup/format.ts", "crc32(payload, crc)", "crc32(payload)"]],
+    edits: [["storage/checksum.ts", "crc32(bytes, checksum)", "crc32(bytes)"]],
     scripts: ["test/server/backup/format.test.ts"],
   },
   {
