@@ -82,4 +82,20 @@ export const fleetMutants: readonly Mutant[] = [
     steps: ["joinGroup", "removeUser"],
     sweep: 60,
   },
+  {
+    name: "fleet-log-not-scrubbed",
+    bug: "a running node never reads its log back",
+    edits: [["storage/scrub.ts", "of wal.segments.slice())", "of wal.segments.slice(0, 0))"]],
+    scenario: "fleet",
+    steps: ["corrupt"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-values-not-compared",
+    bug: "replicas with different values have the same digest",
+    edits: [["kvraft/store/canonical.ts", "cells.push(key, value, version,", "cells.push(key, typeof value, version,"]],
+    scenario: "fleet",
+    steps: ["diverge"],
+    sweep: 60,
+  },
 ];

@@ -82,4 +82,16 @@ export const storageFaultMutants: readonly Mutant[] = [
     edits: [["consensus/driver.ts", "    if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
     scripts: ["test/consensus/driver-faults.quick.test.ts"],
   },
+  {
+    name: "snapshot-installed-unverified",
+    bug: "a snapshot that was damaged on its way is installed",
+    edits: [["consensus/core/snapshots.ts", "expected !== this.#checksum) return null;", "expected < 0) return null;"]],
+    scripts: ["test/server/simulated/damage.test.ts"],
+  },
+  {
+    name: "divergence-forgotten-at-restart",
+    bug: "a diverged replica serves its wrong state again after a restart",
+    edits: [["server/group/integrity.ts", "if (storage?.divergedFrom)", "if (storage?.divergedFrom?.includes(-1))"]],
+    scripts: ["test/server/simulated/divergence.test.ts"],
+  },
 ];

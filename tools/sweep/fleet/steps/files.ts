@@ -12,6 +12,8 @@ export type Files = ReadonlyMap<string, Uint8Array>;
 export async function readFiles(disk: Disk, directory: string): Promise<Files> {
   const files = new Map<string, Uint8Array>();
   for (const name of await disk.list(directory)) {
+    // Files that were moved aside may be unreadable, and no node needs them.
+    if (name.startsWith("damaged-")) continue;
     const path = posix.join(directory, name);
     const inner = await readFiles(disk, path).catch(() => null);
     for (const [file, bytes] of inner ?? [[path, await disk.read(path)]]) files.set(file, bytes);
