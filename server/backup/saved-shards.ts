@@ -20,6 +20,8 @@ export interface SavedCopies {
 /** The running store, as its map's cluster describes it. */
 export interface RunningStore {
   readonly state: ShardMapState;
+  /** The key/value group that holds the map. Its cluster may hold the map of another store too. */
+  readonly group: string;
   readonly clusterId: string;
   readonly clusterIdentity: string | null | undefined;
 }
@@ -36,7 +38,7 @@ export async function findShards(
 ): Promise<SavedCopies> {
   const needs = ({ slots }: SavedGroup): boolean => shards.some((shard) => slots.get(shard)?.store !== undefined);
   const replayed = await Replayed.of(backup, { spool, needs });
-  const id = isPredecessor(replayed, running) ? replayed.sharded?.state.store.id : running.state.store.id;
+  const id = isOfStore(replayed, running) ? replayed.sharded?.state.store.id : running.state.store.id;
   const groups = replayed.clusters
     .flatMap(({ stores }) => stores)
     .filter(({ store }) => store.enrollment !== null && store.enrollment.member[ShardMemberAt.store] === id);
@@ -73,10 +75,11 @@ export async function findShards(
   };
 }
 
-/** Returns whether the running store was restored after the backup was taken, which has given it another id. */
-function isPredecessor({ sharded, clusters: [{ header }] }: Replayed, running: RunningStore): boolean {
+/** Returns whether the backup is of the running store, even if a restore has given that another id since. */
+function isOfStore({ sharded, clusters: [{ header, stores }] }: Replayed, running: RunningStore): boolean {
   const { store, placements } = running.state;
   if (sharded?.state.placements.length !== placements.length) return false;
+  if (stores.find((each) => each.store === sharded.mapGroup)?.name !== running.group) return false;
   if (header.clusterIdentity !== undefined) return header.clusterIdentity === running.clusterIdentity;
   // As for clients, only the cluster id connects a restore to a backup from below cluster version 3.
   return header.clusterId === running.clusterId && store.floor >= revisionOfClock(header.createdAtMs, Infinity);

@@ -71,7 +71,7 @@ export class Abandoning {
     const read = async (): Promise<SavedCopies> => {
       const { clusterId, clusterIdentity } = await this.#access.status(REPORT_MS);
       const bytes = typeof from === "string" ? fileBytes(from, this.#call.signal) : from;
-      return findShards(bytes, shards, { state, clusterId, clusterIdentity }, spool);
+      return findShards(bytes, shards, { state, group: this.#access.group, clusterId, clusterIdentity }, spool);
     };
     return withDeadline(this.#access.runtime.clock, "shards.leave", this.#call, read());
   }

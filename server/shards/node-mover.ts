@@ -81,6 +81,11 @@ export class NodeMover {
     };
     const abandonKeeper = routes().abandonKeeper({
       signal,
+      onAbandoned: ({ group: { name, servers }, epoch }) =>
+        logger.warn(
+          { audit: true, shardGroup: name, servers, epoch },
+          `group ${name} is abandoned, and is frozen if it returns`,
+        ),
       onReturned: ({ name }, shards) =>
         logger.warn(
           { shardGroup: name, shards },

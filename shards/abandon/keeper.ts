@@ -19,6 +19,8 @@ const ROUND_MS = 1000;
 
 export interface KeeperOptions extends ShardOptions {
   readonly signal: AbortSignal;
+  /** Called when the keeper begins to wait for an abandoned group. */
+  readonly onAbandoned: (record: Abandonment) => void;
   /** Called after the keeper has frozen shards of a group that has returned. */
   readonly onReturned: (group: ShardGroup, shards: readonly number[]) => void;
   readonly onError: (error: unknown) => void;
@@ -38,10 +40,11 @@ export class AbandonKeeper {
   /** Takes each new state of the map. */
   notice(state: ShardMapState): void {
     this.#state = state;
-    for (const { group } of state.abandoned ?? []) {
-      const key = keyOf(group);
+    for (const record of state.abandoned ?? []) {
+      const key = keyOf(record.group);
       if (this.#followed.has(key)) continue;
       this.#followed.add(key);
+      this.#options.onAbandoned(record);
       this.#follow(key).catch(this.#options.onError);
     }
   }

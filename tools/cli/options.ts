@@ -66,6 +66,7 @@ export async function withClient(
   texts: Texts,
   { environment, err, runtime }: Pick<Outside, "environment" | "err" | "runtime">,
   use: (context: ClientContext) => Promise<number>,
+  unreachableAdvice?: string,
 ): Promise<number> {
   const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
   const typed = texts["timeout"]?.trim() ?? "";
@@ -81,7 +82,10 @@ export async function withClient(
   };
   const client = connect({ ...cluster, group, onWaiting, ...(runtime && { runtime }) });
   try {
-    await client.ready({ timeoutMs });
+    await client.ready({ timeoutMs }).catch((error: KvraftError) => {
+      if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
+      throw error;
+    });
     return await use({ client, group, limits: { timeoutMs } });
   } catch (error) {
     if (error instanceof KvraftError) error.message = forThisCluster(error.message, texts);
@@ -121,23 +125,26 @@ type AddAction = <A = readonly string[]>(
   own?: Settings,
   prepare?: Prepare<A>,
   footer?: string,
+  /** Adds advice to the error if the cluster cannot be reached. */
+  ifUnreachable?: (texts: Texts) => string | undefined,
 ) => void;
 
 /** Returns a function that adds commands which call a cluster and print the result. `no` prints the text of a negative result. */
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
-  return (usage, description, action, own = {}, prepare, footer = "") => {
+  return (usage, description, action, own = {}, prepare, footer = "", ifUnreachable) => {
     const spec = { usage, description, flags: { ...own, ...clientFlags }, footer: footer + EXIT_CODES_HELP };
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
       const args = prepare === undefined ? (given as never) : await prepare(given, texts);
-      return withClient(texts, outside, async (context) => {
+      const use = async (context: ClientContext): Promise<number> => {
         const { json, text, bytes, isNo = false, isExact = false } = await action(context, args, texts);
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
         else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
         else if (isExact && !outside.isTerminal) outside.out(text);
         else (isNo ? no : outside.out)(visible(`${text}\n`));
         return isNo ? Exit.no : Exit.ok;
-      });
+      };
+      return withClient(texts, outside, use, ifUnreachable?.(texts));
     });
   };
 }

@@ -50,6 +50,7 @@ export async function abandonGroup(
     }
     bar.update(done / total, `${done} of ${counted(total, "shard")}`);
   };
+  if (!dryRun) warn(outside, `all machines of group ${name} must be switched off; if they are not, press Ctrl-C now`);
   bar.update(null, "checking that the group is lost");
   const plan = await interruptible((signal) =>
     client.shards.leave(name, { abandon: true, from, above, dryRun, wait: !noWait, signal, onProgress }),
@@ -58,7 +59,7 @@ export async function abandonGroup(
 }
 
 function describe(name: string, { abandoned, moves }: ShardPlan, dryRun: boolean): string {
-  if (abandoned === undefined) return `group ${name} has already left, and has no shard`;
+  if (abandoned === undefined) return `group ${name} has already left, so nothing is abandoned or refilled`;
   const { lost, revision, running } = abandoned;
   const lines = [`group ${name} ${dryRun ? "would be" : "is"} abandoned`, ...describeLoss(abandoned, dryRun)];
   if (lost.length > 0 && !dryRun)

@@ -9,6 +9,7 @@ import {
   readText,
   setting,
 } from "../../../runtime/index.js";
+import { MAP_IS_LOST } from "../../../server/shards/lost-group.js";
 import { DEFAULT_SHARDS, MAX_SHARDS } from "../../../shards/internal.js";
 import { readFlags, type Texts } from "../command.js";
 import { addActions, forThisCluster, type ClientContext, type CommandResult } from "../options.js";
@@ -80,6 +81,7 @@ export function shardsCommand(program: Command, outside: Outside): void {
     shardsFlags,
     async (args, texts) => parse(args, texts),
     EXAMPLES,
+    (texts) => (readFlags(abandonFlags, texts).abandon ? MAP_IS_LOST : undefined),
   );
 }
 
