@@ -32,6 +32,9 @@ test(
       [ShardKind.enroll, member, 4, ""],
       [ShardKind.freeze, member, 0, 2],
       [ShardKind.install, member, 3, 2, 1, "x", 0, new Uint8Array(1), true],
+      [ShardKind.install, member, 3, 2, 1, "x", 0, new Uint8Array(1), true, 0, true],
+      [ShardKind.activate, member, 0, 2],
+      [ShardKind.resume, member, 0, 2],
       [ShardKind.drop, member, 0, 2],
     ] as const)
       await expect(groups.submit(west, command, {})).rejects.toMatchObject(DENIED);

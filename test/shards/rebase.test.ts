@@ -8,17 +8,19 @@ import { emptySnapshot, Export } from "../../shards/server/transfer.js";
 
 const FLOOR = 5000;
 const groupAt = (name: string, host = "old") => ({ name, servers: [`${host}-${name}:1`] });
-const apply = (group: GroupStore, ...op: unknown[]) => group.apply(op as never, { rules: 2, limits: MAP_LIMITS });
+const apply = (group: GroupStore, ...op: unknown[]) => group.apply(op as never, { rules: 3, limits: MAP_LIMITS });
 
 /** Returns a store with one shard, after `steps` steps of its move from east to west. The group north has yet to be admitted. */
-function stoppedAfter(steps: number) {
+function stoppedAfter(steps: number, kind: "frozen" | "live" | "cancelled" = "frozen") {
   const map = new GroupStore();
   const east = new GroupStore();
   const west = new GroupStore();
   const put = (key: string, value: unknown) =>
     apply(map, ShardKind.routed, MAP_SHARD, 1, [OpKind.put, key, JSON.stringify(value)]);
-  const install = (group: GroupStore, name: string, epoch: number, chunks: Iterable<Uint8Array>) =>
-    apply(group, ShardKind.install, ["old", name], 0, epoch, 1, "x", 0, new Export("x", chunks).read(0, 1e6)[1], true);
+  const install = (group: GroupStore, name: string, epoch: number, chunks: Iterable<Uint8Array>, isLive = false) => {
+    const [, bytes, , [, checksum]] = new Export("x", chunks).read(0, 1e6);
+    apply(group, ShardKind.install, ["old", name], 0, epoch, 2, "x", 0, bytes, true, checksum, isLive);
+  };
   apply(map, ShardKind.createMap);
   apply(east, ShardKind.enroll, ["old", "east"], 1, "");
   apply(west, ShardKind.enroll, ["old", "west"], 1, "");
@@ -37,18 +39,42 @@ function stoppedAfter(steps: number) {
     },
     () => apply(east, ShardKind.drop, ["old", "east"], 0, 1),
   ];
-  for (const step of move.slice(0, steps)) step();
+  const [freeze, , finish, drop] = move;
+  const record = (phase: string) => () =>
+    put(`${PLACEMENTS}0`, { owner: groupAt("east"), epoch: 1, to: groupAt("west"), phase });
+  const copy = [
+    () => apply(west, ShardKind.install, ["old", "west"], 0, 2, 1, "w", 0, new Uint8Array(1), false),
+    freeze,
+    () => install(west, "west", 2, east.slots.get(0)!.store!.snapshot(), true),
+  ];
+  const live = [
+    ...copy,
+    record("published"),
+    () => apply(west, ShardKind.activate, ["old", "west"], 0, 2),
+    finish,
+    drop,
+  ];
+  const cancelled = [
+    ...copy,
+    record("cancelled"),
+    () => apply(east, ShardKind.resume, ["old", "east"], 0, 1),
+    () => put(`${PLACEMENTS}0`, { owner: groupAt("east"), epoch: 3, to: null }),
+    () => apply(west, ShardKind.drop, ["old", "west"], 0, 2),
+  ];
+  for (const step of { frozen: move, live, cancelled }[kind].slice(0, steps)) step();
   return [map, east, west];
 }
 
-test.each([
-  [0, "east"],
-  [1, "east"],
-  [2, "west"],
-  [3, "west"],
-  [4, "west"],
-])("a store that stopped after %i steps of a move is restored with the shard in %s alone", (steps, owner) => {
-  const groups = stoppedAfter(steps);
+const OWNERS = {
+  frozen: ["east", "east", "west", "west", "west"],
+  live: ["east", "east", "east", "west", "west", "west", "west", "west"],
+  cancelled: ["east", "east", "east", "west", "west", "east", "east", "east"],
+};
+
+test.each(
+  Object.entries(OWNERS).flatMap(([kind, owners]) => owners.map((owner, steps) => [steps, kind, owner] as const)),
+)("a store that stopped after %i steps of a %s move is restored with the shard in %s alone", (steps, kind, owner) => {
+  const groups = stoppedAfter(steps, kind);
   const saved = SavedStore.find(groups)!;
   const addresses = new Map(["east", "west"].map((name) => [name, groupAt(name, "new")]));
   const next = {
@@ -81,4 +107,9 @@ test.each([
 
 test("a leftover does not stand in for a shard whose owner is missing", () => {
   expect(SavedStore.find(stoppedAfter(3).slice(0, 2))?.missing).toEqual([0]);
+});
+
+test("the copy of a cancelled move does not stand in for a shard whose owner is missing", () => {
+  const [map, , west] = stoppedAfter(6, "cancelled");
+  expect(SavedStore.find([map, west])?.missing).toEqual([0]);
 });

@@ -20,7 +20,10 @@ export class ShardScene {
 
   constructor(runtime: Runtime, settingsOf: (group: string, me: number) => Partial<ShardServerOptions>) {
     this.runtime = runtime;
-    this.map = new ServiceCluster(runtime, 1, (context) => startKVServer({ ...context, maxRaftState: -1, runtime }));
+    this.map = new ServiceCluster(runtime, 1, (context) => {
+      const { maxClusterVersion } = settingsOf("map", context.me);
+      return startKVServer({ ...context, maxRaftState: -1, runtime, ...(maxClusterVersion && { maxClusterVersion }) });
+    });
     for (const name of ["a", "b", "c"]) {
       this.groups[name] = new ServiceCluster(runtime, 3, (context) =>
         startShardServer({ ...context, maxRaftState: 4000, runtime, ...settingsOf(name, context.me) }),

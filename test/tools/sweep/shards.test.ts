@@ -41,6 +41,11 @@ describe("the sharded sweep", () => {
     await expectViolation("shardOwner", "serving in g1 at epoch 1, serving in g2 at epoch 2");
   });
 
+  test("finds a target that serves before its move is published", async () => {
+    plantIn(ShardKind.install, (_, op, apply) => apply(op.with(-1, false)));
+    await expectViolation("shardDecision", "although the move from epoch 1 is copying");
+  });
+
   test("finds a restart that loses an arriving shard", async () => {
     const { adopt } = GroupStore.prototype;
     vi.spyOn(GroupStore.prototype, "adopt").mockImplementation(function (this: GroupStore, restored) {
