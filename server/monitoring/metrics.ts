@@ -29,8 +29,8 @@ function idsOf({ members }: GroupStatus, role: "voter" | "learner"): number[] {
 }
 
 /** Returns null for a group that is not part of a sharded store. */
-function countShards({ sharding }: GroupStatus, wanted: ShardState): number | null {
-  return sharding?.shards.filter(({ state }) => state === wanted).length ?? null;
+function countShards({ sharding }: GroupStatus, ...wanted: ShardState[]): number | null {
+  return sharding?.shards.filter(({ state }) => wanted.includes(state)).length ?? null;
 }
 
 const GROUP_GAUGES: Gauges<GroupStatus> = {
@@ -94,7 +94,10 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
   kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],
   kvraft_shards: ["shards that the group serves", (group) => countShards(group, "serving")],
-  kvraft_shards_arriving: ["shards that the group is receiving", (group) => countShards(group, "arriving")],
+  kvraft_shards_arriving: [
+    "shards that the group is receiving",
+    (group) => countShards(group, "arriving", "installed"),
+  ],
   kvraft_shards_frozen: ["shards that are frozen and not deleted yet", (group) => countShards(group, "frozen")],
 };
 
