@@ -13,7 +13,8 @@ import { findShards, type SavedCopies } from "../backup/saved-shards.js";
 import { Spool } from "../backup/spool.js";
 import type { ShardsAccess } from "./cluster-shards.js";
 import { checkLost } from "./lost-group.js";
-import { planOf, type AbandonReport, type LostShard, type ShardPlan, type ShardProgress } from "./plan.js";
+import { planOf } from "./plan.js";
+import type { AbandonReport, LostShard, PlannedMove, ShardPlan, ShardProgress } from "./plan.js";
 
 export interface AbandonRequest {
   readonly name: string;
@@ -95,9 +96,7 @@ export class Abandoning {
         const plan = planAbandon(state, name, reports, saved?.contents ?? new Map());
         const floor = this.#floorOf(state, reports, saved);
         const refills = plan.fates.filter((fate) => fate.kind === "refill");
-        first ??= planOf(state, plan.config, samples);
-        const moves = first.moves.filter(({ shard }) => !refills.some(({ placement }) => placement.shard === shard));
-        first = { config: plan.config, moves };
+        first = { config: plan.config, moves: first?.moves ?? movesWithData(state, plan, samples) };
         if (dryRun) for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
         else if (plan.config !== state.config) {
           await controller.propose(plan.config, this.#call);
@@ -152,6 +151,21 @@ export class Abandoning {
     const advice = `set the clock, or set above (--above) to a number above every revision of the lost group, which may exceed ${known}`;
     throw new InvalidArgumentError(`${what}; ${advice}`, "above");
   }
+}
+
+/** Returns the moves of the shards that lose nothing. One that has left the lost group has its size at its target. */
+function movesWithData(
+  state: ShardMapState,
+  { config, fates }: AbandonPlan,
+  samples: readonly GroupSample[],
+): PlannedMove[] {
+  return planOf(state, config, samples).moves.flatMap((move) => {
+    const fate = fates.find(({ placement }) => placement.shard === move.shard);
+    if (fate?.kind !== "complete") return fate?.kind === "refill" ? [] : move;
+    const { report } = samples.find(({ group }) => group.name === fate.placement.to?.name) ?? {};
+    const { keys = null, bytes = null } = report?.shards.find(({ shard }) => shard === move.shard) ?? {};
+    return { ...move, keys, bytes };
+  });
 }
 
 function checkDecided(name: string, { fates }: AbandonPlan, dryRun: boolean): void {

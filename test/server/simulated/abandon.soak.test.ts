@@ -97,7 +97,10 @@ describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
       await nodes.stop(WEST);
       await nodes.start([1], settings);
       expect((await stateOf(client)).placements[0]).toMatchObject({ owner: { name: "west" }, to: { name: "east" } });
-      expect((await client.shards.leave("west", ABANDON)).abandoned!.lost).toMatchObject([{ shard: 1 }]);
+      expect(await client.shards.leave("west", ABANDON)).toMatchObject({
+        abandoned: { lost: [{ shard: 1 }] },
+        moves: [{ shard: 0, keys: 1 }],
+      });
       expect(await valuesOf(client)).toEqual(["old", "", "old", "old"]);
     }),
   );
