@@ -365,6 +365,7 @@ export class Assembly implements NodeParts {
       },
       integrity: {
         intervalMs: config.verifyInterval,
+        ...(group === USERS_GROUP && { scrubOthers: () => this.files.scrubIdentity() }),
         copyFrom: (id, signal) => this.backups.copyOf(group, id, signal),
       },
       state:

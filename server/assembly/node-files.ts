@@ -131,7 +131,7 @@ export class NodeFiles {
         logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
       }
       while (!signal.aborted) {
-        await this.#scrubIdentity();
+        await this.scrubIdentity();
         if (config.verifyInterval === 0) return;
         await runtime.clock.sleep(config.verifyInterval, signal);
       }
@@ -140,14 +140,18 @@ export class NodeFiles {
     }
   }
 
-  async #scrubIdentity(): Promise<void> {
+  /** Checks node.json, and replaces it if it is damaged. Resolves to the number of damaged files, 0 or 1. */
+  async scrubIdentity(): Promise<number> {
     const { logger } = this.#options;
     const { identity } = this;
     const dir = identity.directory;
     try {
-      if (await identity.scrub()) logger.error({ dir }, "node.json was damaged and is replaced; check the disk");
+      if (!identity.isPersistent || identity.isDamaged || !(await identity.scrub())) return 0;
+      logger.error({ dir }, "node.json was damaged and is replaced; check the disk");
+      return 1;
     } catch (err) {
       logger.warn({ dir, err }, "a scrub or repair of node.json has failed; retrying");
+      return 0;
     }
   }
 

@@ -17,6 +17,8 @@ const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
 export interface IntegritySettings extends Pick<RebuilderOptions, "copyFrom"> {
   /** The setting `verifyInterval`. */
   readonly intervalMs: number;
+  /** Checks further files for an operator, and resolves to the number of damaged ones. */
+  readonly scrubOthers?: () => Promise<number>;
 }
 
 interface IntegrityOptions extends IntegritySettings, Pick<ComparerOptions, "group" | "myid" | "replica"> {
@@ -50,7 +52,7 @@ export class Integrity {
     if (storage !== null) storage.durable.onDamage = (error) => scrubber?.onDamage(error);
     const comparer = (this.#comparer = new Comparer({
       ...options,
-      scrub: (onRead) => scrubber?.scrubNow(onRead) ?? Promise.resolve(0),
+      scrub: async (onRead) => ((await scrubber?.scrubNow(onRead)) ?? 0) + ((await options.scrubOthers?.()) ?? 0),
       onDiverged: (index, majority) =>
         this.#rebuilder.begin(majority, `this replica differs from nodes ${majority.join(", ")} at entry ${index}`),
     }));

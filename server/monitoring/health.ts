@@ -6,7 +6,14 @@
 
 import type { DesiredMembers } from "../../consensus/index.js";
 import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "../membership/group-views.js";
-import { allGroups, notReady, withGroups, type GroupStatus, type PeerStatus } from "../protocol/status.js";
+import {
+  allGroups,
+  DISK_IS_FULL,
+  notReady,
+  withGroups,
+  type GroupStatus,
+  type PeerStatus,
+} from "../protocol/status.js";
 import type { Sample } from "./rates.js";
 
 /** A link that misses more pings in a row counts as cut. A busy peer may miss this many. */
@@ -63,12 +70,14 @@ export function healthOf(samples: readonly Sample[], targets?: Targets): Health 
 
 function problemsOf({ status, error }: Sample, targets: Targets | undefined): string[] {
   if (status === null) return [error];
-  if (targets === undefined) return notReady(status);
+  // Such a node is ready, because it serves reads and deletes. But a majority that depends on it takes no other writes.
+  const full = status.diskSpace === "full" ? [DISK_IS_FULL] : [];
+  if (targets === undefined) return [...new Set([...notReady(status), ...full])];
   const judged = (name: string, group: GroupStatus): GroupStatus => {
     const hasTarget = Math.min(group.appliedIndex, group.durableIndex) >= (targets.get(name) ?? Infinity);
     return { ...group, isCaughtUp: group.isCaughtUp !== false && hasTarget };
   };
-  return notReady(withGroups(status, judged));
+  return [...new Set([...notReady(withGroups(status, judged)), ...full])];
 }
 
 const votes = (view: GroupView, id: number): boolean => memberOf(view, id)?.isVoter === true;

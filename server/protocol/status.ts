@@ -137,6 +137,8 @@ export function holdsMapOf({ groups }: NodeStatus, store: string | undefined): b
   return Object.values(groups).some(({ sharding }) => sharding?.hasMap === true && sharding.store === store);
 }
 
+export const DISK_IS_FULL = "the disk is full";
+
 /** "freeing" means that the node is short of space and replaces its logs with snapshots, and "full" that this was not enough. */
 export type DiskSpace = "ok" | "freeing" | "full";
 
@@ -224,7 +226,7 @@ export function notReady(status: NodeStatus): string[] {
   const hidden = status.system === undefined ? null : problemOf(USERS_GROUP, status.system);
   if (reasons.length === 0 && hidden !== null) return [hidden];
   // No write of an idle node has failed yet, but it may be unable to store its next vote.
-  return reasons.length === 0 && status.freeDiskBytes === 0 ? ["the disk is full"] : reasons;
+  return reasons.length === 0 && status.freeDiskBytes === 0 ? [DISK_IS_FULL] : reasons;
 }
 
 function problemOf(name: string, { failure, leader, disk, isCaughtUp, isRebuilding }: GroupStatus): string | null {

@@ -21,6 +21,8 @@ const AMPLE_CHECK_BYTES = 32 << 20;
 const AMPLE_GROWTH_BYTES = 8 << 20;
 /** A quota does not show in the free space. So after a write has found no space, that figure is not believed for this long. */
 const DISTRUST_MS = 60_000;
+/** If something else has filled the disk before there was a reserve, writes wait this long for it to pass before they fail. */
+const GRACE_MS = 3000;
 /** A write takes space in the log, and again in the reserve. */
 const WRITE_FACTOR = 2;
 
@@ -49,6 +51,7 @@ export class SpaceKeeper {
   #isChecking = false;
   #isDue = false;
   #shortageAtMs = -Infinity;
+  #shortSinceMs = 0;
   #writtenBytes = 0;
   #checkAfterBytes = 0;
   /** The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting behind it. */
@@ -158,10 +161,12 @@ export class SpaceKeeper {
     const fits = spare >= 0 && !this.#isBlocked();
     this.#hasNoFloor = this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
     this.largestWrite = spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
-    const isUndecided = this.state === "freeing" && this.groups.some(({ isBehind }) => isBehind);
-    // A log that is blocked although the reserve is complete only has yet to retry.
-    if (!fits && (isUndecided || (spare >= wanted && this.state !== "full"))) return;
-    this.#enter(fits ? "ok" : "full");
+    if (fits) return this.#enter("ok");
+    if (this.state === "ok") this.#enter("freeing");
+    // A log that is blocked although the reserve is complete may only have yet to retry.
+    const mayPass = reserve.bytes < needed || spare >= wanted;
+    const isInGrace = mayPass && this.#options.clock.now() < this.#shortSinceMs + GRACE_MS;
+    if (!isInGrace && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
   }
 
   /** Moves the reserve towards `bytes` in the background. A state that is still being loaded looks small, so the files count too. */
@@ -214,6 +219,7 @@ export class SpaceKeeper {
     const before = this.state;
     if (state === before) return;
     this.state = state;
+    if (before === "ok") this.#shortSinceMs = this.#options.clock.now();
     const figures = { dir, reserveBytes: reserve.bytes, snapshotBytes: this.#neededBytes() };
     if (state === "freeing") logger.warn(figures, "disk space is short; replacing the logs with snapshots");
     if (state === "full") {

@@ -190,7 +190,7 @@ export class SimDisk {
       rename: (from, to) => act(() => this.#rename(from, to)),
       remove: (path) => act(() => this.#remove(path)),
       syncDirectory: (path) => this.#syncDirectory(path, boot),
-      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this.#usedBytes())),
+      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this.usedBytes)),
       lock: (directory) => act(() => this.#lock(directory, boot)),
     };
   }
@@ -304,7 +304,7 @@ export class SimDisk {
     if (writeErrorRate > 0 && this.#random.next() < writeErrorRate) throw fault("EIO", "i/o error, write");
     let count = bytes.length;
     if (capacityBytes < Infinity) {
-      const freeBytes = capacityBytes - this.#usedBytes() + Math.max(0, inode.seen.size - position);
+      const freeBytes = capacityBytes - this.usedBytes + Math.max(0, inode.seen.size - position);
       if (freeBytes <= 0) throw fault("ENOSPC", "no space left on device, write");
       count = Math.min(count, freeBytes);
     }
@@ -336,7 +336,8 @@ export class SimDisk {
     if (isLast) inode.change({ kind: "truncate", size: end + AHEAD_BYTES });
   }
 
-  #usedBytes(): number {
+  /** @internal The size of all files. */
+  get usedBytes(): number {
     let bytes = 0;
     for (const { seen } of this.#directories.values()) for (const inode of seen.values()) bytes += inode.seen.size;
     return bytes;

@@ -15,10 +15,10 @@ export async function fillUp(net: NodeCluster, id: number): Promise<void> {
 }
 
 /** Puts new keys until a put fails, and returns their number and the error. */
-export async function putUntilRefused(clerk: Clerk): Promise<{ count: number; error: unknown }> {
+export async function putUntilRefused(clerk: Clerk, folder = "big"): Promise<{ count: number; error: unknown }> {
   for (let count = 0; ; count++) {
     try {
-      await clerk.put(`big/${count}`, VALUE, { timeoutMs: 10_000 });
+      await clerk.put(`${folder}/${count}`, VALUE, { timeoutMs: 10_000 });
     } catch (error) {
       return { count, error };
     }

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { folderAt, shardedStory } from "../../harness/sim/sharded-nodes.js";
 import { CAPACITY, fillUp, limit, overwrite, putUntilRefused, untilAll, VALUE } from "./full-disk.shared.js";
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
@@ -84,3 +85,45 @@ test("a node takes a snapshot early, while writes go on", () =>
     },
     { nodes: 1, settings: { maxHistoryBytes: 0 } },
   ));
+
+test(
+  "a full shard group refuses writes while the others take them, and its shards can be moved away",
+  shardedStory(async (nodes) => {
+    limit(nodes.machines, [2]);
+    const client = await nodes.startStore();
+    const [east, west] = [await folderAt(client, "east"), await folderAt(client, "west")];
+    const { error } = await putUntilRefused(client.clerk, east);
+    expect(error).toMatchObject({ code: "DISK_FULL", maybeApplied: false });
+    await client.clerk.put(`${west}/k`, VALUE);
+    await client.clerk.delete(`${east}/0`);
+    await client.shards.leave("east");
+    await client.clerk.put(`${east}/more`, VALUE);
+    await untilAll(nodes.machines, "ok");
+  }),
+);
+
+test("a custom state machine takes the commands that its settings name as adding no data", () => {
+  let texts: string[] = [];
+  const list = {
+    apply: (text: string) => (text === "clear" ? (texts = []).length : texts.push(text)),
+    query: () => texts.length,
+    snapshot: () => texts.map((text) => Buffer.from(text)),
+    restore: (chunks: Iterable<Uint8Array>) =>
+      void (texts = Array.from(chunks, (each) => Buffer.from(each).toString())),
+  };
+  const groupSettings = { list: { addsNoData: (text: string) => text === "clear" } };
+  return withNodes(
+    async (net) => {
+      limit(net);
+      const client = (await net.start(1)).rsm<string, number>("list");
+      const fill = async () => {
+        for (;;) await client.submit(VALUE);
+      };
+      await expect(fill()).rejects.toMatchObject({ code: "DISK_FULL" });
+      await client.submit("clear");
+      await untilAll(net, "ok");
+      expect(await client.submit(VALUE)).toBe(1);
+    },
+    { nodes: 1, settings: { stateMachines: { list }, groupSettings } },
+  );
+});

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { withNodes } from "../../harness/sim/node-story.js";
+import { folderAt, shardedStory } from "../../harness/sim/sharded-nodes.js";
 import { expectRepaired, filesOf, fill, HARMS, keptOf, REPAIR } from "./startup-repair.shared.js";
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
@@ -89,4 +90,34 @@ test.each([
     },
     { settings: REPAIR },
   ),
+);
+
+test(
+  "a node of a shard map and one of a shard group are repaired",
+  shardedStory(async (nodes) => {
+    const net = nodes.machines;
+    const clusters = [
+      [1, 2, 3],
+      [4, 5, 6],
+    ];
+    const [, east] = await Promise.all(clusters.map((ids) => nodes.start(ids)));
+    const client = nodes.connect([1, 2, 3]);
+    await client.shards.init({ count: 2 });
+    await client.shards.join("east", east!);
+    const key = `${await folderAt(client, "east")}/k`;
+    await client.clerk.put(key, "a");
+    await nodes.sleep(1000);
+    for (const [i, ids] of clusters.entries()) {
+      const [id, other] = ids as [number, number];
+      net.crash(id);
+      await HARMS[i === 0 ? "a record" : "a missing node.json"](net, id);
+      const node = await net.start(id, { nodes: ids.map((each) => net.addressOf(each)) });
+      await net.until(() => node.status().isAdmitted);
+      expect(node.status().damageFound).toBe(1);
+      net.crash(other);
+    }
+    await nodes.connect([1]).clerk.append(key, "b");
+    expect(await client.clerk.get(key)).toBe("ab");
+    expect(net.failures).toEqual([]);
+  }, REPAIR),
 );

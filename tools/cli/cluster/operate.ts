@@ -139,7 +139,6 @@ export function describe(samples: readonly Sample[], columns = Infinity): string
         `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
       );
     }
-    if (status.diskSpace === "full") notes.push(`node ${id}: the disk is full; delete keys, or free some space`);
     for (const [name, group] of Object.entries(status.groups)) {
       if (name === USERS_GROUP && group.failure === null && group.leader !== null) continue;
       rows.push([String(id), address, status.engine, name, ...COLUMNS.map(([, cell]) => cell(group, status))]);

@@ -11,6 +11,7 @@ export const STEP_WEIGHTS = {
   loseData: 2,
   corrupt: 6,
   diverge: 3,
+  fillDisks: 2,
   killSpares: 3,
   mistake: 1,
   oldNode: 3,

@@ -99,6 +99,8 @@ export class Store {
   readonly lostUntilMs = new Map<number, number>();
   /** Whether a step has made replicas differ. Until then, a comparison that says so is a false alarm. */
   mayDiverge = false;
+  /** Whether a step has filled disks. Writes may have been refused since, and snapshots may lack the history. */
+  hasFullDisks = false;
   readonly features = new Set<Feature>();
 
   constructor(name: string, plan: StorePlan) {

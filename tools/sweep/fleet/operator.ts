@@ -13,6 +13,7 @@ import { foundStore } from "./steps/founding.js";
 import * as members from "./steps/members.js";
 import * as nodes from "./steps/nodes.js";
 import * as shards from "./steps/shards.js";
+import { fillDisks } from "./steps/space.js";
 import { killSpares } from "./steps/spares.js";
 import type { Step } from "./steps/step.js";
 import * as users from "./steps/users.js";
@@ -28,6 +29,7 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   restore,
   trial,
   abandonGroup,
+  fillDisks,
   killSpares,
 };
 const STORE_NAMES = "abcdefghijklmnopqrstuvwxyz";

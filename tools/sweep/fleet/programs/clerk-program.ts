@@ -88,6 +88,7 @@ export class ClerkProgram extends Program {
     const isRestored = wasLost || restores < this.store.restores;
     if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
       return false;
+    if (this.store.hasFullDisks && ["DISK_FULL", "COMPACTED"].includes(codeOf(error))) return false;
     if (this.store.shardMap.haveGroupsLeft && codeOf(error) === "GROUP_LEFT") return false;
     throw error;
   };

@@ -1,4 +1,4 @@
-import { Status } from "../../../../etcd/errors.js";
+import { etcdError, Status } from "../../../../etcd/errors.js";
 import type * as M from "../../../../etcd/messages.js";
 import type { Random } from "../../../../runtime/index.js";
 import { pick } from "../../index.js";
@@ -84,6 +84,7 @@ export class EtcdProgram extends Program {
     this.#endpoint = undefined;
     this.#lastProblem = `${method} at ${machine.host.name}: ${reply?.message ?? "no reply"}`;
     if (reply === null || PASSING.includes(reply.status)) return null;
+    if (this.store.hasFullDisks && reply.message === etcdError("noSpace").message) return null;
     throw Object.assign(new Error(this.#lastProblem), { code: `status ${reply.status}` });
   }
 }
