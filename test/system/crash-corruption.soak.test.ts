@@ -17,8 +17,7 @@ const FILES = [
 ] as const;
 type File = (typeof FILES)[number];
 
-const folderOf = ({ cluster }: Scene, id: number, [folder]: File): string =>
-  join(cluster.dataOf(id), `node-${id}`, folder);
+const folderOf = ({ cluster }: Scene, id: number, [folder]: File): string => join(cluster.dataOf(id), folder);
 
 const keptIn = (folder: string): string[] => readdirSync(folder).filter((name) => name.startsWith("damaged-"));
 

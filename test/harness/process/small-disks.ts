@@ -28,7 +28,7 @@ const tmpfs: SmallDisk = {
   starterFor: (directory) => [...NAMESPACE, directory],
   fill: (cluster, id) => {
     // With its reserve, the node would free its own log and go on.
-    const reserve = join(cluster.liveDataOf(id), `node-${id}`, "reserve");
+    const reserve = join(cluster.liveDataOf(id), "reserve");
     if (existsSync(reserve)) truncateSync(reserve);
     const fd = openSync(fillerOf(cluster, id), "w");
     try {

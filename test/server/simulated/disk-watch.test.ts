@@ -93,7 +93,13 @@ describe.each(engines)("leadership (%s)", (engine) => {
         await cluster.runtime.clock.sleep(2000);
         const { term } = kvOf(cluster, leader.id);
         const end = begin(cluster, leader.id);
-        const write = clerk.append("k", "b");
+        // A full disk refuses the write, so the program repeats it.
+        const append = (): Promise<unknown> =>
+          clerk.putIf("k", "ab", 1).catch((error: { code: string }) => {
+            if (error.code !== "DISK_FULL") throw error;
+            return cluster.runtime.clock.sleep(500).then(append);
+          });
+        const write = append();
         await cluster.runtime.clock.sleep(9000);
         expect(kvOf(cluster, leader.id)).toMatchObject({ role: "leader", term });
         end();
