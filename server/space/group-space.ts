@@ -22,6 +22,8 @@ export class GroupSpace {
   readonly #clock: Clock;
   /** The figures after the last compaction. */
   #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
+  /** The index of a snapshot that is known to be as small as it can be. */
+  #leanIndex = 0;
   #compacting: Promise<void> | null = null;
 
   constructor(group: Group, storage: DurableStorage, takesSnapshots: boolean, clock: Clock) {
@@ -61,6 +63,12 @@ export class GroupSpace {
     return OVERHEAD_BYTES + (kv === null || service.isRestoring ? stored : Math.min(stored, this.#stateBytes));
   }
 
+  /** Whether the snapshot on disk is larger than one without the history would be. */
+  get #holdsHistory(): boolean {
+    const historyBytes = this.group.kv?.status().historyBytes ?? 0;
+    return historyBytes > OVERHEAD_BYTES && this.#storage.stats().snapshotBytes > this.neededBytes;
+  }
+
   get #stateBytes(): number {
     return this.group.kv?.status().bytes ?? 0;
   }
@@ -74,23 +82,40 @@ export class GroupSpace {
     const { failure, kv, service } = this.group;
     if (!this.#takesSnapshots || failure !== null) return false;
     if (last === undefined) return true;
-    if (last.outcome !== "freed" && this.#clock.now() >= last.retryAtMs) return true;
+    const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
+    if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;
     // Any command of a custom state machine may have made it smaller.
     if (kv === null) return service.lastApplied > last.applied;
     const shrinkage = last.stateBytes - this.#stateBytes;
     return this.fileBytes - last.fileBytes + (isSure ? shrinkage : Math.max(0, shrinkage)) >= bytes;
   }
 
-  /** Replaces the log with a snapshot. Concurrent calls share the work. @throws the signal's reason, or what the snapshot throws */
-  compact(signal: AbortSignal): Promise<void> {
+  /** Replaces the log with a snapshot, unless that is in progress. @throws the signal's reason, or what the snapshot throws */
+  compactEarly(signal: AbortSignal): Promise<void> {
     return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));
+  }
+
+  /** Like `compactEarly`, but also replaces a snapshot that began while there was room for the history. */
+  async compact(signal: AbortSignal): Promise<void> {
+    await this.compactEarly(signal);
+    if (!this.#holdsHistory) return;
+    const { service } = this.group;
+    const { snapshotIndex } = this.#storage.stats();
+    // Only a later index can replace a snapshot.
+    if (service.lastApplied <= snapshotIndex) this.#logNoops(1);
+    await this.#until(() => service.lastApplied > snapshotIndex, signal);
+    await this.compactEarly(signal);
+    if (this.#storage.stats().snapshotIndex > snapshotIndex) this.#leanIndex = this.#storage.stats().snapshotIndex;
+  }
+
+  #until(isDone: () => boolean, signal: AbortSignal): Promise<unknown> {
+    return poll(this.#clock, { intervalMs: POLL_MS, timeoutMs: STEP_TIMEOUT_MS, signal }, isDone);
   }
 
   async #compact(signal: AbortSignal): Promise<void> {
     const begunMs = this.#clock.now();
     const { service } = this.group;
-    const until = (isDone: () => boolean): Promise<unknown> =>
-      poll(this.#clock, { intervalMs: POLL_MS, timeoutMs: STEP_TIMEOUT_MS, signal }, isDone);
+    const until = (isDone: () => boolean): Promise<unknown> => this.#until(isDone, signal);
     const storage = this.#storage;
     storage.shrink?.();
     await until(() => storage.closedIndex !== null);
@@ -98,12 +123,6 @@ export class GroupSpace {
     const hasApplied = (): boolean => service.lastApplied >= index && !service.isRestoring;
     // A blocked log commits nothing on a single node, so the snapshot must not wait for it.
     if (!(await until(hasApplied)) && !this.isBlocked) this.#logNoops(index - service.lastApplied);
-    // Only a later index can replace a snapshot, which may hold a history that the next one leaves out.
-    const { snapshotIndex } = storage.stats();
-    if (service.lastApplied === snapshotIndex && (this.group.kv?.status().historyBytes ?? 0) > OVERHEAD_BYTES) {
-      this.#logNoops(1);
-      await until(() => service.lastApplied > snapshotIndex);
-    }
     const isComplete = hasApplied();
     const [stateBytes, applied] = [this.#stateBytes, service.lastApplied];
     // The first call may only have waited for a snapshot that had begun earlier.

@@ -52,6 +52,7 @@ export class SpaceKeeper {
   #isDue = false;
   #shortageAtMs = -Infinity;
   #shortSinceMs = 0;
+  #freeBytes = 0;
   #writtenBytes = 0;
   #checkAfterBytes = 0;
   /** The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting behind it. */
@@ -98,7 +99,10 @@ export class SpaceKeeper {
 
   /** Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends on it. */
   hasRoomForHistory(bytes: number): boolean {
-    return this.state === "ok" || bytes <= marginOf(this.#neededBytes()) / 4;
+    if (!this.isTight) return true;
+    const needed = this.#neededBytes();
+    const margin = marginOf(needed);
+    return bytes <= margin / 4 || (!this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + margin));
   }
 
   /** Checks the space now, or after the check in progress. */
@@ -127,10 +131,14 @@ export class SpaceKeeper {
     this.#isChecking = false;
   }
 
+  #isDistrusted(): boolean {
+    return this.state !== "ok" || this.#options.clock.now() < this.#shortageAtMs + DISTRUST_MS;
+  }
+
   #judge(freeBytes: number | undefined): void {
     const needed = this.#neededBytes();
-    const isDistrusted = this.#options.clock.now() < this.#shortageAtMs + DISTRUST_MS || this.state !== "ok";
-    this.isTight = isDistrusted || (freeBytes ?? 0) < AMPLE_BYTES + 2 * needed;
+    this.#freeBytes = freeBytes ?? 0;
+    this.isTight = this.#isDistrusted() || this.#freeBytes < AMPLE_BYTES + 2 * needed;
     this.#checkAfterBytes = this.isTight ? marginOf(needed) / 4 : AMPLE_CHECK_BYTES;
   }
 
@@ -159,7 +167,7 @@ export class SpaceKeeper {
       spare = await this.#fill(wanted);
     }
     const fits = spare >= 0 && !this.#isBlocked();
-    this.#hasNoFloor = this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
+    this.#hasNoFloor ||= this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
     this.largestWrite = spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
     if (fits) return this.#enter("ok");
     if (this.state === "ok") this.#enter("freeing");
@@ -195,7 +203,7 @@ export class SpaceKeeper {
       const worthBytes = Math.max(neededBytes, margin);
       if (logBytes < worthBytes || freeBytes >= neededBytes + logBytes || !group.mayFree(worthBytes, false)) continue;
       // If this fails, a later check finds the node short, and reports the error of its own attempt.
-      group.compact(this.#stopped.signal).catch(() => {});
+      group.compactEarly(this.#stopped.signal).catch(() => {});
     }
   }
 
@@ -219,6 +227,7 @@ export class SpaceKeeper {
     const before = this.state;
     if (state === before) return;
     this.state = state;
+    if (state === "ok") this.#hasNoFloor = false;
     if (before === "ok") this.#shortSinceMs = this.#options.clock.now();
     const figures = { dir, reserveBytes: reserve.bytes, snapshotBytes: this.#neededBytes() };
     if (state === "freeing") logger.warn(figures, "disk space is short; replacing the logs with snapshots");
