@@ -4,7 +4,7 @@
 // that reached this node, and possibly writes whose clients got no reply.
 
 import { readdir, readFile } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 
 import {
   boolean,
@@ -22,7 +22,7 @@ import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
 import { engines } from "../group/engines.js";
 import { WrongDirectoryError } from "../identity/identity.js";
-import { UNFINISHED } from "../identity/identity-file.js";
+import { decode, UNFINISHED } from "../identity/identity-file.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
@@ -60,6 +60,7 @@ interface NodeFile {
 const NODE_FILE = "node.json";
 /** Format 2 is that of a restored cluster. It only adds the id of the instance. */
 const NODE_FORMATS: readonly unknown[] = [1, 2];
+const UNKNOWN_NODE: NodeFile = { format: 1, clusterId: "kvraft" };
 const HOPELESS = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
 const names = listOf(nonEmpty, "group names");
 
@@ -107,7 +108,7 @@ async function* partsOf(
     // All groups are read first, so that a damaged one is reported before any byte is written.
     const clusters: StoredCluster[] = [];
     for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check, options.salvage === true));
-    const losses = clusters.flatMap(({ groups }) => groups.flatMap(lossOf));
+    const losses = clusters.flatMap(({ groups, ownLoss = [] }) => [...ownLoss, ...groups.flatMap(lossOf)]);
     for (const loss of losses) options.onLoss?.(loss);
     const total = clusters
       .flatMap(({ groups }) => groups)
@@ -145,6 +146,8 @@ interface StoredCluster {
   readonly clusterIdentity?: string | undefined;
   readonly engine: EngineName;
   readonly groups: StoredGroup[];
+  /** Describes the loss of node.json, if the directory was salvaged without it. */
+  readonly ownLoss?: readonly string[];
 }
 
 interface StoredGroup {
@@ -172,8 +175,9 @@ async function readCluster(
   salvages: boolean,
 ): Promise<StoredCluster> {
   const dir = await nodeDirectory(given);
-  const node = await readNodeFile(dir);
-  const engine = (node.engine ?? "raft") as EngineName;
+  const found = await readNodeFile(dir, salvages);
+  const node = found ?? UNKNOWN_NODE;
+  let engine = (node.engine ?? "raft") as EngineName;
   const upgrade = (old: StoredState): StoredState => engines[engine].upgrade(old, node.nodes ?? []);
   const groups: StoredGroup[] = [];
   const { present, lost } = await groupsIn(dir, node, kinds, salvages);
@@ -189,6 +193,8 @@ async function readCluster(
     const state = await readStored(join(dir, name), upgrade, salvaging).catch((error: unknown) => {
       throw withAdvice(error, salvages ? HOPELESS : "Use another node, or add --salvage to save what is intact");
     });
+    // Only the hard state of Paxos has three fields.
+    if (found === null && state.head?.length === 3) engine = "paxos";
     groups.push({
       name,
       snapshot: state.snapshot,
@@ -200,7 +206,9 @@ async function readCluster(
   const withData = groups.filter(({ name }) => name !== USERS_GROUP);
   const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
   if (withData.length > 0 && withData.every(isLost)) throw withAdvice(withData[0]?.damage, HOPELESS);
-  return { clusterId: node.clusterId, clusterIdentity: node.clusterIdentity, engine, groups };
+  const unknown = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
+  const ownLoss = found === null ? [`${join(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
+  return { clusterId: node.clusterId, clusterIdentity: node.clusterIdentity, engine, groups, ownLoss };
 }
 
 /** Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be the lost one. */
@@ -229,7 +237,7 @@ async function list(dir: string): Promise<string[]> {
 /** Returns `dir` if it is a node's directory, and otherwise the only node's directory in it. */
 async function nodeDirectory(dir: string): Promise<string> {
   const found = await list(dir);
-  if (found.includes(NODE_FILE)) return dir;
+  if (found.includes(NODE_FILE) || /^node-\d+$/.test(basename(dir))) return dir;
   const nodes = found.filter((name) => /^node-\d+$/.test(name)).map((name) => join(dir, name));
   if (nodes.length === 1) return nodes[0] as string;
   if (nodes.length === 0) {
@@ -242,16 +250,18 @@ async function nodeDirectory(dir: string): Promise<string> {
   throw new ConfigError("dir", `${dir} holds several nodes (${nodes.join(", ")}); ${advice}`);
 }
 
-async function readNodeFile(dir: string): Promise<NodeFile> {
+/** With `salvages`, it resolves to null if the file is missing or damaged. */
+async function readNodeFile(dir: string, salvages: boolean): Promise<NodeFile | null> {
   const file = join(dir, NODE_FILE);
   const node = await readFile(file, "utf8")
-    .then((text) => JSON.parse(text) as NodeFile | null)
+    .then((text) => decode(text) as NodeFile | null)
     .catch(() => null);
   if (node?.format === UNFINISHED) {
     throw new WrongDirectoryError(`${dir} holds an unfinished restore; run kvraft restore again`);
   }
   if (typeof node?.clusterId !== "string" || !Object.hasOwn(engines, node.engine ?? "raft")) {
-    throw new WrongDirectoryError(`${file} is missing or damaged; use another node, or copy that file from one`);
+    if (salvages) return null;
+    throw new WrongDirectoryError(`${file} is missing or damaged; use another node, or add --salvage`);
   }
   if (NODE_FORMATS.includes(node.format)) return node;
   throw new WrongDirectoryError(`${file} has format ${JSON.stringify(node.format)}; use the release that wrote it`);

@@ -272,10 +272,9 @@ export const nodeSettings = {
    */
   enableDataPersistence: setting(boolean, true, "<yes|no>", "store data on disk; no keeps everything in memory"),
   /**
-   * If this node has lost its data, it asks the cluster to take it back with a fresh copy. Remove what is left of the data
-   * first.
+   * If this node starts with lost or damaged data, it asks the cluster to take it back with a fresh copy. It keeps the old files.
    */
-  replaceLostData: setting(boolean, false, "", "after a data loss, ask the cluster for a fresh copy"),
+  replaceLostData: setting(boolean, false, "", "if data are lost or damaged, ask the cluster for a fresh copy"),
   /**
    * The consensus algorithm of all groups, `raft` or `paxos` (Multi-Paxos). Nodes with different engines refuse each other, and
    * the engine of existing data cannot be changed.

@@ -156,3 +156,24 @@ test.each([
     expect(salvage(await survey(directory, checksum)).rows.map(([index]) => index)).toEqual(expected);
   }),
 );
+
+test.each([
+  ["raft", (file: string) => rmSync(file)],
+  ["paxos", (file: string) => writeFileSync(file, readFileSync(file, "utf8").replace('"kv": 1', '"kv": 3'))],
+])("a lone node without a good node.json is salvaged whole (%s)", async (engine, harm) => {
+  const dataDir = scratch();
+  const store = await openStore({ dataDir, engine });
+  await store.put("key", "value");
+  await store.close();
+  const dir = join(dataDir, "node-1");
+  harm(join(dir, "node.json"));
+  await expect(openStore({ dataDir, engine })).rejects.toThrow(`--from-dir ${dir} --salvage`);
+  await expect(collect(backupFromDirectory(dir))).rejects.toThrow("add --salvage");
+  const onLoss = vi.fn();
+  const restored = scratch();
+  const nodes = [{ id: 1, host: "127.0.0.1", port: 1 }];
+  await restore(backupFromDirectory(dir, { salvage: true, onLoss }), { dataDir: restored, nodes, engine });
+  expect(onLoss.mock.calls).toEqual([[expect.stringContaining("node.json is missing or damaged")]]);
+  await using again = await openStore({ dataDir: restored, engine });
+  expect(await again.get("key")).toBe("value");
+});
