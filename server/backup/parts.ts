@@ -10,8 +10,10 @@ export const bytesOf = (entries: readonly BackupEntry[]): number =>
 
 export async function* partsOfGroup({ snapshot, entries, ...group }: BackupGroup): AsyncGenerator<BackupPart> {
   yield { type: "group", group };
-  for (let at = 0; snapshot !== null && at < snapshot.length; at += PIECE_BYTES)
-    yield { type: "snapshot", bytes: await snapshot.read(at, PIECE_BYTES) };
+  if (snapshot !== null) {
+    for (let at = 0; at < snapshot.length; at += PIECE_BYTES)
+      yield { type: "snapshot", bytes: await snapshot.read(at, PIECE_BYTES) };
+  }
   let first = 0;
   let bytes = 0;
   for (const [i, entry] of entries.entries()) {

@@ -2,6 +2,7 @@
 // sharded store. Restore, inspection and the refill of a lost shard group share this.
 
 import type { KvStore } from "../../kvraft/internal.js";
+import { InvariantError } from "../../runtime/index.js";
 import { groupName, highestNumberIn, MAP_SHARD, outlineOf, SavedStore, ShardMemberAt } from "../../shards/internal.js";
 import type { SavedGroup } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -28,8 +29,8 @@ export interface ReplayedStore {
   readonly highestNumber: number;
   readonly plain: StoreContents;
   readonly shards: ReadonlyMap<number, StoreContents>;
-  /** Loads the group again. It is null if the group was not spooled. */
-  readonly load: (() => Promise<LoadedStore>) | null;
+  /** Loads the group again. @throws InvariantError if the second pass has not asked for it. */
+  readonly load: () => Promise<LoadedStore>;
 }
 
 export interface ReplayedCluster {
@@ -83,7 +84,7 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
     else if (kind === "kv") {
       const loaded = await replayStore(group);
       const summary = unlessMalformed(name, () => summarize(loaded));
-      let load: ReplayedStore["load"] = null;
+      let load: ReplayedStore["load"] = notSpooled;
       if (again !== undefined && again.needs?.(summary.store) !== false)
         load = isOnly ? kept(loaded) : reloaded(await again.spool.add(this.header, group), replayStore);
       this.stores.push({ name, ...summary, load });
@@ -93,6 +94,8 @@ class ClusterReader implements Omit<ReplayedCluster, "members"> {
     }
   }
 }
+
+const notSpooled = (): Promise<never> => Promise.reject(new InvariantError("this group of the backup was not kept"));
 
 // These closures are made outside `add`, whose variables they would otherwise keep in memory.
 function kept<T>(value: T): () => Promise<T> {

@@ -29,7 +29,7 @@ import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
 import { checkEmpty, nodeDirectory, RETRY_ADVICE, writeClusters } from "./restore-directories.js";
 import type { NewCluster, WriteContext } from "./restore-directories.js";
-import { progressKeysOf, type FirstState, type LoadedStore } from "./restore-groups.js";
+import { progressKeysOf, type FirstState } from "./restore-groups.js";
 import { groupsAt, placeClusters, serversOf, type Destination, type PlacedCluster } from "./restore-shards.js";
 import { Spool } from "./spool.js";
 
@@ -219,7 +219,7 @@ const idsOf = (nodes: Destination["nodes"]): number[] => nodes?.map(({ id }) => 
 function firstStates({ sharded }: Replayed, cluster: ReplayedCluster, next: NewStore): NewCluster["groups"] {
   const { system, customs, stores } = cluster;
   const ofStores = stores.map(({ store: outline, load }) => async (): Promise<FirstState> => {
-    const { store, beginWith } = (await load?.()) as LoadedStore;
+    const { store, beginWith } = await load();
     return beginWith(
       () => sharded?.snapshotOf(store, next, outline) ?? rebasedSnapshot(store, next.floor, next.droppedFrom(store)),
     );

@@ -6,7 +6,6 @@ import { BackupFileError } from "./errors.js";
 import { revisionOfClock } from "./floor.js";
 import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedStore, type StoreContents } from "./replayed.js";
-import type { LoadedStore } from "./restore-groups.js";
 import type { Spool } from "./spool.js";
 
 export interface SavedCopies {
@@ -62,7 +61,7 @@ export async function findShards(
   const readGroup = async (group: ReplayedStore, ...[wanted, use]: Parameters<SavedShards>): Promise<void> => {
     const own = wanted.filter((shard) => holders.get(shard) === group);
     if (own.length === 0) return;
-    const { store } = (await group.load?.()) as LoadedStore;
+    const { store } = await group.load();
     for (const shard of own) await use(shard, (store.slots.get(shard) as Required<Slot>).store);
   };
   return {

@@ -11,7 +11,7 @@ import { revisionOfClock } from "../backup/floor.js";
 import type { BackupBytes } from "../backup/format.js";
 import { findShards, type SavedCopies } from "../backup/saved-shards.js";
 import { Spool } from "../backup/spool.js";
-import type { ShardsAccess } from "./cluster-shards.js";
+import type { ShardsAccess } from "./access.js";
 import { checkLost } from "./lost-group.js";
 import { planOf } from "./plan.js";
 import type { AbandonReport, LostShard, PlannedMove, ShardPlan, ShardProgress } from "./plan.js";

@@ -12,7 +12,7 @@ import {
   poll,
   number,
 } from "../../runtime/index.js";
-import { TimeoutError, withDeadline, within, type CallOptions, type Clock, type Runtime } from "../../runtime/index.js";
+import { TimeoutError, withDeadline, within, type CallOptions } from "../../runtime/index.js";
 import { checkGroup, firstConfig, folderOf, groupsOf, GroupInUseError, joinGroups } from "../../shards/internal.js";
 import { leaveGroups, moveShard, NotShardedError, shardOf, targetOf } from "../../shards/internal.js";
 import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
@@ -21,14 +21,13 @@ import type { BackupBytes } from "../backup/format.js";
 import { addressText } from "../config/address-text.js";
 import { resolveSeeds } from "../config/seeds.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
-import type { NodeStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Abandoning, withRepeatAdvice } from "./abandon.js";
-import { MAP_IS_LOST, type GroupProbe } from "./lost-group.js";
+import type { ShardsAccess } from "./access.js";
+import { MAP_IS_LOST } from "./lost-group.js";
 import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
-import type { Admission, AdmitRequest } from "./protocol.js";
-import type { StoreRoutes } from "./store-routes.js";
+import type { Admission } from "./protocol.js";
 import { statusOf, type ShardsStatus } from "./store-status.js";
 
 /** The options of a change to a sharded store. If the call ends early, the mover still finishes a change that was stored. */
@@ -67,21 +66,6 @@ export interface KeyPlace {
   readonly owner: ShardGroup | null;
   readonly epoch: number;
   readonly to: ShardGroup | null;
-}
-
-/** @internal The parts of a client that `ClusterShards` needs. */
-export interface ShardsAccess<Client> {
-  readonly routes: StoreRoutes;
-  readonly clock: Clock;
-  readonly runtime: Runtime;
-  /** The key/value group that holds the map. */
-  readonly group: string;
-  /** Returns the addresses of the client's cluster. */
-  readonly addresses: () => readonly string[];
-  readonly admit: (request: AdmitRequest, timeoutMs: number) => Promise<Admission>;
-  readonly connectTo: (group: ShardGroup) => Client & GroupProbe;
-  /** Returns the status of any node of the client's cluster. */
-  readonly status: (timeoutMs: number) => Promise<NodeStatus>;
 }
 
 const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];

@@ -6,13 +6,7 @@ import type { GroupReport, ShardGroup, ShardMapState } from "../../shards/intern
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
-import type { ShardsAccess } from "./cluster-shards.js";
-
-/** The parts of a client of the group's cluster that this file needs. */
-export interface GroupProbe {
-  statusOfAll(timeoutMs: number): Promise<readonly { readonly status: NodeStatus | null }[]>;
-  close(): Promise<void>;
-}
+import type { GroupProbe, ShardsAccess } from "./access.js";
 
 /** A group gets this long to reply, which is enough for an election. */
 const REPLY_MS = 4000;

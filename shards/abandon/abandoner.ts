@@ -145,8 +145,9 @@ export class Abandoner {
     const attempt = (old?.attempt ?? 0) + 1;
     const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
       const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;
-      const isChecked = checksums !== undefined && clusterVersion >= CLUSTER_VERSION_3;
-      return this.#groups.submit(to, isChecked ? [...plain, checksums[1], false] : plain, this.#request);
+      const [, checksum] = checksums ?? [];
+      const isChecked = checksum !== undefined && clusterVersion >= CLUSTER_VERSION_3;
+      return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#request);
     };
     const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });
     return (await copy.finish()) === "installed";

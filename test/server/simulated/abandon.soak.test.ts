@@ -28,7 +28,7 @@ function afterCommands(listener: (command: readonly unknown[]) => unknown): () =
   const spy = vi.spyOn(Groups.prototype, "submit").mockImplementation(async function (this: Groups, ...args) {
     const result = await submit.apply(this, args);
     await listener(args[1]);
-    return result as never;
+    return result;
   });
   return () => spy.mockRestore();
 }
