@@ -14,8 +14,7 @@ export interface BlobFile {
  */
 export class SnapshotBlob {
   readonly length: number;
-  /** The CRC-32 that was computed when the bytes were produced, if there is one. */
-  checksum: number | undefined;
+  #checksum: number | undefined;
   #chunks: readonly Uint8Array[] | null;
   /** The offset at which each chunk begins, computed on first use. */
   #starts: readonly number[] = [];
@@ -32,6 +31,15 @@ export class SnapshotBlob {
     const blob = new SnapshotBlob(null, length);
     blob.movedTo(file);
     return blob;
+  }
+
+  /** The CRC-32 that was computed when the bytes were produced, if there is one. */
+  get checksum(): number | undefined {
+    return this.#checksum;
+  }
+
+  set checksum(checksum: number | undefined) {
+    this.#checksum = checksum;
   }
 
   /** The chunks in memory. @throws InvariantError if the bytes are only in a file. */

@@ -1,7 +1,7 @@
 import { checkOptions, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
-import { DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
+import { CorruptLogError, DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
 import { Directory, writeAll } from "./files.js";
 import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
 import type { Checksum } from "./types.js";
@@ -39,8 +39,10 @@ export interface StorageOptions extends Partial<StorageLimits> {
 export interface LogWitness {
   /** The number of the newest WAL segment ever created, or 0 if there was none. */
   readonly newest: number;
-  /** Stores a new segment's number durably outside the log. @throws DiskFullError, in which case the storage retries later. */
-  note(newest: number): Promise<void>;
+  /** The random salt in that segment's header, if it was stored. It tells the segment from another log's with the same number. */
+  readonly salt?: number | undefined;
+  /** Stores a new segment's number and salt durably outside the log. @throws DiskFullError; the storage then retries later. */
+  note(newest: number, salt?: number): Promise<void>;
 }
 
 const OPTION_NAMES = ["dir", "disk", "runtime", "upgrade", "witness", "onHealth", ...Object.keys(storageLimits)];
@@ -77,7 +79,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     now: () => runtime.clock.now(),
     randomSalt: () => random.int(0, 2 ** 32 - 1),
     checksum: check,
-    noteSegment: (sequence) => witness.note(sequence),
+    noteSegment: (sequence, salt) => witness.note(sequence, salt),
   };
   const directory = new Directory(dir, disk);
   try {
@@ -105,7 +107,8 @@ async function recover(
   witness: LogWitness,
 ): Promise<Recovered> {
   const found = await survey(directory, tools.checksum);
-  const { log, names, newest, segments, oldSegments, problem } = found;
+  const { log, names, newest, segments, oldSegments } = found;
+  const problem = found.problem ?? foreignSegmentIn(found, witness);
   const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;
   if (problem !== null || isMissing || log === null) await found.close();
   // Report missing segments first, because they may be the cause of any other inconsistency.
@@ -122,22 +125,34 @@ async function recover(
   // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await removeObsolete(directory, found);
   const last = segments.at(-1) as Found<ScannedSegment>;
-  const { file: name, end, tail } = last.content as ScannedSegment;
+  const { file: name, end, salt, tail } = last.content as ScannedSegment;
   const file = await directory.disk.open(name, "existing");
   await syncTail(file, last);
   const cut = tail === null ? null : { file: name, offset: end, bytes: last.bytes.length - end, reason: tail };
+  // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a write.
+  if (last.number > witness.newest || salt !== (witness.salt ?? salt)) await witness.note(last.number, salt);
   const wal = new Wal(directory, tools, log, file);
   wal.isSealed = unsealedFrom(last.content as ScannedSegment) === null;
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
-  // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a write.
-  if (last.number > witness.newest) await witness.note(last.number);
   return {
     wal,
     snapshots: new Snapshots(directory, newest),
     state: log.state,
     recovery: { cut, removed, lostSnapshot: log.awaited === "never came", finishedSnapshot: false },
   };
+}
+
+/**
+ * Reports a newest segment that begins with the block of another log, after a stale read or a misdirected write. All its checksums
+ * are right, and the segment's own records after it would pass for a torn tail.
+ */
+function foreignSegmentIn({ segments }: Survey, witness: LogWitness): CorruptLogError | null {
+  const segment = segments.find(({ number }) => number === witness.newest)?.content;
+  if (!segment || segment.salt === (witness.salt ?? segment.salt)) return null;
+  // A rotation that is repeated on a full disk creates its segment again, and may be interrupted before it has noted the new salt.
+  if (segment.frames.length === 1 && segment.tail === null) return null;
+  return new CorruptLogError(segment.file, 0, "its header is that of another log");
 }
 
 /**

@@ -22,7 +22,7 @@ export interface WalTools {
   readonly randomSalt: () => number;
   readonly checksum: Checksum;
   /** Records outside the log that this segment exists. It is called before any write in the segment is acknowledged. */
-  readonly noteSegment: (sequence: number) => Promise<void>;
+  readonly noteSegment: (sequence: number, salt: number) => Promise<void>;
 }
 
 /** The write-ahead log: a list of segments, the newest open for appending. The caller must not overlap operations. */
@@ -115,7 +115,7 @@ export class Wal {
     const base = { ...this.#end, previousEnd };
     const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);
     try {
-      await this.#tools.noteSegment(segment.sequence);
+      await this.#tools.noteSegment(segment.sequence, segment.salt);
     } catch (error) {
       await file.close();
       throw error;

@@ -41,6 +41,8 @@ export interface Content extends StoredState {
   readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
   readonly groups?: Readonly<Record<string, number>>;
+  /** The salt in the header of each of those files, if this release has created it. */
+  readonly salts?: Readonly<Record<string, number>>;
   /** The groups whose files belong to an earlier incarnation, and are moved aside once the cluster has accepted this one. */
   readonly damaged?: readonly string[];
 }
@@ -71,6 +73,8 @@ export function decode(text: string): StoredContent | null {
   if (first !== null && first.groups?.checksum !== checksumOf(text.slice(first[0].length))) return null;
   try {
     const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };
+    // An earlier release keeps the salts too, but does not update them.
+    if (first === null) Reflect.deleteProperty(content, "salts");
     return "format" in content ? content : null;
   } catch {
     return null;

@@ -45,6 +45,7 @@ export class Identity {
   onChange: () => void = () => {};
   /** The newest log file of each group, including those that node.json does not record yet. */
   #newest: Record<string, number> = {};
+  readonly #salts: Record<string, number> = {};
   #pendingRecord: Promise<void> | null = null;
   /** Serializes the changes, so that each builds on what the previous one made durable. */
   #lastChange: Promise<unknown> = Promise.resolve();
@@ -246,17 +247,24 @@ export class Identity {
   /** Returns the hook with which a group's storage records its newest log file, so that the loss of that file is detected. */
   witnessOf(group: string): LogWitness {
     const newest = this.isPersistent ? (this.#content.groups?.[group] ?? 0) : 0;
-    return { newest, note: (newer) => this.#recordNewest(group, newer) };
+    const salt = newest === 0 ? undefined : this.#content.salts?.[group];
+    return { newest, salt, note: (newer, newSalt) => this.#recordNewest(group, newer, newSalt as number) };
   }
 
   /**
    * Records a group's newest log file. Many groups may start at once, so updates during a write are batched into the next one.
    */
-  #recordNewest(group: string, newest: number): Promise<void> {
+  #recordNewest(group: string, newest: number, salt: number): Promise<void> {
     this.#newest[group] = newest;
+    this.#salts[group] = salt;
     this.#pendingRecord ??= this.#change(() => {
       this.#pendingRecord = null;
-      return this.#save({ ...this.#content, groups: { ...this.#content.groups, ...this.#newest } });
+      const { groups, salts } = this.#content;
+      return this.#save({
+        ...this.#content,
+        groups: { ...groups, ...this.#newest },
+        salts: { ...salts, ...this.#salts },
+      });
     });
     return this.#pendingRecord;
   }

@@ -45,7 +45,7 @@ export const storageFaultMutants: readonly Mutant[] = [
       [
         "storage/wal.ts",
         "    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
-        "    await this.#tools.noteSegment(sequence + 1);\n    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
+        "    await this.#tools.noteSegment(sequence + 1, 0);\n    const { segment, file } = await createSegment(this.#directory, this.#tools, sequence + 1, base);\n",
       ],
     ],
     scripts: ["test/server/simulated/power-loss.test.ts"],

@@ -38,6 +38,11 @@ export const HARMS = {
   "a snapshot": flip("snapshot", 40),
   "a snapshot's version": flip("snapshot", 9),
   "the system group": flip("wal", 20, "users"),
+  "the first block of another group's log": (net, id) => {
+    const { disk } = net.machine(id);
+    const path = fileOf(net, id, "wal", "users");
+    disk.overwrite(path, 0, disk.peek(fileOf(net, id, "wal")).subarray(0, 256));
+  },
   "a missing snapshot": (net, id) => net.machine(id).disk.lose(fileOf(net, id, "snapshot")),
   "a missing segment": (net, id) => net.machine(id).disk.lose(fileOf(net, id, "wal")),
   "a missing node.json": (net, id) => net.machine(id).disk.lose(`/data/node-${id}/node.json`),
