@@ -104,7 +104,7 @@ export class Move {
     const { shard, owner } = this.#placement;
     const options = this.#options;
     const retries = (cancellations.get(shard) ?? 0) - 1;
-    if (retries > 0) await clock.sleep(Math.min(retries * RETRY_MS, MAX_RETRY_MS));
+    if (retries > 0) await clock.sleep(Math.min(retries * RETRY_MS, MAX_RETRY_MS), options.signal);
     const source = owner && (await this.#report(owner));
     const size = source && this.#find(source);
     // A target that does not reply stops the move here, while the shard still serves.

@@ -247,7 +247,7 @@ export const CAPTIONS: Readonly<Record<string, readonly ((picture: Picture) => v
       expect(picture.run.messageOf(picture.event)).toMatchObject({ from: 1, to: -1, isLost: true });
     },
     (picture) => {
-      expect(picture.shards).toEqual(["owner S1 at 1", "frozen at 1", null]);
+      expect(picture.shards).toEqual(["owner S1 at 1", "frozen at 1", "arriving at 2"]);
       expect(picture.writes.slice(0, 2)).toEqual(["x+b to S1: done", "x+b to S1"]);
       const log = picture.servers[1]!.log.map((entry) => entryLabel(picture.run.entryText(entry)).label);
       expect(log.slice(-3)).toEqual(["x+b", "join", "freeze"]);
