@@ -131,4 +131,6 @@ async function bringBack(fleet: Fleet, site: Site): Promise<void> {
     });
     return problems[0] ?? null;
   });
+  // The map's leader logs this advice. Left running, the group would take a new node on one of its machines for its own, wiped one.
+  for (const member of site.members) pool.stop(member, false);
 }
