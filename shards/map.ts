@@ -174,6 +174,8 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
 
 export class ShardMap {
   readonly clerk: Clerk;
+  /** The record of each move as this object last tried to write it. It saves a read while the shard is frozen. */
+  readonly #records = new Map<number, string>();
 
   constructor(clerk: Clerk) {
     this.clerk = clerk;
@@ -263,6 +265,7 @@ export class ShardMap {
       to: withoutIdentity(to),
       ...(isLive && { phase: "copying" }),
     };
+    this.#records.set(shard, JSON.stringify(placement));
     return this.#write(conditions, [put(key, placement), ["delete", PROBLEMS + shard]], options);
   }
 
@@ -306,18 +309,28 @@ export class ShardMap {
     });
   }
 
-  /** Changes the record of the move from `epoch` by compare-and-swap. Returns false if that move has ended, or `change` returns null. */
+  /**
+   * Changes the record of the move from `epoch` by compare-and-swap. The first write that `change` returns is that of the record.
+   * Returns false if the move has ended, or `change` returns null.
+   */
   async #changeMove(
     { shard, epoch }: Placement,
     options: CallOptions,
     change: (stored: StoredPlacement, to: ShardGroup) => readonly TxnOp[] | null,
   ): Promise<boolean> {
     const key = PLACEMENTS + shard;
+    const swap = async (record: string | undefined): Promise<boolean> => {
+      if (record === undefined) return false;
+      const stored = JSON.parse(record) as StoredPlacement;
+      const ops = stored.epoch === epoch && stored.to !== null ? change(stored, stored.to) : null;
+      if (ops === null) return false;
+      const [[, , next]] = ops as [["put", string, string]];
+      this.#records.set(shard, next);
+      return this.#write([[key, "value", "=", record]], ops, options);
+    };
+    if (await swap(this.#records.get(shard))) return true;
     const entry = await this.clerk.entry(key, options);
-    const stored = parse<StoredPlacement>(entry) ?? UNPLACED;
-    if (entry === null || stored.epoch !== epoch || stored.to === null) return false;
-    const ops = change(stored, stored.to);
-    return ops !== null && this.#write([[key, "version", "=", entry.version]], ops, options);
+    return entry !== null && swap(String(entry.value));
   }
 
   /** Hides the leftover of a group that has left and does not reply, until the group joins again. It may still hold the copy then. */

@@ -132,6 +132,7 @@ export type ExportPart = readonly [
   isLast: boolean,
   checksums?: readonly [before: number, after: number],
 ];
+export const ExportPartAt = { source: 0, bytes: 1, isLast: 2, checksums: 3 } as const;
 
 /** A shard passes through these states in a group, in this order, within one epoch. It may skip some. */
 export type ShardState = "arriving" | "installed" | "serving" | "frozen" | "gone";

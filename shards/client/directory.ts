@@ -18,6 +18,8 @@ export interface DirectoryOptions {
 /** The bounds of the backoff between reads while a shard is moving. */
 const INITIAL_BACKOFF_MS = 5;
 const MAX_BACKOFF_MS = 100;
+/** The backoff is at most this fraction of the wait so far, because it adds to the pause that a caller sees. */
+const MAX_BACKOFF_FRACTION = 1 / 4;
 
 export class Directory {
   view: MapView | null = null;
@@ -44,13 +46,15 @@ export class Directory {
   async #read(signal: AbortSignal): Promise<void> {
     const { onError, onRead, read, runtime } = this.#options;
     this.#backoff.reset();
+    const begunMs = runtime.clock.now();
     try {
       while (!signal.aborted) {
         const view = await read(signal);
         if (signal.aborted) return;
         this.view = view;
         if (!onRead()) return this.stop();
-        await runtime.clock.sleep(this.#backoff.next());
+        const limitMs = Math.max(INITIAL_BACKOFF_MS, MAX_BACKOFF_FRACTION * (runtime.clock.now() - begunMs));
+        await runtime.clock.sleep(Math.min(this.#backoff.next(), limitMs));
       }
     } catch (error) {
       if (signal.aborted) return;

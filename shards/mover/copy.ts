@@ -63,7 +63,8 @@ export class Copy {
       // After a change of leader at the source, the parts come from another export, which must not be mixed with this one.
       if (typeof part === "string" || part[0] !== (this.#source ??= part[0])) return "interrupted";
       const [, bytes, isLast, checksums] = part;
-      if (checksums !== undefined && extendChecksum(checksums[0], bytes) !== checksums[1])
+      const [before, after] = checksums ?? [];
+      if (before !== undefined && extendChecksum(before, bytes) !== after)
         throw this.#damaged("on its way from the owner");
       const end = this.offset + bytes.length;
       const stops = !isLast && isEnough(bytes);

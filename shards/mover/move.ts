@@ -295,6 +295,7 @@ export class Move {
     const { partBytes } = target;
     const attempt = (target.shards.find((each) => each.shard === shard)?.attempt ?? 0) + 1;
     const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
+      const [, checksum] = checksums ?? [];
       const plain = [
         ShardKind.install,
         this.#member(to),
@@ -306,8 +307,7 @@ export class Move {
         bytes,
         isLast,
       ] as const;
-      const command =
-        checksums !== undefined && hasVersion3(target) ? ([...plain, checksums[1], isLive] as const) : plain;
+      const command = checksum !== undefined && hasVersion3(target) ? ([...plain, checksum, isLive] as const) : plain;
       const send = (limits: CallOptions): Promise<InstallResult> => this.#context.groups.submit(to, command, limits);
       return isLive ? this.#atTarget(send) : this.#at(to, send(this.#options));
     };

@@ -15,7 +15,7 @@ const LENGTH_BYTES = 4;
 export const SHARDS_VERSION = 2;
 
 /** A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them. */
-type Changes = [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
+type Changes = readonly [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
 
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
 export function emptySnapshot(floor: number): Iterable<Uint8Array> {
@@ -42,7 +42,7 @@ export class Export {
   readBytes = 0;
   /** The chunks of the snapshot that have yet to be encoded, or null after the last one. */
   #snapshot: Iterator<Uint8Array> | null;
-  readonly #unencoded = new Queue<{ readonly changes: Changes; bytes: number }>();
+  readonly #unencoded = new Queue<{ changes: Changes; bytes: number }>();
   #hasChanges = false;
   readonly #pieces: Piece[] = [];
   #length = 0;
@@ -61,8 +61,7 @@ export class Export {
       this.#unencoded.push((last = { changes: [0, 0, rules, historyBytes, []], bytes: 0 }));
     const [, , , , ops] = last.changes;
     ops.push(op);
-    last.changes[0] = store.revision;
-    last.changes[1] = store.size;
+    last.changes = [store.revision, store.size, rules, historyBytes, ops];
     last.bytes += length;
     this.changedBytes += length;
   }

@@ -85,7 +85,8 @@ describe("a live move", () => {
         return send();
       });
       let puts = 0;
-      for (; !move.steps().includes("published") && copied < 200 * PART_BYTES; puts++) {
+      const isOver = () => move.steps().includes("published") || copied > 200 * PART_BYTES;
+      for (; !isOver(); puts++) {
         await clerk.put("acme/0", `${puts}`.padEnd(250));
         await clock.sleep(10);
       }

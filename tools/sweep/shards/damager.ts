@@ -2,7 +2,7 @@
 
 import type { Random } from "../../../runtime/index.js";
 import { OkReplyAt, RequestArgsAt } from "../../../service/internal.js";
-import { InstallAt, ShardKind } from "../../../shards/internal.js";
+import { ExportPartAt, InstallAt, ShardKind } from "../../../shards/internal.js";
 import type { Damage } from "./plan.js";
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
@@ -32,8 +32,8 @@ export class Damager {
     return send(args).then((reply) => {
       const answers = listOf(listOf(reply)[OkReplyAt.answers]);
       const part = listOf(answers[0]);
-      if (!(part[1] instanceof Uint8Array)) return reply;
-      return listOf(reply).with(OkReplyAt.answers, answers.with(0, this.#damage("export", part, 1)));
+      if (!(part[ExportPartAt.bytes] instanceof Uint8Array)) return reply;
+      return listOf(reply).with(OkReplyAt.answers, answers.with(0, this.#damage("export", part, ExportPartAt.bytes)));
     });
   }
 
