@@ -6,12 +6,12 @@ import type { Disk, DiskFile } from "../runtime/index.js";
 import { isDiskFull } from "./errors.js";
 
 const NAME = "reserve";
+const SEGMENT = /^wal-/;
+/** A snapshot from another node has no counter in its temporary name. */
+const OWN_SNAPSHOT = /^snapshot-.*-\d+\.tmp$/;
 const CHUNK_BYTES = 256 << 10;
 /** File systems free whole blocks, and a write may need some more for metadata. */
 const MIN_DRAW_BYTES = 16 << 10;
-
-/** What a write is for. The first records of a segment count as "other", because a log is freed by beginning a new segment. */
-type Purpose = "log" | "snapshot" | "other";
 
 export class Reserve {
   readonly directory: string;
@@ -19,10 +19,10 @@ export class Reserve {
   readonly disk: Disk;
   /** The size of the file. */
   bytes = 0;
-  /** The bytes that snapshots have taken from the reserve since it was last filled. */
-  drawnBySnapshots = 0;
-  /** Returns the size below which the logs may not shorten the reserve. */
+  /** Returns the bytes that the next snapshots need. The logs leave them that much, even of space that is free. */
   logFloor: () => number = () => 0;
+  /** Returns the size beyond which a snapshot of this node gets nothing from the reserve. */
+  maxSnapshotBytes: () => number = () => Infinity;
   /** Called when a write has found no space. */
   onShortage: () => void = () => {};
   onLogWrite: (bytes: number) => void = () => {};
@@ -30,6 +30,8 @@ export class Reserve {
   readonly #inner: Disk;
   #file: DiskFile | undefined;
   #draws = 0;
+  /** The bytes that unfinished snapshots have written, and so no longer need. */
+  #snapshotBytes = 0;
   #isClosed = false;
   /** Serializes the operations on the file. */
   #last: Promise<unknown> = Promise.resolve();
@@ -77,7 +79,6 @@ export class Reserve {
     } catch (error) {
       if (!isDiskFull(error)) throw error;
     }
-    this.drawnBySnapshots = 0;
   }
 
   /** Shortens the file to `bytes`. @throws the disk's error */
@@ -115,36 +116,42 @@ export class Reserve {
     return done;
   }
 
-  #withRoom<T>(step: () => Promise<T>, purpose: Purpose = "other", bytes = 0): Promise<T> {
+  #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0): Promise<T> {
     return step().catch(async (error: unknown) => {
       if (!/^(ENOSPC|EDQUOT)$/.test((error as NodeJS.ErrnoException).code ?? "")) throw error;
       this.#draws++;
-      const hasDrawn = await this.#inTurn(() => this.#draw(purpose, bytes)).catch(() => false);
       this.onShortage();
+      const hasDrawn = await this.#inTurn(() => this.#draw(floor(), bytes)).catch(() => false);
       if (!hasDrawn) throw error;
-      return this.#withRoom(step, purpose, bytes);
+      return this.#withRoom(step, floor, bytes);
     });
   }
 
-  async #draw(purpose: Purpose, wanted: number): Promise<boolean> {
-    const floor = purpose === "log" ? Math.max(0, this.logFloor()) : 0;
+  async #draw(floor: number, wanted: number): Promise<boolean> {
     const bytes = Math.min(Math.max(wanted, MIN_DRAW_BYTES), this.bytes - floor);
     if (bytes <= 0 || this.#file === undefined) return false;
     await this.#truncate(this.bytes - bytes);
-    if (purpose === "snapshot") this.drawnBySnapshots += bytes;
     return true;
   }
 
-  /** `isInUse` is false for a new file, until its first sync. */
-  #guarded(file: DiskFile, path: string, isInUse: boolean): DiskFile {
+  #guarded(file: DiskFile, path: string, isExisting: boolean): DiskFile {
     const name = path.slice(path.lastIndexOf("/") + 1);
-    const isSegment = name.startsWith("wal-");
-    let purpose: Purpose = name.startsWith("snapshot-") ? "snapshot" : isSegment && isInUse ? "log" : "other";
+    // A log is freed by beginning a new segment, so the first records of one count as any other file.
+    let isLog = isExisting && SEGMENT.test(name);
+    const isOwnSnapshot = OWN_SNAPSHOT.test(name);
+    let counted = 0;
+    const count = (bytes: number): void => {
+      this.#snapshotBytes += bytes - counted;
+      counted = bytes;
+    };
     const guard =
       (write: DiskFile["write"]): DiskFile["write"] =>
       (bytes, position) => {
-        if (purpose === "log") this.onLogWrite(bytes.length);
-        return this.#withRoom(() => write.call(file, bytes, position), purpose, bytes.length);
+        const step = (): Promise<number> => write.call(file, bytes, position);
+        if (isLog) return this.#append(step, bytes.length);
+        if (isOwnSnapshot) count(position);
+        const isTooLarge = (): boolean => isOwnSnapshot && position + bytes.length > this.maxSnapshotBytes();
+        return this.#withRoom(step, () => (isTooLarge() ? Infinity : 0), bytes.length);
       };
     return {
       size: () => file.size(),
@@ -152,12 +159,24 @@ export class Reserve {
       write: guard(file.write),
       ...(file.writeSynced && { writeSynced: guard(file.writeSynced) }),
       sync: () => {
-        if (isSegment) purpose = "log";
+        isLog = SEGMENT.test(name);
+        count(0);
         return file.sync();
       },
       truncate: (size) => file.truncate(size),
-      close: () => file.close(),
+      close: () => {
+        count(0);
+        return file.close();
+      },
     };
+  }
+
+  #append(step: () => Promise<number>, bytes: number): Promise<number> {
+    const floor = (): number => Math.max(0, this.logFloor() - this.#snapshotBytes);
+    const append = (): Promise<number> => this.#withRoom(step, floor, bytes);
+    this.onLogWrite(bytes);
+    // A fault of the reserve is not one of the log, so the write goes ahead either way.
+    return this.bytes >= floor() ? append() : this.fill(floor()).then(append, append);
   }
 }
 

@@ -5,7 +5,7 @@ import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogErro
 import type { Directory } from "./files.js";
 import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
-import { encodeArrival, encodeWrites } from "./records.js";
+import { encodeArrival, encodeRevocation, encodeWrites } from "./records.js";
 import { scrub, type Pace } from "./scrub.js";
 import type { Snapshots } from "./snapshots.js";
 import { IdleTimer, Pauses } from "./timers.js";
@@ -226,7 +226,9 @@ export class WalStorage implements DurableStorage {
   }
 
   #takeGroup(): void {
-    const queue = this.#health.state === "full" ? foldIntoSnapshot(this.#queue) : this.#queue;
+    // An installation whose snapshot is saved can no longer be revoked.
+    const isHalfDone = this.#announced !== null && this.#announced.snapshot === this.#snapshots.newest;
+    const queue = this.#health.state === "full" && !isHalfDone ? foldIntoSnapshot(this.#queue) : this.#queue;
     const count = groupLength(queue, this.#limits.groupBytes);
     this.#group = count === queue.length ? queue : queue.slice(0, count);
     this.#queue = count === queue.length ? [] : queue.slice(count);
@@ -289,6 +291,10 @@ export class WalStorage implements DurableStorage {
     this.#nextSnapshot = null;
     await this.#saving;
     if (this.#health.state === "failed") throw this.#health.error;
+    if (this.#announced !== null && this.#announced !== write) {
+      await this.#wal.append([encodeRevocation()]);
+      this.#announced = null;
+    }
     // On a retry after a full disk, the intent record may already be in the log.
     if (this.#announced !== write) await this.#append(encodeWrites(writes, Infinity, snapshot.index));
     this.#announced = write;

@@ -26,23 +26,25 @@ export function groupLength(queue: readonly PendingWrite[], groupBytes: number):
 }
 
 /**
- * Turns the writes up to the first snapshot into one installation of that snapshot, without the entries that it covers. A follower
- * applies entries before it has stored them. On a full disk, the snapshot that would free space would otherwise wait behind entries
- * for which there is none.
+ * Turns the writes up to the last snapshot into one installation, without the entries and snapshots that it covers. A follower applies
+ * entries before it has stored them. On a full disk, the snapshot that would free space would otherwise wait behind writes for which
+ * there is none.
  */
 export function foldIntoSnapshot(queue: PendingWrite[]): PendingWrite[] {
-  const at = queue.findIndex(({ write }) => write.snapshot !== null);
+  const at = queue.findLastIndex(({ write }) => write.snapshot !== null);
   const last = queue[at];
   if (last === undefined || last.write.snapshot === null || (last.write.isForeign && at === 0)) return queue;
-  const { index } = last.write.snapshot;
-  const uncovered = ({ write }: PendingWrite): StorageWrite => ({
+  const { snapshot } = last.write;
+  const uncovered = (write: StorageWrite): StorageWrite => ({
     ...write,
-    rows: write.rows.map((row, i) => (write.firstIndex + i > index ? row : undefined)),
+    snapshot: null,
+    rows: write.rows.map((row, i) => (write.firstIndex + i > snapshot.index ? row : undefined)),
   });
   const all = queue.slice(0, at + 1);
+  const writes = all.flatMap(({ folded = [], write }) => [...folded, write]).map(uncovered);
   const installation: PendingWrite = {
-    write: { ...uncovered(last), isForeign: true },
-    folded: all.slice(0, -1).map(uncovered),
+    write: { ...(writes.at(-1) as StorageWrite), snapshot, isForeign: true },
+    folded: writes.slice(0, -1),
     done: (error) => {
       for (const { done } of all) done(error);
     },

@@ -52,7 +52,9 @@ export class SpaceKeeper {
   #isDue = false;
   #shortageAtMs = -Infinity;
   #shortSinceMs = 0;
-  #freeBytes = 0;
+  #freeBytes = Infinity;
+  /** Whether the latest snapshot was begun with a history that the reserve does not cover. */
+  #keepsLargeHistory = false;
   #writtenBytes = 0;
   #checkAfterBytes = 0;
   /** The last resort: a log that no snapshot has unblocked may take all of the reserve, because deletes may be waiting behind it. */
@@ -62,6 +64,10 @@ export class SpaceKeeper {
     this.#options = options;
     const { clock, reserve } = options;
     reserve.logFloor = () => this.#logFloor();
+    reserve.maxSnapshotBytes = () => {
+      const needed = this.#neededBytes();
+      return this.#keepsLargeHistory ? needed + marginOf(needed) / 4 : Infinity;
+    };
     reserve.onShortage = () => {
       this.#shortageAtMs = clock.now();
       this.isTight = true;
@@ -99,10 +105,11 @@ export class SpaceKeeper {
 
   /** Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends on it. */
   hasRoomForHistory(bytes: number): boolean {
-    if (!this.isTight) return true;
     const needed = this.#neededBytes();
     const margin = marginOf(needed);
-    return bytes <= margin / 4 || (!this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + margin));
+    const isLarge = bytes > margin / 4;
+    this.#keepsLargeHistory = isLarge && !this.#isDistrusted() && this.#freeBytes >= 2 * (bytes + needed + margin);
+    return !isLarge || this.#keepsLargeHistory;
   }
 
   /** Checks the space now, or after the check in progress. */
@@ -137,8 +144,8 @@ export class SpaceKeeper {
 
   #judge(freeBytes: number | undefined): void {
     const needed = this.#neededBytes();
-    this.#freeBytes = freeBytes ?? 0;
-    this.isTight = this.#isDistrusted() || this.#freeBytes < AMPLE_BYTES + 2 * needed;
+    this.#freeBytes = freeBytes ?? Infinity;
+    this.isTight = this.#isDistrusted() || (freeBytes ?? 0) < AMPLE_BYTES + 2 * needed;
     this.#checkAfterBytes = this.isTight ? marginOf(needed) / 4 : AMPLE_CHECK_BYTES;
   }
 
@@ -217,9 +224,8 @@ export class SpaceKeeper {
 
   /** A snapshot that is being committed has its space already, and needs a few records in the log. */
   #logFloor(): number {
-    if (this.#hasNoFloor) return 0;
-    const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
-    return needed - this.#options.reserve.drawnBySnapshots;
+    if (!this.isTight || this.#hasNoFloor) return 0;
+    return this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
   }
 
   #enter(state: DiskSpace): void {

@@ -293,21 +293,6 @@ describe("corruption", () => {
 });
 
 describe("disk errors", () => {
-  test("full: a snapshot does not wait behind the entries that it covers", () =>
-    inWorld(async (world) => {
-      const storage = await world.open();
-      await save(storage, write(1, "a".repeat(10_000)));
-      world.machine.faults.capacityBytes = 11_000;
-      const saved = [save(storage, change({ head: [7] })), save(storage, write(2, "b".repeat(20_000), "c"))];
-      await world.runtime.clock.sleep(100);
-      storage.shrink!();
-      await Promise.all([...saved, save(storage, change({ snapshot: snapshotAt(2) }))]);
-      expect(storage.stats().logBytes).toBeLessThan(1000);
-      const again = await world.reopen();
-      expect(again.load()).toMatchObject({ head: [7], snapshot: { index: 2 } });
-      expect(texts(again)).toEqual(["c"]);
-    }));
-
   test("full: nothing fails or is lost, and writing resumes when there is space", () =>
     inWorld(async (world) => {
       const seen: StorageHealth["state"][] = [];

@@ -8,6 +8,7 @@ import { isHome, wholeStore, type Step } from "./step.js";
 
 /** The space that a disk has left when the step begins. About half of it goes into the smallest reserve. */
 const ROOM_BYTES = [900_000, 1_300_000] as const;
+const MIN_RESERVE_BYTES = 512 << 10;
 const VALUE = "v".repeat(30_000);
 /** This many values exceed the room. */
 const VALUES = 45;
@@ -22,9 +23,18 @@ export const fillDisks: Step = {
     const members = chance(random, 0.7) ? all : [pick(random, all)];
     involved.push(...store.sites.slice(1));
     store.hasFullDisks = true;
+    // The end of a `diskFull` fault lifts the limit.
+    const isLimited = (member: Service): boolean => pool.machineOf(member).disk.faults.capacityBytes < Infinity;
     const disks = members.map((member) => pool.machineOf(member).disk);
     for (const disk of disks) disk.faults.capacityBytes = disk.usedBytes + random.int(...ROOM_BYTES);
     fleet.note(`the disks of ${members.map(nameOf).join(", ")} are nearly full`);
+    // These disks had no fixed size until now, so their nodes have yet to make a reserve.
+    await fleet.until("spaceReturns", () => {
+      const bare = members
+        .filter(isLimited)
+        .find((member) => (pool.machineOf(member).node?.status().reserveBytes ?? 0) < MIN_RESERVE_BYTES);
+      return bare === undefined ? null : `${nameOf(bare)} has no reserve`;
+    });
     const client = fleet.connect(store.home, { connectTimeoutMs: Infinity });
     const { clerk } = client;
     const within = <T>(what: string, work: Promise<T>): Promise<T> =>
