@@ -62,7 +62,8 @@ describe("durable storage", () => {
       const again = await world.reopen();
       expect(again.load().head).toEqual([1, 2]);
       expect(texts(again)).toEqual(["c", "D", "-", "-", "G"]);
-      expect(again.load().snapshot).toEqual(snapshotAt(2));
+      expect(again.load().snapshot).toMatchObject({ index: 2, about: [1] });
+      expect(again.readSnapshot()).toEqual(new Uint8Array(10).fill(2));
       expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false });
     }));
 

@@ -42,7 +42,8 @@ export const fillDisks: Step = {
 
     // The log outgrows the disk, while the state does not.
     for (let i = 0; i < VALUES; i++) await fleet.until("spaceReturns", () => refusalOf(clerk, `${FOLDER}same`));
-    if (chance(random, 0.5)) {
+    const grows = chance(random, 0.5);
+    if (grows) {
       const refused = await within("a put", fillStore(fleet, clerk));
       if (chance(random, 0.5)) await clock.sleep(random.int(0, 5000));
       if (chance(random, 0.3)) restart(fleet, pick(random, members), chance(random, 0.5));
@@ -51,7 +52,12 @@ export const fillDisks: Step = {
     }
     await within("a delete", clerk.deleteRange(FOLDER));
     await fleet.until("spaceReturns", () => {
-      const short = members.find((member) => pool.machineOf(member).node?.status().diskSpace !== "ok");
+      const short = members.find((member) => {
+        const status = pool.machineOf(member).node?.status();
+        // The manual exempts a node whose log the others have outgrown, because it cannot receive the deletes.
+        const isOutgrown = grows && member.site.members.length > 1 && status?.groups["kv"]?.disk?.health === "full";
+        return status?.diskSpace !== "ok" && !isOutgrown;
+      });
       return short === undefined ? refusalOf(clerk, `${FOLDER}last`, "") : `${nameOf(short)} is still short of space`;
     });
     for (const disk of disks) disk.faults.capacityBytes = Infinity;
