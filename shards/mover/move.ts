@@ -162,17 +162,19 @@ export class Move {
     const target = knownTarget ?? (await this.#atTarget((limits) => groups.report(this.#to, limits)));
     const arrived = target.shards.find((each) => each.shard === shard && each.epoch === epoch + 1);
     if (arrived?.state === "installed") return arrived.bytes;
-    const copy = this.#copyTo(target, true);
+    // A part that is not full shows the end of the export, so both groups must mean the same size.
+    const partBytes = Math.min(source.partBytes, target.partBytes);
+    const copy = this.#copyTo({ ...target, partBytes }, true);
     let result = await (this.#isFrozen ? copy.step() : copy.catchUp());
     if (result === "caughtUp" && !this.#isFrozen) {
       // A shard may have outgrown its target during a long copy.
-      if (copy.offset > target.partBytes && (target.freeBytes ?? target.freeKeys) !== null) {
+      if (copy.offset > partBytes && (target.freeBytes ?? target.freeKeys) !== null) {
         const size = this.#find(await this.#report(owner));
         if (size !== null) this.#reserve(size, await this.#atTarget((limits) => groups.report(this.#to, limits)));
         result = await copy.catchUp();
       }
       if (result === "caughtUp" && !(await this.#freeze())) return null;
-    } else if (result === "caughtUp" && copy.offset <= target.partBytes) result = "interrupted";
+    } else if (result === "caughtUp" && copy.offset <= partBytes) result = "interrupted";
     if (result === "caughtUp") result = await copy.finish();
     if (result === "installed") return copy.offset;
     // To start over on a frozen shard would make the pause as long as the whole copy.

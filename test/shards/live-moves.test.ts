@@ -68,7 +68,8 @@ describe("a live move", () => {
         await lease.release();
         expect(await clerk.entry("acme/leased")).toBeNull();
       },
-      () => ({ ...inParts(), limits: { ...NO_LIMITS, valueBytes: 200 } }),
+      // The owner's parts are smaller than those that the target would take.
+      (name) => ({ ...(name === "a" && inParts()), limits: { ...NO_LIMITS, valueBytes: 200 } }),
     )(),
   );
 
