@@ -11,7 +11,7 @@ export {
 } from "./errors.js";
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./deferred.js";
-export { coalesce, Directory } from "./files.js";
+export { coalesce, Directory, writeAll } from "./files.js";
 export { ALIGNMENT, checksum, FRAME_HEADER_BYTES } from "./format.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";

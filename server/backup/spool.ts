@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 
 import { KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
-import { DiskFailedError, DiskFullError, isDiskFull } from "../../storage/index.js";
+import { DiskFailedError, DiskFullError, isDiskFull, writeAll } from "../../storage/index.js";
 import { PIECE_BYTES } from "./capture.js";
 import { readBackup, writeBackup, type BackupGroup, type BackupHeader } from "./format.js";
 import { bytesOf, partsOfGroup } from "./parts.js";
@@ -54,7 +54,7 @@ export class Spool {
       if (this.#isClosed) throw new KvraftError("ABORTED", "the backup is no longer needed");
       const file = await (this.#file ??= this.#open());
       for await (const chunk of writeBackup(concat(parts, partsOfGroup(group)))) {
-        for (let at = 0; at < chunk.length;) at += await file.write(chunk.subarray(at), this.#fileBytes + at);
+        await writeAll(file, chunk, this.#fileBytes);
         this.#fileBytes += chunk.length;
       }
       return this.#reader(file, start, this.#fileBytes);
