@@ -42,7 +42,12 @@ export interface InspectedSnapshot {
 }
 
 /** What a read-only inspection found in the directory of one log: its WAL segments, its snapshots and any damage. */
-export type Inspection = Findings & DeprecatedInspection;
+export type Inspection = Findings & DeprecatedInspection & Sealing;
+
+interface Sealing {
+  /** The last writes, in which damage would be taken for a torn tail, or null if the log is sealed or unusable. */
+  readonly unsealed?: { readonly file: string; readonly offset: number } | null;
+}
 
 interface Findings {
   readonly dir: string;
@@ -53,8 +58,6 @@ interface Findings {
   readonly segments: readonly InspectedSegment[];
   readonly snapshots: readonly InspectedSnapshot[];
   readonly temporary: readonly string[];
-  /** The last writes, in which damage would be taken for a torn tail, or null if the log is sealed or unusable. */
-  readonly unsealed?: { readonly file: string; readonly offset: number } | null;
   /** The state that recovery would load, or null if recovery would fail or would first convert an old format. */
   readonly state: {
     /** The hard state as text, such as term and vote. Null if there is none or the engine is unknown. */
@@ -78,7 +81,7 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
   const found = await survey(new Directory(dir, disk), checksum);
   await found.close();
   const { names, snapshots, oldSegments, segments, log, problem } = found;
-  const findings: Findings = {
+  const findings: Findings & Sealing = {
     dir,
     engine: describer?.engine ?? null,
     term: describer?.term ?? "term",

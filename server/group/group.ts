@@ -120,13 +120,13 @@ export class Group {
       ...(watch && { watch: <E, R>(replicated: Replicated<E, R>) => watch.state(replicated) }),
     };
     if (state.kind === "kv") {
-      const savesHistory = (): boolean => space.keeper.hasRoomForHistory(this.kv?.status().historyBytes ?? 0);
+      const savesHistory = (): boolean => space.hasRoomForHistory(this.kv?.status().historyBytes ?? 0);
       this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches: state.maxWatches, savesHistory });
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };
       this.own = null;
-      const guarded = space.guard(this.kv.service, this, addsNoKeys);
+      const guarded = space.guard(this.kv.service, name, addsNoKeys);
       const service = observer === undefined ? guarded : this.#timed(guarded, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
     } else {
@@ -134,7 +134,7 @@ export class Group {
       const { isOpen, addsNoData = () => false, ...settings } = state.settings;
       this.kv = null;
       this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
-      const service = space.guard(this.own.service, this, addsNoData);
+      const service = space.guard(this.own.service, name, addsNoData);
       this.servers.peer.addService(service);
       if (isOpen) this.servers.client.addService(forwarding(service, ends));
     }

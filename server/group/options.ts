@@ -1,6 +1,6 @@
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Query, WriteOp } from "../../kvraft/internal.js";
-import type { ClientEnd } from "../../labrpc/internal.js";
+import type { ClientEnd, Service } from "../../labrpc/internal.js";
 import type { RaftConfig } from "../../raft/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { ClusterView, Guard, ServiceOptions, StateLimits, StateMachine } from "../../service/internal.js";
@@ -8,7 +8,6 @@ import type { Logger } from "../../transport/index.js";
 import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { GroupObserver, GroupWatcher } from "../monitoring/observer.js";
-import type { SpaceGate } from "../space/gate.js";
 import type { Engine } from "./engines.js";
 import type { IntegritySettings } from "./integrity.js";
 import type { GroupStorage } from "./storage.js";
@@ -32,6 +31,12 @@ export interface GroupSettings extends Pick<
   /** Returns whether a command adds nothing to the state, like a delete. While the disk is full, only such commands are accepted. */
   // eslint-disable-next-line typescript/no-explicit-any -- as above
   readonly addsNoData?: (command: any) => boolean;
+}
+
+/** What a group asks of its node's disk space; see ../space/. */
+export interface GroupSpaceGate {
+  guard(service: Service, group: string, addsNoData: (command: never) => boolean): Service;
+  hasRoomForHistory(bytes: number): boolean;
 }
 
 /** The consensus engine of a group, and its limits. */
@@ -93,7 +98,7 @@ export interface GroupOptions {
   /** The open storage, which the group closes, or null to keep everything in memory. */
   readonly storage: GroupStorage | null;
   /** Admits writes by the disk space that is left. */
-  readonly space: SpaceGate;
+  readonly space: GroupSpaceGate;
   readonly consensus: GroupEngineOptions;
   readonly peers: GroupPeerOptions;
   readonly service: GroupServiceOptions;

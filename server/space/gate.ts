@@ -82,14 +82,20 @@ export class SpaceGate {
     this.#release();
   }
 
+  hasRoomForHistory(bytes: number): boolean {
+    return this.keeper.hasRoomForHistory(bytes);
+  }
+
   /** Returns a group's service with admission control. `addsNoData` may get a malformed command, which the service then refuses. */
-  guard(inner: Service, group: Group, addsNoData: (command: never) => boolean): Service {
+  guard(inner: Service, name: string, addsNoData: (command: never) => boolean): Service {
     // Users and members must stay changeable, because a change of members is a way out.
-    if (group.name === USERS_GROUP) return inner;
+    if (name === USERS_GROUP) return inner;
     const request = inner.handlers.get(Method.request) as Handler;
     const guarded = (args: unknown, caller?: Caller): unknown => {
-      const submit = (): unknown => request(args as never, caller);
-      if ((!this.keeper.isTight && this.#reports.size === 0) || !group.isLeader) return submit();
+      const submit = (): unknown => request(args, caller);
+      if (!this.keeper.isTight && this.#reports.size === 0) return submit();
+      const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
+      if (group?.isLeader !== true) return submit();
       const data = dataIn(args, addsNoData);
       if (data === null) return submit();
       return new Promise((resolve) => {

@@ -124,7 +124,8 @@ export class GroupSpace {
     // A blocked log commits nothing on a single node, so the snapshot must not wait for it.
     if (!(await until(hasApplied)) && !this.isBlocked) this.#logNoops(index - service.lastApplied);
     const isComplete = hasApplied();
-    const [stateBytes, applied] = [this.#stateBytes, service.lastApplied];
+    const stateBytes = this.#stateBytes;
+    const applied = service.lastApplied;
     // The first call may only have waited for a snapshot that had begun earlier.
     const hasRoom = service.isRestoring || (await this.#snapshot()) || (await this.#snapshot());
     await until(() => !this.isSaving);

@@ -1,9 +1,11 @@
-import { closeSync, openSync, readdirSync, readSync, writeSync } from "node:fs";
+import { closeSync, openSync, readdirSync, readFileSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect } from "vitest";
 
+import { DEFAULT_ENGINE } from "../../server/config/settings.js";
 import type { NodeStatus } from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/internal.js";
 import { until } from "../../tools/launcher/index.js";
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
 
@@ -49,11 +51,19 @@ async function prepare(scene: Scene, id: number): Promise<void> {
 }
 
 async function whileRunning(scene: Scene, id: number): Promise<void> {
+  // The node would overwrite damage in node.json unseen: when it records the cluster's version or identity, or a new segment.
+  const [segment, snapshot, identity] = FILES;
+  await until(REPAIR_MS, "node.json is complete", () => {
+    const stored = JSON.parse(readFileSync(join(folderOf(scene, id, identity), "node.json"), "utf8"));
+    return stored.clusterIdentity !== undefined && stored.clusterVersion === CLUSTER_VERSION;
+  });
   await prepare(scene, id);
-  for (const file of FILES) flipBit(folderOf(scene, id, file), file);
-  // A scrub runs every ten minutes by itself, and at once for this command.
   await using client = scene.cluster.connect();
-  await client.verify();
+  for (const files of [[identity], [segment, snapshot]]) {
+    for (const file of files) flipBit(folderOf(scene, id, file), file);
+    // A scrub runs every ten minutes by itself, and at once for this command.
+    await client.verify();
+  }
   await untilStatus(scene, id, "has replaced its files", ({ damageFound, groups }) => {
     const { damagedFiles, damagedFilesFound } = groups["kv"]!.disk!;
     return damageFound === 1 && damagedFilesFound === 2 && damagedFiles === 0;
@@ -75,10 +85,10 @@ async function whileStopped(scene: Scene, id: number, file: File): Promise<void>
   expect(keptIn(folder).length).toBeGreaterThan(kept);
 }
 
-// Each node is damaged in turn, so in the end all copies stem from repairs.
+// Each node is damaged in turn, so in the end all copies stem from repairs. The simulator does the same with Paxos.
 crashTest(
   "a flipped bit in each kind of file, of a running node and of a stopped one",
-  { settings: { replaceLostData: true } },
+  { engines: [DEFAULT_ENGINE], limitMs: 200_000, settings: { replaceLostData: true } },
   async (scene) => {
     await whileRunning(scene, (await scene.cluster.leader()).id);
     for (const [i, file] of FILES.entries()) await whileStopped(scene, i + 1, file);

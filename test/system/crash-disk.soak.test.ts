@@ -1,13 +1,14 @@
 import { beforeEach, expect } from "vitest";
 
-import { DEFAULT_ENGINE, ENGINE_NAMES } from "../../server/config/settings.js";
+import { DEFAULT_ENGINE } from "../../server/config/settings.js";
+import { until } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
 import { smallDisks, type SmallDisk } from "../harness/process/small-disks.js";
 
 beforeEach(() => needs("linux"));
 
-/** Fills one node's disk for a while. The node must report it, give up leadership, and recover when space is freed. */
+/** Fills one node's disk for a while, in a way that no reserve helps with. The node must report it, give up leadership, and recover when space is freed. */
 async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader" | "follower"): Promise<void> {
   const before = await cluster.leader();
   const victim = role === "leader" ? before.id : (cluster.others(before.id)[0] as number);
@@ -38,13 +39,34 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
   expect(cluster.running(victim).pid).toBe(pid);
 }
 
-// Each way of filling a disk gets its own test.
-for (const [i, disk] of smallDisks().entries()) {
-  // Only the storage sees how a disk reports that it is full, so one kind is enough for the other engine.
-  const engines = i === 0 ? ENGINE_NAMES : [DEFAULT_ENGINE];
-  const options = { engines, settings: { maxRaftState: 20_000 }, starterFor: disk.starterFor };
-  crashTest(`a full disk, by ${disk.name}: of the leader, of a follower`, options, async (scene) => {
-    await fillFor(scene, disk, "leader");
-    await fillFor(scene, disk, "follower");
-  });
+/** Another program takes all free space on every node. The nodes go on with their reserves. */
+async function fillAll({ cluster, load }: Scene, disk: SmallDisk): Promise<void> {
+  await using client = cluster.connect();
+  await until(15_000, "all nodes have a reserve", async () =>
+    (await client.status()).every(({ status }) => (status?.reserveBytes ?? 0) >= 512 << 10),
+  );
+  for (const id of cluster.ids) disk.fill(cluster, id);
+  const { lastIndex } = await cluster.until(1, "reports its status", () => true);
+  await load.progress(200);
+  for (const id of cluster.ids) {
+    await client.snapshot(id);
+    await cluster.until(id, "has saved a snapshot", (group) => group.disk!.snapshotIndex > lastIndex);
+  }
+  for (const id of cluster.ids) expect(cluster.running(id).errors).not.toMatch(/the disk (hangs|is full)/);
+}
+
+// While space is short, each node decides for itself whether its snapshot holds the history.
+const settings = { maxRaftState: 20_000, maxHistoryBytes: 0 };
+
+for (const disk of smallDisks()) {
+  const { name, starterFor } = disk;
+  if (starterFor === undefined) {
+    crashTest(`a full disk, by ${name}: of the leader, of a follower`, { settings }, async (scene) => {
+      await fillFor(scene, disk, "leader");
+      await fillFor(scene, disk, "follower");
+    });
+  } else {
+    const options = { engines: [DEFAULT_ENGINE], settings, starterFor };
+    crashTest(`full disks, by ${name}: of all nodes`, options, (scene) => fillAll(scene, disk));
+  }
 }

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { closeSync, existsSync, openSync, rmSync, truncateSync, writeSync } from "node:fs";
+import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 
 import type { ProcessCluster } from "./process-cluster.js";
@@ -27,9 +27,6 @@ const tmpfs: SmallDisk = {
   name: "a small tmpfs",
   starterFor: (directory) => [...NAMESPACE, directory],
   fill: (cluster, id) => {
-    // With its reserve, the node would free its own log and go on.
-    const reserve = join(cluster.liveDataOf(id), "reserve");
-    if (existsSync(reserve)) truncateSync(reserve);
     const fd = openSync(fillerOf(cluster, id), "w");
     try {
       for (let size = 64 << 10; size >= 1; size >>= 1) while (takes(fd, size));

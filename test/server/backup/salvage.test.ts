@@ -169,7 +169,7 @@ test.each([
   harm(join(dir, "node.json"));
   await expect(openStore({ dataDir, engine })).rejects.toThrow(`--from-dir ${dir} --salvage`);
   await expect(collect(backupFromDirectory(dir))).rejects.toThrow("add --salvage");
-  const onLoss = vi.fn();
+  const onLoss = vi.fn<(loss: string) => void>();
   const restored = scratch();
   const nodes = [{ id: 1, host: "127.0.0.1", port: 1 }];
   await restore(backupFromDirectory(dir, { salvage: true, onLoss }), { dataDir: restored, nodes, engine });

@@ -91,7 +91,8 @@ test(
   shardedStory(async (nodes) => {
     limit(nodes.machines, [2]);
     const client = await nodes.startStore();
-    const [east, west] = [await folderAt(client, "east"), await folderAt(client, "west")];
+    const east = await folderAt(client, "east");
+    const west = await folderAt(client, "west");
     const { error } = await putUntilRefused(client.clerk, east);
     expect(error).toMatchObject({ code: "DISK_FULL", maybeApplied: false });
     await client.clerk.put(`${west}/k`, VALUE);
