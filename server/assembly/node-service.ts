@@ -63,7 +63,9 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     },
     Verify: (_args: unknown, caller) =>
       toReply(null, async () => ({
-        comparisons: await access.operate(caller, "verify the replicas", () => node.beginComparisons()),
+        comparisons: await access.operate(caller, "verify the replicas", () => node.beginComparisons(), {
+          isCheap: true,
+        }),
       })),
     Users: (_args: unknown, caller) =>
       toReply(null, async () => {
