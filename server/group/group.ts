@@ -126,7 +126,8 @@ export class Group {
         for (const listener of this.#shardListeners) listener();
       };
       this.own = null;
-      const guarded = space.guard(this.kv.service, name, addsNoKeys);
+      const shards = this.kv.group;
+      const guarded = space.guard(this.kv.service, name, (command) => addsNoKeys(command, shards));
       const service = observer === undefined ? guarded : this.#timed(guarded, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
     } else {

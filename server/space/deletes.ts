@@ -1,12 +1,14 @@
 import { branchesOf, OpKind, StepKind, TransactionAt } from "../../kvraft/internal.js";
 import type { Branches, WriteOp } from "../../kvraft/internal.js";
-import { MAP_SHARD, RoutedAt, ShardKind, type ShardCommand } from "../../shards/internal.js";
+import { MAP_SHARD, ShardKind, type NodeShardServer, type ShardCommand } from "../../shards/internal.js";
+
+type Shards = Pick<NodeShardServer["group"], "serving">;
 
 /**
  * Whether a command of a key/value group is accepted on a full disk. These are the commands that add no data, and the small ones
  * that move shards away.
  */
-export function addsNoKeys(command: WriteOp | ShardCommand): boolean {
+export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boolean {
   switch (command[0]) {
     case OpKind.delete:
     case OpKind.deleteRange:
@@ -25,12 +27,15 @@ export function addsNoKeys(command: WriteOp | ShardCommand): boolean {
       return false;
     case OpKind.transaction: {
       const ops = [...command[TransactionAt.thenOps], ...command[TransactionAt.otherwiseOps]];
-      return ops.every((op) => op[0] === OpKind.get || addsNoKeys(op));
+      return ops.every((op) => op[0] === OpKind.get || addsNoKeys(op, shards));
     }
     case OpKind.etcdTxn:
       return hasNoPut(branchesOf(command));
-    case ShardKind.routed:
-      return command[RoutedAt.shard] === MAP_SHARD || addsNoKeys(command[RoutedAt.inner]);
+    case ShardKind.routed: {
+      const [, shard, epoch, inner] = command;
+      // The client of a shard that has moved must hear that, because the new owner may have room.
+      return shard === MAP_SHARD || shards.serving(shard, epoch) === undefined || addsNoKeys(inner, shards);
+    }
     default:
       return true;
   }

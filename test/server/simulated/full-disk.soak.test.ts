@@ -17,6 +17,8 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         for (let i = 0; i < 80; i++) await client.clerk.put(`big/${i}`, VALUE);
         await net.until(() => net.node(1).status().diskSpace === "full");
         await client.clerk.deleteRange("big/");
+        // A follower that has not stored the delete learns from the next entry that it is committed.
+        await client.clerk.put("next", "");
         await untilAll(net, "ok");
         net.crash(2);
         await client.clerk.append("k", "w");
