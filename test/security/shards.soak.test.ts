@@ -80,4 +80,10 @@ test("certificates of one authority work in all clusters of a store", async () =
   await clerk.put("app/k", "v");
   await expect(clerk.put("other/k", "v")).rejects.toMatchObject(DENIED);
   expect(await home.clerk.get("app/k")).toBe("v");
+
+  await expect(as("web").shards.leave("east", { abandon: true })).rejects.toMatchObject(DENIED);
+  await owner.shards.join("home", addressOf(home));
+  await east.close({ timeoutMs: 0 });
+  expect((await owner.shards.leave("east", { abandon: true })).abandoned!.lost).toMatchObject([{ to: "home" }]);
+  await clerk.put("app/k", "new");
 });
