@@ -21,6 +21,7 @@ import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
 import { engines } from "../group/engines.js";
+import { DIVERGED_FILE } from "../group/rebuilder.js";
 import { WrongDirectoryError } from "../identity/identity.js";
 import { decode, UNFINISHED } from "../identity/identity-file.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
@@ -146,7 +147,7 @@ interface StoredCluster {
   readonly clusterIdentity?: string | undefined;
   readonly engine: EngineName;
   readonly groups: StoredGroup[];
-  /** Describes the loss of node.json, if the directory was salvaged without it. */
+  /** Describes what else a salvage has put up with: the loss of node.json, and replicas that had diverged. */
   readonly ownLoss?: readonly string[];
 }
 
@@ -185,8 +186,14 @@ async function readCluster(
     const damage = new CorruptLogError(join(dir, name), 0, "all its files are missing");
     groups.push({ name, snapshot: null, entries: [], damage });
   }
+  const doubts: string[] = [];
   for (const name of present) {
     check();
+    if ((await list(join(dir, name))).includes(DIVERGED_FILE)) {
+      const what = `group "${name}" in ${dir} had diverged from the other nodes, so its state may be wrong`;
+      if (!salvages) throw new WrongDirectoryError(`${what}; use another node, or add --salvage to save it anyway`);
+      doubts.push(what);
+    }
     let damage: CorruptLogError | undefined;
     const onDamage = (error: CorruptLogError): void => void (damage = error);
     const salvaging = salvages ? { onDamage, newestSegment: node.groups?.[name] ?? 0 } : undefined;
@@ -208,7 +215,13 @@ async function readCluster(
   if (withData.length > 0 && withData.every(isLost)) throw withAdvice(withData[0]?.damage, HOPELESS);
   const unknown = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
   const ownLoss = found === null ? [`${join(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
-  return { clusterId: node.clusterId, clusterIdentity: node.clusterIdentity, engine, groups, ownLoss };
+  return {
+    clusterId: node.clusterId,
+    clusterIdentity: node.clusterIdentity,
+    engine,
+    groups,
+    ownLoss: [...ownLoss, ...doubts],
+  };
 }
 
 /** Ends a salvaged log at an entry of an earlier term or ballot than its snapshot. The record that truncated it may be the lost one. */

@@ -63,6 +63,16 @@ test("damage is an error without salvage, and with it if nothing is intact", asy
   expect((await kvraft(["backup", join(dataDir, "file"), "--salvage"])).err).toContain("--salvage needs --from-dir");
 });
 
+test("the directory of a replica that had diverged is saved only by a salvage, with a warning", async () => {
+  const dataDir = scratch();
+  await (await openStore({ dataDir })).close();
+  writeFileSync(join(dataDir, "node-1", "kv", "diverged"), "2,3");
+  await expect(collect(backupFromDirectory(dataDir))).rejects.toMatchObject({ code: "WRONG_DIRECTORY" });
+  const onLoss = vi.fn();
+  await collect(backupFromDirectory(dataDir, { salvage: true, onLoss }));
+  expect(onLoss.mock.calls).toEqual([[expect.stringContaining("had diverged")]]);
+});
+
 test("a flipped format version is damage, and no newer format", async () => {
   const { dataDir, log, bytes } = await damagedStore("kvraftWL");
   bytes[0] ^= 1;
