@@ -94,4 +94,16 @@ export const storageFaultMutants: readonly Mutant[] = [
     edits: [["server/group/integrity.ts", "if (storage?.divergedFrom)", "if (storage?.divergedFrom?.includes(-1))"]],
     scripts: ["test/server/simulated/divergence.test.ts"],
   },
+  {
+    name: "idle-log-not-sealed",
+    bug: "damage in the last write of an idle log is taken for a torn tail",
+    edits: [["storage/wal.ts", "    await this.append([encodeSeal()]);\n", ""]],
+    scripts: ["test/storage/seal.quick.test.ts"],
+  },
+  {
+    name: "superseded-installation-not-revoked",
+    bug: "the intent to install a snapshot that never fits stays in the log, so a crash leaves it unusable",
+    edits: [["storage/storage.ts", "      await this.#wal.append([encodeRevocation()]);\n", ""]],
+    scripts: ["test/storage/folding.quick.test.ts"],
+  },
 ];
