@@ -5,7 +5,8 @@
 import type { Disk, DiskFile } from "../runtime/index.js";
 import { isDiskFull } from "./errors.js";
 
-const NAME = "reserve";
+/** The groups have their directories beside the file, and no group's name begins with an underscore. */
+const NAME = "_reserve";
 const SEGMENT = /^wal-/;
 /** A snapshot from another node has no counter in its temporary name. */
 const OWN_SNAPSHOT = /^snapshot-.*-\d+\.tmp$/;
@@ -98,7 +99,7 @@ export class Reserve {
   async #grow(bytes: number): Promise<void> {
     if (this.#isClosed || this.bytes >= bytes) return;
     this.#file ??= await this.#inner.open(this.#path, "create");
-    this.bytes += await this.#file.write(filler().subarray(0, bytes - this.bytes), this.bytes);
+    this.bytes += await this.#file.write(filler().subarray(0, Math.ceil(bytes - this.bytes)), this.bytes);
     // Some file systems allocate blocks only when they write them back.
     await this.#file.sync();
   }

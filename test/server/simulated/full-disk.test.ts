@@ -48,3 +48,18 @@ test.each([1, 3])("on %i full disks, writes fail at once, and resume after delet
     { nodes, settings: { logger } },
   );
 });
+
+test.each(["kv", "reserve"])("on a large disk, the reserve follows the state of a group named %s", (group) =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], 1e10);
+      await net.start(1);
+      const { clerk } = net.connect({ group });
+      await clerk.put("small", "odd");
+      await net.runtime.clock.sleep(1000);
+      await clerk.put("large", VALUE.repeat(10));
+      await net.until(() => net.node(1).status().reserveBytes! > 10 * VALUE.length + (512 << 10));
+    },
+    { nodes: 1, settings: { groups: [group] } },
+  ),
+);
