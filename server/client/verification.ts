@@ -1,7 +1,8 @@
 // The client's side of `kvraft verify`. It has each group's leader log a comparison, and then polls the nodes' statuses until every
 // replica has a verdict. The replicas judge and repair themselves, so a client that gives up changes nothing.
 
-import { checkOptions, CALL_OPTIONS, poll, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
+import type { CallOptions, Clock } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../../service/internal.js";
 import type { Sample } from "../monitoring/rates.js";
 import type { Verdict } from "../protocol/comparison.js";
@@ -47,13 +48,19 @@ export interface VerifyRoute {
 const POLL_MS = 100;
 /** A replica that shows no progress for this long is given up. */
 const STALL_MS = 15_000;
+/** A cluster that has just started needs a moment to reach its version. */
+const VERSION_WAIT_MS = 3000;
 
 export async function verify(route: VerifyRoute, options: VerifyOptions = {}): Promise<Verification> {
   checkOptions("verify", options, [...CALL_OPTIONS, "onProgress"]);
   const { onProgress = () => {}, ...limits } = options;
+  if (typeof onProgress !== "function") throw new InvalidArgumentError("onProgress must be a function", "onProgress");
   const ended = new AbortController();
+  const running = run(route, onProgress, ended.signal);
+  // If the limits are invalid, nothing else waits for it.
+  running.catch(() => {});
   try {
-    return await withDeadline(route.clock, "verify", limits, run(route, onProgress, ended.signal));
+    return await withDeadline(route.clock, "verify", limits, running);
   } finally {
     ended.abort();
   }
@@ -65,29 +72,38 @@ async function run(
   signal: AbortSignal,
 ): Promise<Verification> {
   const { clock } = route;
-  const versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
-  if (versions.length > 0 && Math.max(...versions) < CLUSTER_VERSION_3) {
-    throw new VersionError(versionTooLow(CLUSTER_VERSION_3, Math.max(...versions), true));
-  }
+  await checkVersion(route, signal);
   signal.throwIfAborted();
   const indexes = Object.entries(await route.begin());
   const watches = new Map<string, ReplicaWatch>();
+  let bytes = 0;
   const replicas = await poll(clock, { intervalMs: POLL_MS, signal }, async () => {
     const samples = await route.statuses();
     const found = indexes.flatMap(([group, index]) =>
       samples.map((sample) => {
         const key = `${sample.id} ${group}`;
         if (!watches.has(key)) watches.set(key, new ReplicaWatch(sample.id, group, index));
-        return watches.get(key)?.update(sample, clock.now()) ?? null;
+        return watches.get(key)?.update(sample, clock.now(), bytes) ?? null;
       }),
     );
-    onProgress({ bytes: [...watches.values()].reduce((sum, { bytes }) => sum + bytes, 0) });
+    bytes = [...watches.values()].reduce((sum, watch) => sum + watch.bytes, 0);
+    onProgress({ bytes });
     return found.every((each) => each !== null) && found;
   });
   const isIntact = replicas.every(
     ({ outcome, damagedFiles }) => (outcome === "agrees" || outcome === "incomparable") && damagedFiles === 0,
   );
   return { isIntact, replicas };
+}
+
+/** Passes if no node answers, because the next call then says why. @throws VersionError */
+async function checkVersion(route: VerifyRoute, signal: AbortSignal): Promise<void> {
+  let versions: number[] = [];
+  const isReached = await poll(route.clock, { intervalMs: POLL_MS, timeoutMs: VERSION_WAIT_MS, signal }, async () => {
+    versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
+    return versions.length === 0 || Math.max(...versions) >= CLUSTER_VERSION_3;
+  });
+  if (!isReached) throw new VersionError(versionTooLow(CLUSTER_VERSION_3, Math.max(...versions), true));
 }
 
 /** Follows one replica through the comparison at `index`, or a later one that has superseded it. */
@@ -106,15 +122,16 @@ class ReplicaWatch {
     this.#index = index;
   }
 
-  /** Returns the replica's outcome so far, or null while it is working. */
-  update({ status, error }: Sample, nowMs: number): ReplicaVerification | null {
+  /** Returns the replica's outcome so far, or null while it is working. `allBytes` is the progress of all replicas. */
+  update({ status, error }: Sample, nowMs: number, allBytes: number): ReplicaVerification | null {
     if (this.#final !== null) return this.#final;
     const group = allGroups(status)[this.#group];
     if (group === undefined) return this.#unchecked(error ?? "the node does not have this group");
     if (group.failure !== null) return this.#unchecked(`the group has stopped: ${group.failure}`);
     const outcome = this.#outcomeOf(group);
     if (outcome !== null) return outcome;
-    const mark = `${Math.min(group.appliedIndex, this.#index)} ${this.bytes}`;
+    // A replica that has finished waits for the digests of the others.
+    const mark = `${Math.min(group.appliedIndex, this.#index)} ${group.comparison?.isDone ? allBytes : this.bytes}`;
     if (mark !== this.#progress.mark) this.#progress = { mark, atMs: nowMs };
     if (nowMs - this.#progress.atMs < STALL_MS) return null;
     return this.#unchecked(`it has made no progress for ${STALL_MS / 1000} s`);

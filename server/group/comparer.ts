@@ -163,8 +163,10 @@ export class Comparer {
   /** Runs inside `apply`, where the state is exactly that of the entry. */
   #onEntry(index: number, isUrgent: boolean): void {
     const { group, logger, replica } = this.#options;
-    // A slow replica skips a comparison, or it would never finish one. While it replays its log, only the last one matters.
-    if (this.#isStopped || (!isUrgent && this.#latest?.isDone === false && replica.isCaughtUp)) return;
+    // A slow replica skips a comparison, or it would never finish one. One that replays its log skips the old ones, because a quiet
+    // log may hold thousands.
+    const isSkipped = replica.isCaughtUp ? this.#latest?.isDone === false : index < this.#log.status().commitIndex;
+    if (this.#isStopped || (!isUrgent && isSkipped)) return;
     this.#cancel.abort();
     const { signal } = (this.#cancel = new AbortController());
     const comparison: Comparison = {
@@ -189,6 +191,7 @@ export class Comparer {
     const hashing = replica.state.isComparable ? this.#hash(comparison, isUrgent, signal) : null;
     const finish = async (): Promise<void> => {
       await hashing;
+      signal.throwIfAborted();
       if (isUrgent) comparison.damagedFiles = await scrub((bytes) => (comparison.bytes += bytes));
       comparison.isDone = true;
       this.#schedule();
