@@ -10,7 +10,7 @@ import { groupsOf, ShardMap, type Abandonment, type ShardMapState } from "../map
 import { Groups } from "../mover/groups.js";
 import type { ShardOptions } from "../options.js";
 import { Outcome, ShardKind, ShardMemberAt } from "../protocol.js";
-import { placementsAt } from "./plan.js";
+import { isHalfAbandoned, placementsAt } from "./plan.js";
 import { keyOf, Records } from "./records.js";
 
 const REQUEST_MS = 5000;
@@ -88,7 +88,10 @@ export class AbandonKeeper {
   /** Returns whether the group has replied, and now serves no stale copy. */
   async #silence(groups: Groups, group: ShardGroup, isAbandoned: boolean, limits: CallOptions): Promise<boolean> {
     const { member, shards } = await groups.report(group, limits);
-    const { store, placements } = await new ShardMap(this.#options.map).read(limits);
+    const map = await new ShardMap(this.#options.map).read(limits);
+    const { store, placements } = map;
+    // This group has been given up too, so it keeps its data. Its own record has it frozen.
+    if (!isAbandoned && (isHalfAbandoned(map, group.name) || !groupsOf(map).has(group.name))) return false;
     if (member?.[ShardMemberAt.store] !== store.id || member[ShardMemberAt.name] !== group.name) return !isAbandoned;
     const stale = shards.filter(
       ({ shard, epoch, state }) => state !== "gone" && epoch < (placements[shard]?.epoch ?? 0),
