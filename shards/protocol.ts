@@ -162,6 +162,8 @@ export interface GroupReport {
   /** The capacity that is left within `maxStateBytes` and `maxKeys`. Null means no limit. */
   readonly freeBytes: number | null;
   readonly freeKeys: number | null;
+  /** Set while the group refuses writes, and so installs, for lack of disk space. */
+  readonly isDiskFull?: true;
   /** The largest part that the group's log takes. */
   readonly partBytes: number;
   /** The cluster version in force. Release 0.2.0 does not report it. */

@@ -125,6 +125,7 @@ export class Group {
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };
+      this.kv.isDiskFull = () => space.refusesWrites(name);
       this.own = null;
       const shards = this.kv.group;
       const guarded = space.guard(this.kv.service, name, (command) => addsNoKeys(command, shards));

@@ -37,6 +37,7 @@ export interface GroupSettings extends Pick<
 export interface GroupSpaceGate {
   guard(service: Service, group: string, addsNoData: (command: never) => boolean): Service;
   hasRoomForHistory(bytes: number): boolean;
+  refusesWrites(group: string): boolean;
 }
 
 /** The consensus engine of a group, and its limits. */

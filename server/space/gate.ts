@@ -86,6 +86,12 @@ export class SpaceGate {
     return this.keeper.hasRoomForHistory(bytes);
   }
 
+  /** Whether this node leads a group, and refuses its writes for lack of space. */
+  refusesWrites(name: string): boolean {
+    const group = this.#guarded(name);
+    return group !== undefined && typeof this.#verdictOn(group, 0) === "object";
+  }
+
   /** Returns a group's service with admission control. `addsNoData` may get a malformed command, which the service then refuses. */
   guard(inner: Service, name: string, addsNoData: (command: never) => boolean): Service {
     // Users and members must stay changeable, because a change of members is a way out.
@@ -93,9 +99,8 @@ export class SpaceGate {
     const request = inner.handlers.get(Method.request) as Handler;
     const guarded = (args: unknown, caller?: Caller): unknown => {
       const submit = (): unknown => request(args, caller);
-      if (!this.keeper.isTight && this.#reports.size === 0) return submit();
-      const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
-      if (group?.isLeader !== true) return submit();
+      const group = this.#guarded(name);
+      if (group === undefined) return submit();
       const data = dataIn(args, addsNoData);
       if (data === null) return submit();
       return new Promise((resolve) => {
@@ -106,6 +111,13 @@ export class SpaceGate {
       });
     };
     return makeService(inner.name, { ...Object.fromEntries(inner.handlers), [Method.request]: guarded });
+  }
+
+  /** Returns a group if this node leads it, and any node is short of space. */
+  #guarded(name: string): Group | undefined {
+    if (!this.keeper.isTight && this.#reports.size === 0) return undefined;
+    const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
+    return group?.isLeader === true ? group : undefined;
   }
 
   /** Submits or refuses a write. Returns false if it has to wait. */

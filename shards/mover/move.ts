@@ -240,10 +240,14 @@ export class Move {
     return new MoveBlockedError(`${what}; check its addresses and its data directories; ${ifLost(name)}`);
   }
 
-  /** Checks the target's capacity. It must be done before the freeze, because a target refuses no install. */
+  /** Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits. */
   #reserve({ shard, bytes, keys }: ShardReport, target: GroupReport): void {
     const { reservations } = this.#context;
     const to = this.#to.name;
+    if (target.isDiskFull)
+      throw new MoveBlockedError(
+        `the disk of group ${to} is full; free disk space, or move the shard to another group`,
+      );
     let freeBytes = target.freeBytes ?? Infinity;
     let freeKeys = target.freeKeys ?? Infinity;
     const counted = new Set(

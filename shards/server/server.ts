@@ -76,6 +76,8 @@ export class ShardServer extends KVServerBase {
   #snapshotTimer: TimerHandle | undefined;
   /** @internal Called after the shards or the map of this replica have come or gone, while an entry is still being applied. */
   onShards: (() => void) | undefined;
+  /** @internal Returns whether the group refuses writes for lack of disk space. */
+  isDiskFull: (() => boolean) | undefined;
 
   /** @internal Use `startShardServer`. */
   constructor({ shardOf, ...options }: ShardServerOptions) {
@@ -298,6 +300,7 @@ export class ShardServer extends KVServerBase {
       shards: this.shards(),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
+      ...(this.isDiskFull?.() === true && { isDiskFull: true }),
     };
   }
 

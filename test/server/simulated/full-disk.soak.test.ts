@@ -105,6 +105,26 @@ test(
   }),
 );
 
+test.each([2, 3])("at cluster version %i, a shard serves until the disk of its target has room", (maxClusterVersion) =>
+  shardedStory(
+    async (nodes) => {
+      limit(nodes.machines, [2]);
+      const client = await nodes.startStore();
+      const { clerk, shards } = client;
+      const [east, west] = await Promise.all(["east", "west"].map((name) => folderAt(client, name)));
+      await putUntilRefused(clerk, east);
+      const { shard } = await shards.where(`${west}/k`);
+      await shards.move(shard, "east", { wait: false });
+      await nodes.sleep(20_000);
+      await clerk.put(`${west}/k`, "v", { timeoutMs: 5000 });
+      expect((await shards.status({ sampleMs: 0 })).shards[shard]!.problem).toMatch(/disk.* full/);
+      await clerk.deleteRange(`${east}/`);
+      await shards.move(shard, "east");
+    },
+    { maxClusterVersion },
+  )(),
+);
+
 test("a custom state machine takes the commands that its settings name as adding no data", () => {
   let texts: string[] = [];
   const list = {
