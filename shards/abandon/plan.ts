@@ -67,6 +67,8 @@ export function planAbandon(
     }
     if (to !== null && to.name !== name && phase !== "cancelled") {
       const report = reports.get(to.name);
+      // Sending the shard elsewhere would cancel the move, and with it what may be the only copy.
+      if (phase === "copying" && left.groups.some((group) => group.name === to.name)) shards[shard] = to.name;
       if (report?.shards.some((each) => isWholeCopy(each, placement))) return { kind: "complete", placement };
       if (report === undefined && !isAbandoned(state, to.name)) return { kind: "undecided", placement, other: to.name };
     }
@@ -88,10 +90,12 @@ function isAbandoned({ abandoned = [], config }: ShardMapState, name: string): b
 /** The groups that reply, with the capacity that each has left. */
 class Targets {
   readonly #config: ShardConfig;
+  readonly #reports: Reports;
   readonly #groups: { readonly name: string; keys: number; bytes: number; shards: number }[];
 
   constructor(config: ShardConfig, reports: Reports) {
     this.#config = config;
+    this.#reports = reports;
     this.#groups = config.groups.flatMap(({ name }) => {
       const report = reports.get(name);
       if (report === undefined) return [];
@@ -103,21 +107,32 @@ class Targets {
   /** Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError */
   choose(shard: number, { keys, bytes }: Size, except: string | null): string {
     const others = this.#groups.filter(({ name }) => name !== except);
-    const roomy = others.filter((group) => keys <= Math.max(0, group.keys) && bytes <= Math.max(0, group.bytes));
+    const roomy = others.filter((group) => {
+      if (this.#reports.get(group.name)?.isDiskFull) return false;
+      const old = this.#copyAt(group.name, shard);
+      return keys <= Math.max(0, group.keys + old.keys) && bytes <= Math.max(0, group.bytes + old.bytes);
+    });
     const wanted = roomy.find(({ name }) => name === this.#config.shards[shard]);
     const target = wanted ?? roomy.toSorted((a, b) => a.shards - b.shards)[0];
     if (target !== undefined) {
-      target.keys -= keys;
-      target.bytes -= bytes;
+      const old = this.#copyAt(target.name, shard);
+      target.keys -= keys - old.keys;
+      target.bytes -= bytes - old.bytes;
       if (wanted === undefined) target.shards++;
       return target.name;
     }
     const join = 'join another group, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
     if (others.length > 0) {
       const what = `shard ${shard} has ${keys} keys and ${bytes} bytes, and no group has capacity for it`;
-      throw new MoveBlockedError(`${what}; raise maxKeys or maxStateBytes, or ${join}`);
+      throw new MoveBlockedError(`${what}; raise maxKeys or maxStateBytes, free disk space, or ${join}`);
     }
     const why = except === null ? "" : `, which cannot return to group ${except} below cluster version 3`;
     throw new MoveBlockedError(`no group replies that could take shard ${shard}${why}; start one, or ${join}`);
+  }
+
+  /** Returns the size of the copy that an install would replace, such as one that an interrupted command has left. */
+  #copyAt(name: string, shard: number): Size {
+    const copy = this.#reports.get(name)?.shards.find((each) => each.shard === shard);
+    return copy === undefined || copy.state === "arriving" ? NOTHING : copy;
   }
 }

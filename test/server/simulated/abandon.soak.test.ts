@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 
 import type { KvClient } from "../../../server/index.js";
+import { ShardController } from "../../../shards/controller.js";
 import { Groups } from "../../../shards/mover/groups.js";
 import { InstallAt, ShardKind } from "../../../shards/protocol.js";
 import { collect } from "../../harness/backups.js";
@@ -8,6 +9,7 @@ import { backupOfDisk, EPOCH_MS } from "../../harness/sim/restores.js";
 import type { RestorableNodes } from "../../harness/sim/sharded-backups.js";
 import { failure, folderIn } from "../../harness/sim/sharded-nodes.js";
 import { ABANDON, EAST, fill, keyIn, lossStory, operatorOf, stateOf, valuesOf, WEST } from "./abandon.shared.js";
+import { limit, putUntilRefused } from "./full-disk.shared.js";
 
 const NORTH = 4;
 const NAMES: Record<number, string> = { [EAST]: "east", [WEST]: "west", [NORTH]: "north" };
@@ -47,6 +49,12 @@ async function stopDuringMove(
     const end = afterCommands((command) => after(command) && (end(), nodes.stop(victim).then(resolve)));
   });
   await nodes.sleep(100);
+}
+
+/** Joins a third group, which gets shard 1. */
+async function addNorth(nodes: RestorableNodes, client: KvClient) {
+  await client.shards.join("north", await nodes.start([NORTH]));
+  for (const [shard, name] of ["west", "north", "east", "east"].entries()) await client.shards.move(shard, name);
 }
 
 describe.each([2, 3])("at cluster version %i", (maxClusterVersion) => {
@@ -250,5 +258,68 @@ test(
     expect(await stateOf(client)).toMatchObject({ config, placements: [{ epoch: 2 }, { epoch: 2 }, {}, {}] });
     await nodes.stop(1);
     await expect(client.shards.leave("west", ABANDON)).rejects.toThrow(/map cannot be abandoned.*--shard-dirs/);
+  }),
+);
+
+test(
+  "spreading the lost group's shards does not cancel the move of one that has reached its target",
+  lossStory(async (nodes, client) => {
+    await addNorth(nodes, client);
+    await stopDuringMove(nodes, client, { shard: 0, to: "east", after: isLastPart, victim: 1 });
+    await nodes.stop(WEST);
+    await nodes.start([1]);
+    // The mover sees the new configuration long before the command goes on.
+    const { propose } = ShardController.prototype;
+    const spy = vi.spyOn(ShardController.prototype, "propose");
+    spy.mockImplementation(function (this: ShardController, ...args) {
+      return propose.apply(this, args).finally(() => nodes.sleep(1000));
+    });
+    await client.shards.leave("west", ABANDON).finally(() => spy.mockRestore());
+    expect(await valuesOf(client)).toEqual(Array(4).fill("old"));
+  }),
+);
+
+test(
+  "the copy that a killed command has left does not take the capacity that its repetition needs",
+  lossStory(
+    async (nodes, client) => {
+      const from = [await collect(client.backup())];
+      await nodes.stop(WEST);
+      const kill = new AbortController();
+      const end = afterCommands((command) => isLastPart(command) && kill.abort());
+      const killed = client.shards.leave("west", { ...ABANDON, from, signal: kill.signal });
+      await expect(killed.finally(end)).rejects.toThrow("repeat the command");
+      await client.shards.leave("west", { ...ABANDON, from });
+      expect(await valuesOf(client)).toEqual(Array(4).fill("old"));
+    },
+    { maxKeys: 4 },
+  ),
+);
+
+test(
+  "a half abandoned group that returns keeps its data, also if it was down when another was abandoned",
+  lossStory(async (nodes, client) => {
+    await addNorth(nodes, client);
+    await nodes.stop(WEST, NORTH);
+    await client.shards.leave("north", { ...ABANDON, wait: false });
+    const kill = new AbortController();
+    const killed = client.shards.leave("west", { ...ABANDON, signal: kill.signal, onProgress: () => kill.abort() });
+    await expect(killed).rejects.toThrow("repeat the command");
+    await nodes.sleep(6000);
+    await nodes.start([WEST]);
+    await nodes.sleep(8000);
+    expect((await shardsAt(nodes, client, WEST))[0]).toMatchObject({ shard: 0, state: "frozen", keys: 1 });
+  }),
+);
+
+test(
+  "a group whose disk is full gets no lost shard",
+  lossStory(async (nodes, client) => {
+    limit(nodes.machines, [NORTH]);
+    await addNorth(nodes, client);
+    await putUntilRefused(client.clerk, folderIn(1));
+    await nodes.stop(WEST);
+    const { abandoned } = await client.shards.leave("west", ABANDON);
+    expect(abandoned!.lost).toMatchObject([{ shard: 0, to: "east" }]);
   }),
 );
