@@ -60,7 +60,10 @@ describe("a node of a sharded store", () => {
     let fired = 0;
     const clock: Clock = {
       now: () => real.clock.now(),
-      sleep: (ms) => new Promise((resolve) => void clock.setTimeout(resolve, ms)),
+      sleep: (ms, signal) => {
+        const timer = clock.setTimeout(() => {}, ms);
+        return real.clock.sleep(ms, signal).finally(() => signal?.aborted && clock.clearTimeout(timer));
+      },
       setTimeout: (callback, ms) => {
         const timer: TimerHandle = real.clock.setTimeout(() => {
           if (pending.delete(timer)) fired++;

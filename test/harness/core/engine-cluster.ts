@@ -378,6 +378,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
       case "transfer":
         this.transfers.push(effect.ok);
         break;
+      case "badSnapshot":
       case "amnesia":
         this.amnesias.push([effect.server, effect.index]);
         break;

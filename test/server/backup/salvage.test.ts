@@ -68,7 +68,7 @@ test("the directory of a replica that had diverged is saved only by a salvage, w
   await (await openStore({ dataDir })).close();
   writeFileSync(join(dataDir, "node-1", "kv", "diverged"), "2,3");
   await expect(collect(backupFromDirectory(dataDir))).rejects.toMatchObject({ code: "WRONG_DIRECTORY" });
-  const onLoss = vi.fn();
+  const onLoss = vi.fn<(loss: string) => void>();
   await collect(backupFromDirectory(dataDir, { salvage: true, onLoss }));
   expect(onLoss.mock.calls).toEqual([[expect.stringContaining("had diverged")]]);
 });

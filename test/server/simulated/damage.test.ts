@@ -61,7 +61,9 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         net.crash(1);
         await pool.found(1);
         // This damage comes after the sender has checked its file.
-        const { read } = SnapshotBlob.prototype as { read: (this: SnapshotBlob, ...range: number[]) => Uint8Array };
+        const { read } = SnapshotBlob.prototype as {
+          read: (this: SnapshotBlob, ...range: number[]) => Promise<Uint8Array>;
+        };
         const spy = vi.spyOn(SnapshotBlob.prototype, "read").mockImplementation(async function (...range) {
           const bytes = Buffer.from(await read.apply(this, range));
           if (!bytes.includes(VALUE)) return bytes;

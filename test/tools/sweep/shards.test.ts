@@ -42,7 +42,7 @@ describe("the sharded sweep", () => {
   });
 
   test("finds a target that serves before its move is published", async () => {
-    plantIn(ShardKind.install, (_, op, apply) => apply(op.with(-1, false)));
+    plantIn(ShardKind.install, (_, op, apply) => apply(op.with(op.length - 1, false)));
     await expectViolation("shardDecision", "although the move from epoch 1 is copying");
   });
 
