@@ -379,6 +379,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
         this.transfers.push(effect.ok);
         break;
       case "badSnapshot":
+        throw new Error(`the snapshot from server ${effect.server} has a wrong checksum, although nothing damaged it`);
       case "amnesia":
         this.amnesias.push([effect.server, effect.index]);
         break;
