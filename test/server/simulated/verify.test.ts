@@ -18,7 +18,8 @@ test("verify refuses bad options, and waits for a cluster that has just started"
 test("a replica that waits for the digest of a much slower one is not given up", () =>
   simulate({ seed: 1 }, async ({ clock }) => {
     const sampleOf = (id: number, doneAtMs: number, verdictAtMs: number) => {
-      const [isDone, verdict] = [clock.now() >= doneAtMs, clock.now() >= verdictAtMs ? "agrees" : null];
+      const isDone = clock.now() >= doneAtMs;
+      const verdict = clock.now() >= verdictAtMs ? "agrees" : null;
       const bytes = Math.min(clock.now(), doneAtMs);
       const comparison = { index: 5, digest: isDone ? "same" : null, bytes, isDone, damagedFiles: 0, failure: null };
       const kv = { appliedIndex: 5, failure: null, comparison: { ...comparison, verdict } };
