@@ -70,7 +70,8 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
       await members.replace(2, cluster.addressOf(4));
       await restart(cluster, [3, 4], MORE);
       await write(cluster, "a");
-      cluster.crash(4);
+      // The removed node may not have exited yet, and would refuse calls for a group that it lacks.
+      for (const id of [2, 4]) cluster.crash(id);
       await cluster.start(1, MORE);
       expect(await cluster.node(1).clerkOf("more").get("k")).toBe("a");
     }),
