@@ -35,10 +35,12 @@ const SHARDED = ["A move that does not finish", "A lost shard group"];
 function terminal(nodes: string) {
   needs("shell");
   const cwd = scratch();
-  const env = { PATH: process.env["PATH"], KVRAFT_SECRET: SECRET, KVRAFT_NODES: nodes, KVRAFT_TIMEOUT: "30s" };
+  const env = { PATH: process.env["PATH"], KVRAFT_SECRET: SECRET, KVRAFT_NODES: nodes };
   const type = (line: string, variables = {}): Child => {
     const script = line.replace(/^npx kvraft/, () => shell`exec ${process.execPath} ${PROGRAM}`);
-    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...variables } });
+    // A node would take this variable for its election timeout.
+    const patience = line.includes("kvraft serve") ? {} : { KVRAFT_TIMEOUT: "30s" };
+    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...patience, ...variables } });
     onTestFinished(() => child.signal("SIGKILL"));
     return child;
   };
