@@ -51,6 +51,7 @@ export const MESSAGE_FIELDS = {
     "offset",
     "bytes",
     "memberList",
+    "checksum",
   ],
   "InstallSnapshot reply": ["term", "seq", "lastIncludedIndex", "offset", "done"],
   TimeoutNow: ["term", "leader", "seq"],

@@ -28,10 +28,10 @@ export function messageContent(kind: number, method: string, payload: unknown, i
   if (!Array.isArray(payload) || fields[0] === "content") {
     return [interner.text(describeData(payload, LONGEST_VALUE)), interner.text(method)];
   }
-  // A snapshot chunk is a nested array in the reply.
+  // A snapshot chunk is a nested array in the reply. The checksum after it is left out, because the chunk's length varies.
   const chunkAt = 3;
   const parts: readonly unknown[] =
-    name === "Learn reply" ? payload.toSpliced(chunkAt, 1, ...((payload[chunkAt] as unknown[]) ?? [])) : payload;
+    name === "Learn reply" ? [...payload.slice(0, chunkAt), ...((payload[chunkAt] as unknown[]) ?? [])] : payload;
   // The page shows only some fields of the service's own messages.
   const isWhole = fields[0] === "status" || name === "Ask" || parts.length <= fields.length;
   assert(isWhole, () => `${name} has ${parts.length} parts; name all in MESSAGE_FIELDS`);
@@ -43,7 +43,7 @@ export function messageContent(kind: number, method: string, payload: unknown, i
         return voteNumbers(part as readonly unknown[], interner);
       case "memberList":
       case "leaderMember":
-        return part === undefined ? null : describeMemberList(unpackMembers(part));
+        return part === undefined || part === null ? null : describeMemberList(unpackMembers(part));
       case "bytes":
         return (part as Uint8Array).length;
       case "operations":
