@@ -12,10 +12,9 @@ export {
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./deferred.js";
 export { coalesce, Directory, writeAll } from "./files.js";
-export { ALIGNMENT, checksum, FRAME_HEADER_BYTES } from "./format.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
-export { scanSegment } from "./replay.js";
+export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";
 export { storageLimits } from "./limits.js";
 export { nodeDisk } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";

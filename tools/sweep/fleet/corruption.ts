@@ -4,7 +4,7 @@ import { posix } from "node:path";
 
 import type { Random } from "../../../runtime/index.js";
 import type { SimDisk } from "../../../sim/internal.js";
-import { ALIGNMENT, checksum, CorruptLogError, FRAME_HEADER_BYTES, scanSegment } from "../../../storage/index.js";
+import { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "../../../storage/index.js";
 import { pick } from "../index.js";
 
 const KINDS = ["flipped bit", "stale block", "lost block", "misdirected write", "unreadable sector"] as const;
@@ -60,7 +60,9 @@ export class Corrupter {
     this.#remember();
     if (Buffer.compare(wrong, right) === 0) return null;
     const padding = this.#paddingOf(path);
-    const isHarmless = wrong.every((byte, i) => byte === right[i] || padding.has(position + i));
+    const isPadding = (i: number): boolean =>
+      right[i] === 0 && padding.some(([start, end]) => position + i >= start && position + i < end);
+    const isHarmless = wrong.every((byte, i) => byte === right[i] || isPadding(i));
     disk.overwrite(path, position, wrong);
     if (isHarmless) return null;
     const hasWrong = (each: string): boolean =>
@@ -100,37 +102,20 @@ export class Corrupter {
     const { dir: directory, base: name } = posix.parse(path);
     if (!SEGMENT.test(name)) return this.#disk.peek(path).length;
     const later = this.#disk.names(directory).filter((other) => SEGMENT.test(other) && other > name);
-    const isClosed = later.some((other) => (this.#scan(directory, other)?.frames.length ?? 0) > 1);
+    const isClosed = later.some((other) => (this.#scan(directory, other)?.records ?? 0) > 1);
     const scanned = this.#scan(directory, name);
     return (isClosed ? scanned?.end : scanned?.syncedEnd) ?? 0;
   }
 
-  /** Returns the positions that may only align a record, which no checksum covers. */
-  #paddingOf(path: string): Set<number> {
+  #paddingOf(path: string): readonly ByteRange[] {
     const { dir, base } = posix.parse(path);
-    const bytes = this.#disk.peek(path);
-    // A snapshot ends with one record, and with the four bytes of its length.
-    const trailer = base.startsWith("snapshot") ? [bytes.length - 4 - ALIGNMENT] : [];
-    const frames = SEGMENT.test(base) ? (this.#scan(dir, base)?.frames ?? []) : [];
-    const padding = new Set<number>();
-    for (const end of [
-      ...trailer,
-      ...frames.map(({ offset, payload }) => offset + FRAME_HEADER_BYTES + payload.length),
-    ]) {
-      const last = trailer.length > 0 ? end + ALIGNMENT : Math.ceil(end / ALIGNMENT) * ALIGNMENT;
-      for (let at = end; at < last; at++) if (bytes[at] === 0) padding.add(at);
-    }
-    return padding;
+    if (base.startsWith("snapshot")) return [snapshotPaddingOf(this.#disk.peek(path))];
+    return SEGMENT.test(base) ? (this.#scan(dir, base)?.padding ?? []) : [];
   }
 
   /** Reads the durable part of a segment, or returns null if that is damaged already. */
-  #scan(directory: string, name: string): ReturnType<typeof scanSegment> | null {
-    const bytes = Buffer.from(this.#disk.peek(`${directory}/${name}`, "durable"));
-    try {
-      return scanSegment(name, bytes, Number(SEGMENT.exec(name)?.groups?.["sequence"]), checksum);
-    } catch (error) {
-      if (error instanceof CorruptLogError) return null;
-      throw error;
-    }
+  #scan(directory: string, name: string): SegmentLayout | null {
+    const sequence = Number(SEGMENT.exec(name)?.groups?.["sequence"]);
+    return segmentLayoutOf(sequence, this.#disk.peek(`${directory}/${name}`, "durable"));
   }
 }
