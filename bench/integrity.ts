@@ -1,6 +1,6 @@
 /**
  * What scrubbing and comparing cost at a large state. Three `kvraft serve` processes with synced disks on loopback are restarted
- * with both off and with both running without a pause, in alternating pairs. See --help.
+ * with both off and with both running all the time, in alternating pairs. See --help.
  */
 import { availableParallelism, loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,10 +15,12 @@ import { fillState, keyOf, runSteadyLoad } from "./steady-load.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("./probe.js", import.meta.url).href;
-const VALUE_BYTES = 1000;
+const VALUE_BYTES = 4000;
 const STEADY_PUTS_PER_SECOND = 200;
 const CALLERS = 64;
-const SETTLE_MS = 5000;
+/** A round over the large state takes minutes, so this keeps it running all the time. */
+const SHORT_INTERVAL_MS = 3000;
+const SETTLE_MS = 8000;
 const MAX_COST = 0.03;
 const MAX_PAUSE_MS = 50;
 
@@ -67,6 +69,14 @@ async function measurePhase(nodes: Nodes, client: KvClient): Promise<Phase> {
   return { idleShare, pauseMs: Math.max(...pauses.map(({ ownMs }) => ownMs)), putsPerSecond };
 }
 
+/** Shortens a node's log, so that no phase has to take a snapshot. That may take longer than one request may. */
+async function compact(client: KvClient, id: number): Promise<void> {
+  const storeNow = async () => (await client.status()).find((each) => each.id === id)?.status?.groups["kv"];
+  const index = (await storeNow())?.appliedIndex ?? 0;
+  client.snapshot(id, { timeoutMs: 600_000 }).catch(() => {});
+  while (((await storeNow())?.disk?.snapshotIndex ?? 0) < index) await sleep(1000);
+}
+
 async function measure(): Promise<Finding[]> {
   let verifyInterval = 0;
   const flags = ["--max-old-space-size=4096", "--import", PROBE];
@@ -76,11 +86,8 @@ async function measure(): Promise<Finding[]> {
   await nodes.startAll();
   await using client = nodes.connect();
   await fillState([client.clerk], plan);
+  await Promise.all(nodes.ids.map((id) => compact(client, id)));
   const restarted = async (intervalMs: number): Promise<Phase> => {
-    // Each phase begins with a short log, so that none has to take a snapshot.
-    await Promise.all(nodes.ids.map((id) => client.snapshot(id, { timeoutMs: 600_000 })));
-    for (const id of nodes.ids)
-      await nodes.until(client, (each) => each.id === id && !storeOf(each).disk?.isSavingSnapshot);
     await nodes.terminate(...nodes.ids);
     verifyInterval = intervalMs;
     await nodes.startAll();
@@ -90,7 +97,7 @@ async function measure(): Promise<Finding[]> {
     return measurePhase(nodes, client);
   };
   const pairs: (readonly [off: Phase, on: Phase])[] = [];
-  while (pairs.length < Number(options.pairs)) pairs.push([await restarted(0), await restarted(1)]);
+  while (pairs.length < Number(options.pairs)) pairs.push([await restarted(0), await restarted(SHORT_INTERVAL_MS)]);
   const begun = performance.now();
   const { isIntact } = await client.verify();
   return [

@@ -17,6 +17,8 @@ const BACKGROUND_SHARE = 1 / 64;
 const URGENT_SHARE = 1 / 4;
 /** A slow replica can still be compared this many comparisons later. */
 const KEPT_DIGESTS = 16;
+/** The result of an urgent comparison stays the latest for this long, so that the operator's client sees it. */
+const RESULT_MS = 3000;
 const CALL_TIMEOUT_MS = 2000;
 const MIN_POLL_MS = 50;
 const MAX_POLL_MS = 2000;
@@ -137,15 +139,18 @@ export class Comparer {
   }
 
   /** Restarts the timer after which this node begins a comparison if it leads. */
-  #schedule(): void {
+  #schedule(minPauseMs = 0): void {
     const { clock, intervalMs, replica } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     if (intervalMs === 0 || this.#isStopped || !replica.state.isComparable) return;
-    this.#timer = clock.setTimeout(() => {
-      this.#schedule();
-      const hasOthers = this.#log.members().committed.members.length > 1;
-      if (hasOthers && this.#latest?.isDone !== false) void this.#propose(false);
-    }, intervalMs);
+    this.#timer = clock.setTimeout(
+      () => {
+        this.#schedule();
+        const hasOthers = this.#log.members().committed.members.length > 1;
+        if (hasOthers && this.#latest?.isDone !== false) void this.#propose(false);
+      },
+      Math.max(intervalMs, minPauseMs),
+    );
   }
 
   /** Resolves to null if this node does not lead, or if a node of an older release might not know the entry. */
@@ -194,7 +199,7 @@ export class Comparer {
       signal.throwIfAborted();
       if (isUrgent) comparison.damagedFiles = await scrub((bytes) => (comparison.bytes += bytes));
       comparison.isDone = true;
-      this.#schedule();
+      this.#schedule(isUrgent ? RESULT_MS : 0);
     };
     await Promise.all([finish(), hashing?.then((digest) => this.#judge(comparison, digest, signal))]);
   }
