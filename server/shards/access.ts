@@ -24,3 +24,7 @@ export interface ShardsAccess<Client> {
   /** Returns the status of any node of the client's cluster. */
   readonly status: (timeoutMs: number) => Promise<NodeStatus>;
 }
+
+/** @internal Only an abandonment needs these two parts, which release 0.2.0 did not ask for. */
+export type BasicAccess<Client> = Omit<ShardsAccess<Client>, "runtime" | "status"> &
+  Partial<Pick<ShardsAccess<Client>, "runtime" | "status">>;

@@ -23,7 +23,7 @@ import { resolveSeeds } from "../config/seeds.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Abandoning, withRepeatAdvice } from "./abandon.js";
-import type { ShardsAccess } from "./access.js";
+import type { BasicAccess } from "./access.js";
 import { MAP_IS_LOST } from "./lost-group.js";
 import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
@@ -85,10 +85,10 @@ const NODE_CLOSING = ["ABORTED", "CLOSED", "STOPPED"];
  * await client.shards.join("east", "10.0.1.1:7001,10.0.1.2:7001,10.0.1.3:7001");
  */
 export class ClusterShards<Client = unknown> {
-  readonly #access: ShardsAccess<Client>;
+  readonly #access: BasicAccess<Client>;
 
   /** @internal */
-  constructor(access: ShardsAccess<Client>) {
+  constructor(access: BasicAccess<Client>) {
     this.#access = access;
   }
 
@@ -183,11 +183,18 @@ export class ClusterShards<Client = unknown> {
     checkChangeOptions(options);
     const { abandon: _, from, above, dryRun = false, wait = true, onProgress, ...limits } = options;
     if (above !== undefined) integer(0, MAX_FLOOR)(above, "above");
+    const { runtime, status } = this.#access;
+    if (runtime === undefined || status === undefined)
+      throw new InvalidArgumentError("abandon needs the shards of a client; get one from connect()");
     let abandoning: Abandoning | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
       const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS });
       if (!groupsOf(state).has(name)) return this.#leave(name, { ...call, dryRun, wait, onProgress });
-      abandoning = new Abandoning(this.#access, { name, from, above, dryRun, onProgress }, call);
+      abandoning = new Abandoning(
+        { ...this.#access, runtime, status },
+        { name, from, above, dryRun, onProgress },
+        call,
+      );
       const plan = await abandoning.run(state);
       abandoning.isFenced = false;
       if (!dryRun && wait) await this.#settled(plan, call, onProgress);
