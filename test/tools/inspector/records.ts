@@ -6,7 +6,11 @@ import type { Edit } from "./bundles.js";
 
 /** Reads that do not wait for the barrier: they answer from whatever a server happens to hold. */
 export const STALE_READS: readonly Edit[] = [
-  ["service/server/rsm.ts", "    await this.log.readBarrier(options);", "    void options;"],
+  [
+    "service/server/rsm.ts",
+    "    if (this.#rebuild === null) await this.log.readBarrier(options);",
+    "    void options;",
+  ],
 ];
 
 export function figures(changes: Partial<ServerFigures> = {}): ServerFigures {
