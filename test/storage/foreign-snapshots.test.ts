@@ -14,17 +14,17 @@ test.each([false, true])(
       const storage = await world.open();
       await save(storage, write(1, "a", "b"));
       await save(storage, change({ snapshot: snapshotAt(5), isForeign: true, cutFrom: 6 }));
-      await storage.close();
-      const disk = world.machine.mount();
+      // Killed, not closed: a seal would confirm the installation just as well.
+      world.machine.killProcess();
       if (crashed) {
-        const log = await disk.open(SEGMENT, "existing");
+        const log = await world.machine.mount().open(SEGMENT, "existing");
         await log.truncate((await log.size()) - ARRIVAL_BYTES);
         await log.close();
         const again = await world.open();
         expect(again.load().snapshot?.index).toBe(5);
-        await again.close();
+        world.machine.killProcess();
       }
-      await disk.remove("/data/snapshot-0000000000000005.data");
+      await world.machine.mount().remove("/data/snapshot-0000000000000005.data");
       await expect(world.open()).rejects.toMatchObject({
         code: "CORRUPT_LOG",
         message: expect.stringMatching(/after a snapshot up to 5, but there is none/) as string,

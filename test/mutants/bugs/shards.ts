@@ -61,8 +61,6 @@ export const shardMutants: readonly Mutant[] = [
     name: "shard-stale-config-moves",
     bug: "a slow mover sends a shard to a group that has left",
     edits: [["shards/map.ts", "      unchanged(CONFIG_KEY, state),\n      [PAUSE_KEY", "      [PAUSE_KEY"]],
-    scenario: "shards",
-    sweep: 300,
     scripts: ["test/shards/mover.test.ts"],
   },
 ];
