@@ -100,7 +100,9 @@ describe("a known-bad run", () => {
     await press(page, "v");
     await press(page, "Enter");
     await sees(page, "#details", /No order of the operations explains this answer/);
-    expect(await page.locator(".explanation").innerText()).toContain("explains their outcomes");
+    const explanation = await page.locator(".explanation").textContent();
+    expect(explanation).toBe(bad.record.illegal?.text);
+    expect(explanation).toMatch(/explains their outcomes|stale answer/);
     await press(page, "Escape");
     await expect.poll(() => details(page), LONG).toMatch(/^Event/);
   });
