@@ -1,5 +1,5 @@
 /**
- * What scrubbing and comparing cost at a large state. Three `kvraft serve` processes with synced disks on loopback are restarted
+ * Measures scrubbing and comparing at a large state. Three `kvraft serve` processes with synced disks on loopback are restarted
  * with both off and with both running all the time, in alternating pairs. See --help.
  */
 import { availableParallelism, loadavg } from "node:os";

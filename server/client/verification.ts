@@ -14,7 +14,7 @@ export interface VerifyOptions extends CallOptions {
   readonly onProgress?: ((progress: { readonly bytes: number }) => void) | undefined;
 }
 
-/** What a verification has found out about one group on one node. */
+/** The result of a verification for one group on one node. */
 export interface ReplicaVerification {
   readonly node: number;
   readonly group: string;

@@ -29,7 +29,7 @@ interface DigestReply {
   readonly isPending: boolean;
 }
 
-/** What the replicas have said about one entry. */
+/** The replicas' digests at one entry. */
 export interface Digests {
   /** By node id. */
   readonly digests: ReadonlyMap<number, string>;

@@ -33,7 +33,7 @@ export interface GroupSettings extends Pick<
   readonly addsNoData?: (command: any) => boolean;
 }
 
-/** What a group asks of its node's disk space; see ../space/. */
+/** A group's interface to its node's disk space; see ../space/. */
 export interface GroupSpaceGate {
   guard(service: Service, group: string, addsNoData: (command: never) => boolean): Service;
   hasRoomForHistory(bytes: number): boolean;

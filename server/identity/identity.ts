@@ -51,7 +51,7 @@ export class Identity {
   #lastChange: Promise<unknown> = Promise.resolve();
   /** The text that node.json should have. */
   #text: string | null = null;
-  /** What is wrong with node.json, while the file is still in its place. */
+  /** The damage in node.json, while the file is still in its place. */
   #ownDamage: string | null = null;
   /** Whether the content is only in memory. A damaged node changes nothing on disk until its cluster can replace it. */
   #isTentative = false;

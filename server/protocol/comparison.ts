@@ -1,4 +1,4 @@
-// What nodes and clients know about a comparison of replicas. The dashboard shares this module, so it must not use Node.js APIs.
+// Replica comparison, as nodes and clients share it. The dashboard imports this module, so it must not use Node.js APIs.
 
 /** The service with which the replicas of one group compare their states. Only peers may call it. */
 export const REPLICA_SERVICE = "Replica";

@@ -39,8 +39,8 @@ function terminal(nodes: string) {
   const type = (line: string, variables = {}): Child => {
     const script = line.replace(/^npx kvraft/, () => shell`exec ${process.execPath} ${PROGRAM}`);
     // A node would take this variable for its election timeout.
-    const patience = line.includes("kvraft serve") ? {} : { KVRAFT_TIMEOUT: "30s" };
-    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...patience, ...variables } });
+    const timeout = line.includes("kvraft serve") ? {} : { KVRAFT_TIMEOUT: "30s" };
+    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...timeout, ...variables } });
     onTestFinished(() => child.signal("SIGKILL"));
     return child;
   };
