@@ -34,7 +34,7 @@ export async function writeWithOldRanges(
   );
   if (steps.length === 0) return [result, new Map()];
   do await replica.catchUp();
-  while (replica.server.isRestoring);
+  while (!replica.server.isReadable);
   // The mark frees nothing, and a compaction that has followed the transaction does not apply to it.
   const slices = readTxn({ ...replica.store.view, compacted: -1 }, [[], steps, []]);
   let next = slices.next();

@@ -51,7 +51,7 @@ export function kvService(replica: Replica): KvService {
         if (step[PutStepAt.lease] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
         // If both are missing, etcd names the key in a transaction but the lease in a single put.
         do await replica.linearize();
-        while (replica.server.isRestoring);
+        while (!replica.server.isReadable);
         throw replica.store.leaseOf(step[PutStepAt.lease]) === undefined ? etcdError("leaseNotFound") : error;
       }
     },

@@ -61,7 +61,7 @@ export function leaseService(replica: Replica): LeaseService {
 
     async leaseLeases(_request, { rights }) {
       await replica.linearize();
-      while (replica.server.isRestoring) await replica.catchUp();
+      while (!replica.server.isReadable) await replica.catchUp();
       const header = replica.header();
       return { header, leases: await leasesOf(replica, rights.user) };
     },
@@ -77,7 +77,7 @@ function secondsOf(ttlMs: number): number {
 async function keysOf(replica: Replica, id: Int64, { rights }: Call): Promise<ByteString[] | null> {
   const keys: ByteString[] = [];
   for (let from = ""; ; await replica.pause()) {
-    while (replica.server.isRestoring) await replica.catchUp();
+    while (!replica.server.isReadable) await replica.catchUp();
     const { items } = replica.store.view;
     const lease = replica.store.leaseOf(id);
     if (lease === undefined) return null;
@@ -101,7 +101,7 @@ async function leasesOf(replica: Replica, user: string): Promise<M.LeaseRequest[
   for (const [i, { id, isOwn, owner }] of replica.store.leases.list().entries()) {
     if (i % SLICE === SLICE - 1) {
       await replica.pause();
-      while (replica.server.isRestoring) await replica.catchUp();
+      while (!replica.server.isReadable) await replica.catchUp();
     }
     // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
     if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });

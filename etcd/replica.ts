@@ -167,7 +167,7 @@ export class Replica {
     let hasSlot = false;
     try {
       for (;;) {
-        while (this.server.isRestoring) await this.#until(() => true);
+        while (!this.server.isReadable) await this.#until(() => true);
         const isOverBudget = this.#starting.isSpent && !isPointRead(txn);
         let read = isOverBudget ? await this.#startLater(txn) : this.#start(txn);
         if (read === undefined) continue;
@@ -189,9 +189,9 @@ export class Replica {
     }
   }
 
-  /** Runs the first slice of a read. Returns undefined while a snapshot is being restored. */
+  /** Runs the first slice of a read. Returns undefined while the store is not readable. */
   #start(txn: Branches): StartedRead | undefined {
-    if (this.server.isRestoring) return undefined;
+    if (!this.server.isReadable) return undefined;
     const slices = readTxn(this.store.view, txn, isPointRead(txn) ? undefined : this.#starting);
     return { slices, next: slices.next() };
   }
@@ -225,10 +225,10 @@ export class Replica {
       .finally(() => (this.#beginning = undefined)));
   }
 
-  /** Waits until a condition holds and no snapshot is being restored, during which the store is empty. */
+  /** Waits until a condition holds and the store is readable: it is empty during a restore, and half changed within an entry. */
   #until(condition: () => boolean): Promise<void> | undefined {
     if (this.#isClosed) return Promise.reject(etcdError("stopped"));
-    const isReady = (): boolean => !this.server.isRestoring && condition();
+    const isReady = (): boolean => this.server.isReadable && condition();
     if (isReady()) return undefined;
     const { clock } = this.runtime;
     this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);

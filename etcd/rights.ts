@@ -84,7 +84,7 @@ export class CallerRights implements Rights {
     if (this.#hasAllKeys(right)) {
       // The owner rule only guards such a caller against a mistake, so a replica that knows the lease is recent enough.
       if (attaching.length === 0) return undefined;
-      const lease = this.#replica.server.isRestoring ? undefined : this.#replica.store.leaseOf(id);
+      const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
     }
     return this.#checkLease(right, id, attaching);
@@ -94,7 +94,7 @@ export class CallerRights implements Rights {
     const { server, store } = this.#replica;
     // The store is empty while a snapshot is restored, and a lease without keys would be open to any caller.
     do await this.#replica.linearize();
-    while (server.isRestoring);
+    while (!server.isReadable);
     const lease = store.leaseOf(id);
     if (lease === undefined) return;
     if (!this.#hasAllKeys(right)) {

@@ -61,6 +61,8 @@ export interface Runtime {
    * simulation calls it only on a deadlock. Returns a function that unregisters it.
    */
   describeWaiting?(reporter: () => string[]): () => void;
+  /** @internal Simulation only. The work after which the apply loop pauses, and for how long, so that small entries pause too. */
+  readonly applySlice?: { readonly work: number; readonly pauseMs: number } | undefined;
   /** Simulation only. Mixes a number into the run hash, so that two runs can be compared. */
   note?(value: number): void;
 }

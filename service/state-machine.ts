@@ -1,3 +1,4 @@
+import type { Steps } from "../runtime/index.js";
 import type { SnapshotChunks } from "./snapshot-chunks.js";
 
 /** The position of an entry in the log, which is the same on every server. */
@@ -55,6 +56,13 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   /** Applies a command and returns its result, which must be plain data or undefined. */
   apply(command: C, context: ApplyContext): R;
   /**
+   * @internal Returns `apply` as steps, or undefined if `apply` is quick for this command. The entries of a state machine with this
+   * method may pause between commands too. It is not queried, and takes no snapshot, until the entry is applied.
+   */
+  stepsOf?(command: C, context: ApplyContext): Steps<R> | undefined;
+  /** @internal Does the work of the following `onRules` in steps. */
+  prepareRules?(rules: number): Steps;
+  /**
    * Answers a query without changing the state. Returns plain data, or a promise of it if the query must wait for later
    * commands (a long poll). A waiting query blocks no other call.
    */
@@ -101,6 +109,8 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
 /** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */
 export interface Replicated<E, R> {
   apply(entry: E, position: LogPosition): R;
+  /** @internal If present, a server calls this instead of `apply`, and may pause between the steps. */
+  applyInSteps?(entry: E, position: LogPosition): Steps<R>;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
   /** Point-in-time snapshots (`hasStableSnapshots`) are written in buffers of at least this many bytes. Default: 256 KB. */

@@ -96,7 +96,7 @@ class Hub implements StreamHost {
 
   /** The streams and the feed get a slice each, so that neither can starve the other. */
   readonly #work = (): void => {
-    if (this.isClosed) return;
+    if (this.isClosed || this.replica.server.defersWhileApplying(this.#work)) return;
     this.slice.renew();
     this.#serveStreams();
     this.slice.renew();

@@ -1,6 +1,6 @@
 import type { KVServer } from "../../kvraft/internal.js";
-import type { Clock, Disk, DiskFile } from "../../runtime/index.js";
-import type { MakeLog, Replicated } from "../../service/internal.js";
+import { runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
+import type { LogPosition, MakeLog, Replicated } from "../../service/internal.js";
 import { fieldsOf, withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage, StorageWrite } from "../../storage/index.js";
 
@@ -98,13 +98,8 @@ export class GroupWatch implements GroupWatcher {
 
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R> {
     return {
-      apply: (entry, position) => {
-        const startedAt = this.#clock.now();
-        this.#onCommitted(position.index, startedAt);
-        const result = inner.apply(entry, position);
-        this.#observer.applied(this.#clock.now() - startedAt);
-        return result;
-      },
+      apply: (entry, position) => runToEnd(this.#timedApply(inner, entry, position)),
+      applyInSteps: (entry, position) => this.#timedApply(inner, entry, position),
       snapshot: () => this.#timed(inner.snapshot()),
       get hasStableSnapshots() {
         return inner.hasStableSnapshots ?? false;
@@ -114,6 +109,15 @@ export class GroupWatch implements GroupWatcher {
         return inner.restore(chunks, index);
       },
     };
+  }
+
+  /** Times an entry, including its pauses. */
+  *#timedApply<E, R>(inner: Replicated<E, R>, entry: E, position: LogPosition): Steps<R> {
+    const startedAt = this.#clock.now();
+    this.#onCommitted(position.index, startedAt);
+    const result = inner.applyInSteps ? yield* inner.applyInSteps(entry, position) : inner.apply(entry, position);
+    this.#observer.applied(this.#clock.now() - startedAt);
+    return result;
   }
 
   /** Times a snapshot until its last chunk has been consumed. */

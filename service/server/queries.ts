@@ -1,16 +1,20 @@
-import { MICROTASK, type Runtime } from "../../runtime/index.js";
+import { MICROTASK, SLICE_WORK, workDone, type Runtime } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import type { Field } from "../../storage/index.js";
 import { copyResult, firstResults } from "../results.js";
 import { Status, type Reply } from "../messages.js";
-import { QUERY_WORK, QuerySlices, REPLY_WORK, SLICE_WORK, workOf } from "./query-slices.js";
+import { QUERY_WORK, QuerySlices, REPLY_WORK, workOf } from "./query-slices.js";
 
 /** The view of the leader that a `QueryHandler` needs. */
 export interface Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
+  /** Returns whether an entry is half applied. */
+  isApplying(): boolean;
   /** Returns whether the state machine may be called: it has not failed and is not restoring a snapshot. */
   isReady(): boolean;
+  /** Calls `reply` at once, or after the entry that is half applied. */
+  afterEntry(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply>;
   /**
    * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the refusal.
    */
@@ -61,22 +65,37 @@ export class QueryHandler<Q, A> {
   /** Answers a batch of queries. If `isLongPoll` is true, there is a single query, whose result may take long. */
   handle(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Promise<Reply> {
     const isHistorical = this.#leader.isReady() && queries.every(this.#isHistorical);
-    return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => {
-      if (refusal !== null) return refusal;
-      if (this.#slices.isOpen) return this.#answer(queries, isLongPoll, caller);
-      // Deferring the queries keeps them linearizable, but meanwhile permissions may change or a snapshot restore may begin.
-      const later = (): Reply | Promise<Reply> =>
-        this.#leader.authorize(queries, caller) ??
-        (this.#leader.isReady() ? this.#answer(queries, isLongPoll, caller) : this.handle(queries, isLongPoll, caller));
-      return this.#slices.defer(later, queries.every(this.#isUrgent));
-    });
+    return (isHistorical ? this.#trusted() : this.#confirmed()).then(
+      (refusal) => refusal ?? this.#answerInTurn(queries, isLongPoll, caller),
+    );
+  }
+
+  /** Answers now if the state is whole and the time slice has budget left, and otherwise as soon as that is so. */
+  #answerInTurn(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
+    const leader = this.#leader;
+    if (this.#slices.isOpen && !leader.isApplying()) return this.#answer(queries, isLongPoll, caller);
+    // Deferring the queries keeps them linearizable, but meanwhile permissions may change or a snapshot restore may begin.
+    const later = (): Reply | Promise<Reply> =>
+      leader.authorize(queries, caller) ??
+      (leader.isReady() ? this.#answer(queries, isLongPoll, caller) : this.handle(queries, isLongPoll, caller));
+    const isUrgent = queries.every(this.#isUrgent);
+    const again = (): Reply | Promise<Reply> => {
+      if (leader.isApplying()) return leader.afterEntry(again);
+      if (this.#slices.isOpen) return later();
+      return this.#slices.defer(() => (leader.isApplying() ? again() : later()), isUrgent);
+    };
+    return again();
   }
 
   #answer(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
-    this.#slices.charge(REPLY_WORK + queries.length);
-    const prepared = this.#leader
+    const leader = this.#leader;
+    const before = workDone();
+    const prepared = leader
       .prepare?.(queries)
-      ?.then(() => this.#leader.authorize(queries, caller) ?? this.handle(queries, isLongPoll, caller));
+      ?.then(() =>
+        leader.afterEntry(() => leader.authorize(queries, caller) ?? this.handle(queries, isLongPoll, caller)),
+      );
+    this.#slices.charge(REPLY_WORK + queries.length + workDone() - before);
     return prepared ?? (isLongPoll ? this.#answerLongPoll(queries[0] as Q, caller) : this.#answerAll(queries, caller));
   }
 
@@ -93,11 +112,15 @@ export class QueryHandler<Q, A> {
   #answerLongPoll(query: Q, caller: Caller | undefined): Reply | Promise<Reply> {
     // Check the connection's limit on long polls first: a waiting query cannot be withdrawn from the state machine.
     if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
+    const before = workDone();
     const result = this.#leader.query(query, caller);
+    this.#slices.charge(workDone() - before);
     if (!(result instanceof Promise)) return this.#send(this.#replyOne(result), workOf(result));
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     // The caller may lose its permissions while a long poll waits.
-    return result.then((late) => this.#leader.authorize([query], caller) ?? this.#replyAfterWriters(late));
+    return result.then((late) =>
+      this.#leader.afterEntry(() => this.#leader.authorize([query], caller) ?? this.#replyAfterWriters(late)),
+    );
   }
 
   /**
@@ -121,7 +144,10 @@ export class QueryHandler<Q, A> {
   /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
   #answerAll(queries: readonly Q[], caller: Caller | undefined): Reply {
     const open: number[] = [];
+    const before = workDone();
     let work = 0;
+    // The work is what the state machine charges, plus the size of its results.
+    const spent = (): number => workDone() - before + work;
     const resultOf = (query: Q, i: number): Field => {
       work += QUERY_WORK;
       try {
@@ -138,8 +164,8 @@ export class QueryHandler<Q, A> {
       open.push(i);
       return null;
     };
-    const results = firstResults(queries, resultOf, () => work >= SLICE_WORK);
-    this.#slices.charge(work);
+    const results = firstResults(queries, resultOf, () => spent() >= SLICE_WORK);
+    this.#slices.charge(spent());
     const { id } = this.#leader;
     return open.length === 0 ? [Status.ok, id, results] : [Status.ok, id, results, open];
   }

@@ -1,7 +1,5 @@
-import { Queue, TimeSlicer, turnsOf, type Clock } from "../../runtime/index.js";
+import { Queue, SLICE_WORK, TimeSlicer, turnsOf, type Clock } from "../../runtime/index.js";
 
-/** The query work allowed per time slice, in the units of `workOf`: about 10 ms, including the encoding of replies. */
-export const SLICE_WORK = 32_768;
 /** The fixed work charged to a time slice for each reply and each query, on top of the work for the values in the result. */
 export const REPLY_WORK = 64;
 export const QUERY_WORK = 8;

@@ -16,6 +16,7 @@ import {
   turnsOf,
   type CallOptions,
   type Runtime,
+  type Steps,
 } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../consensus/index.js";
@@ -24,6 +25,7 @@ import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
 import { SnapshotChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
+import { ApplySlices } from "./apply-slices.js";
 import { Compaction } from "./compaction.js";
 import { Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
 
@@ -82,6 +84,7 @@ export class Rsm<E, R> {
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
   readonly #rejections: TimeSlicer;
+  readonly #slices: ApplySlices;
   readonly #compaction: Compaction;
   readonly #maxPendingBytes: number;
   readonly #onFailure: ((error: Error) => void) | undefined;
@@ -116,6 +119,7 @@ export class Rsm<E, R> {
     }
     this.#machine = machine;
     this.#runtime = options.runtime;
+    this.#slices = new ApplySlices(this.#runtime, () => this.log.status().killed);
     this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
     this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
@@ -147,6 +151,11 @@ export class Rsm<E, R> {
   /** Whether the state machine is restoring a snapshot, or is being rebuilt. It must not be queried meanwhile. */
   get isRestoring(): boolean {
     return this.#restoring !== null || this.#rebuild !== null;
+  }
+
+  /** @internal See `ApplySlices.applying`. The state machine must not be read while this is not null. */
+  get applying(): Promise<void> | null {
+    return this.#slices.applying;
   }
 
   /** @internal See `rebuild`. */
@@ -200,7 +209,7 @@ export class Rsm<E, R> {
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
     checkOptions("read", options, CALL_OPTIONS);
     if (this.#rebuild === null) await this.log.readBarrier(options);
-    if (this.#restoring !== null) await this.#restoring;
+    while ((this.#restoring ?? this.applying) !== null) await (this.#restoring ?? this.applying);
     if (this.#failure) throw this.#failure;
     if (this.#rebuild !== null) throw new NotLeaderError(this.otherLeader);
     return query();
@@ -240,14 +249,14 @@ export class Rsm<E, R> {
     const withhold = (): void => this.log.withholdSnapshots?.(this.#lastApplied);
     try {
       withhold();
-      // A restore in progress must end first, and the apply loop must have seen that.
-      while (this.#restoring !== null) await this.#restoring;
+      // A restore or an entry in progress must end first, and the apply loop must have seen that.
+      while ((this.#restoring ?? this.applying) !== null) await (this.#restoring ?? this.applying);
       withhold();
       const copy = await source(this.#lastApplied);
       if (copy !== null) await this.#install(copy);
       return copy?.index ?? Infinity;
     } catch (error) {
-      if (this.#failure === null) this.#fail(error as Error);
+      if (this.#failure === null && !(error instanceof StoppedError)) this.#fail(error as Error);
       return Infinity;
     }
   }
@@ -265,36 +274,51 @@ export class Rsm<E, R> {
       const { applyCh } = this.log;
       for await (const first of applyCh) {
         for (let message: ApplyMsg | undefined = first; message !== undefined; message = applyCh.poll?.()) {
+          if (this.#slices.isSpent) {
+            this.onApplied?.();
+            await this.#slices.pause();
+          }
           if (this.#rebuild !== null && (await this.#rebuild.covers(message.index))) continue;
           assert(
             message.index > this.#lastApplied,
             () => `entry ${message?.index} was delivered out of order, after entry ${this.#lastApplied}`,
           );
-          if (message.type === "command") this.#apply(message);
-          else
-            await this.#install({ index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) });
+          const unfinished =
+            message.type === "command"
+              ? this.#apply(message)
+              : this.#install({ index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) });
+          if (unfinished !== undefined) await unfinished;
         }
         this.#compaction.snapshotIfCaughtUp();
         this.onApplied?.();
       }
       this.#rejectAll(new StoppedError("this server was stopped"));
     } catch (error) {
-      this.#fail(error as Error);
+      if (error instanceof StoppedError) this.#rejectAll(error);
+      else this.#fail(error as Error);
     } finally {
+      this.#slices.stop();
       this.#stopListening();
     }
   }
 
-  #apply(message: ApplyMsg & { type: "command" }): void {
-    let result: R;
+  /** Returns a promise only if the entry has paused. */
+  #apply(message: ApplyMsg & { type: "command" }): Promise<void> | undefined {
+    return this.#slices.run(this.#stepsOf(message), (result) => {
+      this.#lastApplied = message.index;
+      if (this.#waiters.size > 0) this.#resolve(message.index, message.term, result);
+      this.#compaction.snapshotIfLarge();
+    });
+  }
+
+  *#stepsOf(message: ApplyMsg & { type: "command" }): Steps<R> {
+    const machine = this.#machine;
     try {
-      result = this.#machine.apply(message.command as E, message);
+      if (machine.applyInSteps === undefined) return machine.apply(message.command as E, message);
+      return yield* machine.applyInSteps(message.command as E, message);
     } catch (cause) {
       throw failed(`apply entry ${message.index}`, cause);
     }
-    this.#lastApplied = message.index;
-    if (this.#waiters.size > 0) this.#resolve(message.index, message.term, result);
-    this.#compaction.snapshotIfLarge();
   }
 
   async #install({ index: last, data }: StateCopy): Promise<void> {
@@ -349,7 +373,7 @@ export class Rsm<E, R> {
 
   #beginSnapshot(): void {
     this.snapshot().catch((cause: unknown) => {
-      if (!DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
+      if (!(cause instanceof StoppedError) && !DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
         this.#fail(failed(`take a snapshot up to entry ${this.#lastApplied}`, cause));
       }
       this.#compaction.onFailed();

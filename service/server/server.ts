@@ -35,6 +35,7 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
 
+type Handler = (args: unknown, caller?: Caller) => Reply | Promise<Reply>;
 type StateView = "snapshot" | "hasStableSnapshots" | "canonicalSnapshot" | "isComparable" | "onCompare";
 
 /** One server of a replicated service. */
@@ -110,6 +111,8 @@ export class ReplicatedService<C, R, Q, A> {
       id: this.raft.id,
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
+      isApplying: () => this.#rsm.applying !== null,
+      afterEntry: (reply) => this.#afterEntry(reply),
       confirm: () => (readMode === "log" ? proposer.propose([EntryKind.pass], () => null) : proposer.passBarrier()),
       prepare: (queries) => this.prepare?.(queries) ?? null,
       query: (query, caller) => this.answerQuery(query, caller),
@@ -122,7 +125,7 @@ export class ReplicatedService<C, R, Q, A> {
         const [token] = parseFields(args, REGISTER) as [string];
         return proposer.refuseUnlessLeader() ?? this.#registrar.register(token);
       },
-      [Method.request]: (args, caller) => {
+      [Method.request]: this.#guarded((args, caller) => {
         const request = parseRequest<C>(args, isCommand);
         // Only the leader authorizes commands: a follower may not have applied the caller's latest permissions.
         const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
@@ -132,7 +135,7 @@ export class ReplicatedService<C, R, Q, A> {
         const propose = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
         const submit = (): Promise<Reply> => this.throttle?.(slots)?.then(propose) ?? propose();
         return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
-      },
+      }),
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
         // A client's probe for the leader needs no log entry: see failover.ts.
@@ -143,12 +146,12 @@ export class ReplicatedService<C, R, Q, A> {
         this.#registrar.queue.callNext();
         return reply;
       },
-      [Method.ask]: (args, caller) => {
+      [Method.ask]: this.#guarded((args, caller) => {
         const [list, isLongPoll] = Array.isArray(args) ? (args as unknown[]) : [];
         const queries = parseList(list, isQuery) as readonly Q[];
         const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(queries, caller, false);
         return refusal ?? queryHandler.handle(queries, isLongPoll === true, caller);
-      },
+      }),
       [Method.rules]: (args) => {
         const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
         return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
@@ -190,6 +193,17 @@ export class ReplicatedService<C, R, Q, A> {
   /** Whether the state is still being read from a snapshot. */
   get isRestoring(): boolean {
     return this.#rsm.isRestoring;
+  }
+
+  /** @internal Whether the state may be read: no snapshot is being restored, and no entry is half applied. */
+  get isReadable(): boolean {
+    return !this.#rsm.isRestoring && this.#rsm.applying === null;
+  }
+
+  /** @internal If an entry is half applied, returns true and calls `resume` after it, unless the server stops first. */
+  defersWhileApplying(resume: () => void): boolean {
+    this.#rsm.applying?.then(resume, () => {});
+    return this.#rsm.applying !== null;
   }
 
   /** Entries that were submitted here and are not applied yet, and their bytes. */
@@ -276,6 +290,19 @@ export class ReplicatedService<C, R, Q, A> {
   /** Stops this server at once, like a crash. Everything that it has acknowledged is in its persister. */
   kill(): void {
     this.#rsm.kill();
+  }
+
+  /** Calls `reply` as soon as no entry is half applied. */
+  #afterEntry(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
+    const onStopped = (error: unknown): Reply => replyToError(this.raft, error);
+    return this.#rsm.applying?.then(() => this.#afterEntry(reply), onStopped) ?? reply();
+  }
+
+  /** A guard may read the state, so its requests wait while an entry is half applied. */
+  #guarded(handle: Handler): Handler {
+    if (this.#guard === undefined) return handle;
+    return (args, caller) =>
+      this.#rsm.applying === null ? handle(args, caller) : this.#afterEntry(() => handle(args, caller));
   }
 
   /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */

@@ -4,12 +4,11 @@
 // and caches the results of its last request, so a retry gets the cached results instead of being applied again. Idle sessions
 // are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
 
-import { decode, encode, InvariantError } from "../../runtime/index.js";
+import { charge, decode, encode, InvariantError, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { bytesOf, toCachedResult, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
 import { restoreInto, snapshotOf } from "../deprecated-machine.js";
 import {
-  BatchAt,
   BundleEntryAt,
   clusterTag,
   CompareEntryAt,
@@ -21,7 +20,6 @@ import {
   type Batch,
   type Entry,
   type Proof,
-  type Slot,
 } from "../entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
 import type {
@@ -93,6 +91,8 @@ export interface SessionsOptions<C> {
 /** The default idle timeout of a session. A client replaces an idle session well before this time. */
 export const SESSION_IDLE_MS = 30_000;
 
+/** The work of decoding a command and caching its result. */
+const COMMAND_WORK = 2;
 const MAX_RESULT_BYTES = 64 << 20;
 /** Maximum sessions in one snapshot chunk. */
 const SESSIONS_PER_CHUNK = 4096;
@@ -167,15 +167,20 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return oldest !== undefined && oldest.usedAtMs + this.#idleMs <= timeMs;
   }
 
-  apply(written: Entry<C>, { index, term }: LogPosition): Results {
+  apply(written: Entry<C>, position: LogPosition): Results {
+    return runToEnd(this.applyInSteps(written, position));
+  }
+
+  /** @internal */
+  *applyInSteps(written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
     const isOld = this.#machineVersion === 0 && !isVersionEntry(written);
     const entry = isOld ? this.#old.entry(written) : written;
     const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
     switch (entry[0]) {
       case EntryKind.batch:
-        return this.#applyBatch(entry, context);
+        return (yield* this.#applyBatches([entry], context))[0] as Results;
       case EntryKind.bundle:
-        return entry[BundleEntryAt.batches].map((batch) => this.#applyBatch(batch, context));
+        return yield* this.#applyBatches(entry[BundleEntryAt.batches], context);
       case EntryKind.open:
         return this.#open(index, entry[OpenEntryAt.token], entry[OpenEntryAt.maxSessions], isOld);
       case EntryKind.end:
@@ -188,9 +193,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.compare:
         this.onCompare?.(index, entry[CompareEntryAt.isUrgent]);
         return [index];
-      case EntryKind.plain:
-        this.#machine.apply(entry[PlainEntryAt.command], context);
+      case EntryKind.plain: {
+        const steps = this.#machine.stepsOf?.(entry[PlainEntryAt.command], context);
+        if (steps === undefined) this.#machine.apply(entry[PlainEntryAt.command], context);
+        else yield* steps;
         return [];
+      }
       case EntryKind.settings: {
         const [, timeMs, ...limits] = entry;
         this.#timeMs = Math.max(this.#timeMs, timeMs);
@@ -200,10 +208,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.rules: {
         const [cluster, [rules]] = splitClusterTag(entry.slice(1)) as [number, [number]];
         this.#checkVersions({ cluster, rules }, `entry ${index}`);
-        this.#setVersions({
-          cluster: Math.max(this.#clusterVersion, cluster),
-          rules: Math.max(this.#machineVersion, rules),
-        });
+        const next = { cluster: Math.max(this.#clusterVersion, cluster), rules: Math.max(this.#machineVersion, rules) };
+        yield* this.#machine.prepareRules?.(this.#machineVersionOf(next)) ?? [];
+        this.#setVersions(next);
         return [];
       }
       default:
@@ -226,35 +233,48 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return [index];
   }
 
-  #applyBatch(batch: Batch<C>, context: ApplyContext): Results {
-    const session = this.#touch(batch[BatchAt.session], batch[BatchAt.token]);
-    return session === undefined
-      ? null
-      : this.#applyAll(session, batch[BatchAt.firstSeq], batch[BatchAt.slots], context);
-  }
-
   /**
-   * Applies the commands of a request. A command whose sequence number the session has seen is not applied again, and gets its
+   * Applies the commands of requests. A command whose sequence number its session has seen is not applied again, and gets its
    * cached result. If copies of a request differ in which commands are cancelled (null), the first copy in the log decides.
    */
-  #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Result[] {
-    const { last, results: cached } = session;
-    const results = slots.map((command, i) => {
-      const seq = firstSeq + i;
-      if (seq <= last) return cached[seq - 1 - last + cached.length] ?? null;
-      return command === null ? null : toCachedResult(this.#machine.apply(command, context));
-    });
-    const end = firstSeq + slots.length - 1;
-    if (end > last) {
-      this.#resultBytes += bytesOf(results) - bytesOf(cached);
-      session.last = end;
-      session.results = results;
-      if (this.#resultBytes > this.#maxResultBytes) {
-        if (context.rules === 0) this.#evictSessions(Infinity);
-        else this.#evictResults();
+  *#applyBatches(batches: readonly Batch<C>[], context: ApplyContext): Steps<Results[]> {
+    const machine = this.#machine;
+    const all: Results[] = [];
+    for (let at = 0; at < batches.length; at++) {
+      const [, id, token, firstSeq, slots] = batches[at] as Batch<C>;
+      const session = this.#touch(id, token);
+      if (session === undefined) {
+        all.push(null);
+        continue;
       }
+      const { last, results: cached } = session;
+      const results = new Array<Result>(slots.length);
+      for (let i = 0; i < slots.length; i++) {
+        const command = slots[i] as C | null;
+        if (firstSeq + i <= last) results[i] = cached[firstSeq + i - 1 - last + cached.length] ?? null;
+        else if (command === null) results[i] = null;
+        else {
+          if (mustPause() && machine.stepsOf !== undefined) yield;
+          charge(COMMAND_WORK);
+          const steps = machine.stepsOf?.(command, context);
+          results[i] = toCachedResult(steps === undefined ? machine.apply(command, context) : yield* steps);
+        }
+      }
+      this.#cache(session, firstSeq + slots.length - 1, results, context);
+      all.push(results);
     }
-    return results;
+    return all;
+  }
+
+  /** Caches the results of a request that ends with the sequence number `last`, unless the session has seen that number. */
+  #cache(session: Session, last: number, results: readonly Result[], { rules }: ApplyContext): void {
+    if (last <= session.last) return;
+    this.#resultBytes += bytesOf(results) - bytesOf(session.results);
+    session.last = last;
+    session.results = results;
+    if (this.#resultBytes <= this.#maxResultBytes) return;
+    if (rules === 0) this.#evictSessions(Infinity);
+    else this.#evictResults();
   }
 
   /** Evicts cached results in LRU order. A client that retries such a command learns only that it was applied. */
@@ -342,9 +362,13 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     adopt();
   }
 
-  #setVersions({ cluster, rules }: Versions): void {
-    this.#clusterVersion = cluster;
-    this.#machineVersion = rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
+  #machineVersionOf({ cluster, rules }: Versions): number {
+    return rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
+  }
+
+  #setVersions(versions: Versions): void {
+    this.#clusterVersion = versions.cluster;
+    this.#machineVersion = this.#machineVersionOf(versions);
     this.#machine.onRules?.(this.#machineVersion);
   }
 

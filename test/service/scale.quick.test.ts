@@ -17,7 +17,7 @@ import {
 } from "../../service/internal.js";
 import { LruMap, Linked } from "../../service/server/lru-map.js";
 import { QueryHandler } from "../../service/server/queries.js";
-import { SLICE_WORK } from "../../service/server/query-slices.js";
+import { SLICE_WORK } from "../../runtime/work.js";
 import { SessionQueue, WAKE_SLICE } from "../../service/server/session-queue.js";
 import { simulate } from "../../sim/index.js";
 import { clerkStory } from "../harness/sim/clerk-story.js";
@@ -66,6 +66,8 @@ describe("a leader's queries", () => {
     id: 0,
     runtime,
     isReady: () => true,
+    isApplying: () => false,
+    afterEntry: (reply) => reply(),
     confirm: () => MICROTASK.then(() => null),
     authorize: (): Reply | null => null,
     isUrgent: (asked: string) => asked === "urgent",
