@@ -1,6 +1,7 @@
 // etcd's Cluster and Maintenance services: the members, a node's status, alarms, defragmentation and leadership transfer.
 // Only MoveLeader needs a leader, so an operator can look at a cluster that has none.
 
+import { maxBytesOf } from "../kvraft/internal.js";
 import { hashString, KvraftError, poll, withDeadline } from "../runtime/index.js";
 import { QueryKind } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
@@ -52,9 +53,11 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
 
   /** The alarm is on while a key, or a request of the largest size, no longer fits, or the disk is full. It clears when space is freed. */
   const isFull = (): boolean => {
-    const { keys, bytes, limits } = server.status();
-    const needed = Math.min(MAX_REQUEST_BYTES, limits.stateBytes * FREE_FRACTION);
-    return host.isDiskFull?.() === true || keys >= limits.keys || limits.stateBytes - bytes < needed;
+    const status = server.status();
+    const { keys, bytes, limits } = status;
+    const maxBytes = maxBytesOf(status);
+    const needed = Math.min(MAX_REQUEST_BYTES, maxBytes * FREE_FRACTION);
+    return host.isDiskFull?.() === true || keys >= limits.keys || maxBytes - bytes < needed;
   };
 
   /** Returns the reasons why this node cannot serve calls. Catching up also takes an empty store to revision 1. */

@@ -1,6 +1,6 @@
 // Converts the store's results to the responses of the KV service.
 
-import { branchesOf, EtcdRowAt, StepKind } from "../kvraft/internal.js";
+import { branchesOf, EtcdRowAt, undecoded, StepKind } from "../kvraft/internal.js";
 import type { Branches, DeleteResult, EtcdRow, EtcdStep, EtcdTxnResult } from "../kvraft/internal.js";
 import type { PutResult, RangeResult, RangeStep, StepResult } from "../kvraft/internal.js";
 import type * as M from "./messages.js";
@@ -15,7 +15,7 @@ function keyValueOf(row: EtcdRow): M.KeyValue {
     createRevision: row[EtcdRowAt.created],
     modRevision: row[EtcdRowAt.modified],
     version: row[EtcdRowAt.version],
-    value: row[EtcdRowAt.value],
+    value: undecoded(row[EtcdRowAt.value]),
     lease: row[EtcdRowAt.lease],
   };
 }

@@ -1,6 +1,7 @@
 // The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction, and leases
 // with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the log format.
 
+import type { StoredValue } from "./store/stored-value.js";
 import type { Value } from "./values.js";
 
 /** These kinds continue the numbering of `OpKind`, which includes them. */
@@ -14,11 +15,11 @@ export type Int64 = number | bigint;
 
 /**
  * A key with etcd's metadata. Its `version` is 1 at each creation, unlike the Clerk's. The value is a string if it is valid UTF-8,
- * and "" in a keys-only range.
+ * and "" in a keys-only range. A local read leaves long text in its stored form; the result of a write is plain data.
  */
 export type EtcdRow = readonly [
   key: ByteString,
-  value: Value,
+  value: StoredValue,
   created: number,
   modified: number,
   version: number,

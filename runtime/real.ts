@@ -133,6 +133,8 @@ export function realRuntime(seed?: number): Runtime {
       getHeapStatistics().heap_size_limit,
       [process.env.NODE_OPTIONS, ...process.execArgv].join(" "),
     ),
+    // Without a limit, constrainedMemory gives 0, undefined or 2^64, depending on the version of Node.
+    memoryBytes: Math.min(os.totalmem(), process.constrainedMemory() || Infinity),
   };
 }
 

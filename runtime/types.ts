@@ -56,6 +56,8 @@ export interface Runtime {
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */
   readonly heapBytes?: number;
+  /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */
+  readonly memoryBytes?: number;
   /**
    * Simulation only. Registers a function that describes the operations that wait for something other than a timer. The
    * simulation calls it only on a deadlock. Returns a function that unregisters it.

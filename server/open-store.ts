@@ -8,15 +8,20 @@ import type { NodeOptions } from "./assembly/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
 import { ConfigError, configured } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
+import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
 import type { KvNode } from "./node.js";
 import { untilClosed } from "./peers/local-end.js";
 import { makeNode } from "./start.js";
 
+/** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
+const MEMORY_PARTS = 4;
+
 const OPTIONS: readonly (keyof StoreOptions)[] = [
   "dataDir",
   "engine",
   "maxValueBytes",
+  "maxMemoryBytes",
   "maxStateBytes",
   "maxKeys",
   "maxHistoryBytes",
@@ -32,6 +37,7 @@ const OPTIONS: readonly (keyof StoreOptions)[] = [
 export interface StoreOptions
   extends
     Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxWatches">,
+    Pick<NodeOptions, "maxMemoryBytes">,
     Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
   /** The directory of a durable store. It is created if it is missing. Without it, the store is in memory. */
   readonly dataDir?: string | undefined;
@@ -61,8 +67,15 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   checkStoreOptions(options);
   const { runtime = realRuntime(), dataDir } = options;
   const given = Object.fromEntries(OPTIONS.map((name) => [name, options[name]]));
+  given["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS);
   const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
-  const node = makeNode({ ...given, nodes, myid: 1, runtime, enableDataPersistence: dataDir !== undefined });
+  const node = makeNode({
+    ...given,
+    nodes,
+    myid: 1,
+    runtime,
+    enableDataPersistence: dataDir !== undefined,
+  });
   // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
   node.on("error", () => {});
   await node.start({ hasPort: false });

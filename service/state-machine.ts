@@ -19,21 +19,40 @@ export interface StateLimits {
   readonly keys: number;
   /** Maximum bytes of change history that a state machine may retain. Default: 0, and 16 MiB with `startKVServer`. */
   readonly historyBytes?: number;
+  /**
+   * Maximum bytes of the state on V8's heap: the keys, and all but large values. Below cluster version 3 it bounds the whole
+   * state, because an older replica may hold all of it there. Default: no limit.
+   */
+  readonly heapBytes?: number;
 }
 
 export const NO_LIMITS: StateLimits = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity };
 
 /** The limits as the log and snapshots store them. 0 means no limit, or for `historyBytes` no history. */
-export type WrittenLimits = readonly [valueBytes: number, stateBytes: number, keys: number, historyBytes?: number];
+export type WrittenLimits = readonly [
+  valueBytes: number,
+  stateBytes: number,
+  keys: number,
+  historyBytes?: number,
+  heapBytes?: number,
+];
 
-export function writtenLimits({ valueBytes, stateBytes, keys, historyBytes = 0 }: StateLimits): WrittenLimits {
+export function writtenLimits({
+  valueBytes,
+  stateBytes,
+  keys,
+  historyBytes = 0,
+  heapBytes = Infinity,
+}: StateLimits): WrittenLimits {
   const written = (limit: number): number => (limit === Infinity ? 0 : limit);
-  return [written(valueBytes), written(stateBytes), written(keys), historyBytes];
+  const common = [written(valueBytes), written(stateBytes), written(keys), historyBytes] as const;
+  return heapBytes === Infinity ? common : [...common, heapBytes];
 }
 
-export function limitsIn([valueBytes, stateBytes, keys, historyBytes = 0]: WrittenLimits): StateLimits {
+export function limitsIn([valueBytes, stateBytes, keys, historyBytes = 0, heapBytes]: WrittenLimits): StateLimits {
   const read = (written: number): number => written || Infinity;
-  return { valueBytes: read(valueBytes), stateBytes: read(stateBytes), keys: read(keys), historyBytes };
+  const common = { valueBytes: read(valueBytes), stateBytes: read(stateBytes), keys: read(keys), historyBytes };
+  return heapBytes === undefined ? common : { ...common, heapBytes };
 }
 
 /** What a state machine is told with each command: the command's log position, and the version and limits in force. */

@@ -8,6 +8,7 @@ import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from
 import type { ClientEnd } from "../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../consensus/index.js";
 import { OkReplyAt, Status, type Reply } from "./messages.js";
+import type { StateLimits } from "./state-machine.js";
 
 /** The cluster version of a log that has no version entry. */
 export const FIRST_CLUSTER_VERSION = 1;
@@ -150,6 +151,13 @@ export class Upgrader {
       rules: Math.max(rules, now.rules, FIRST_RULES),
     };
   }
+}
+
+/** Returns the limits that a leader puts into force under this cluster version. */
+export function limitsUnder(clusterVersion: number, limits: StateLimits): StateLimits {
+  const { heapBytes, ...others } = limits;
+  if (clusterVersion >= CLUSTER_VERSION_3 || heapBytes === undefined) return limits;
+  return { ...others, stateBytes: Math.min(others.stateBytes, heapBytes) };
 }
 
 /** Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's. */

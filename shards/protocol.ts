@@ -145,6 +145,8 @@ export interface ShardReport {
   readonly keys: number;
   /** The estimated memory of the keys and values. While the shard arrives, the bytes received. */
   readonly bytes: number;
+  /** The part of `bytes` that lies on V8's heap. Default: all. */
+  readonly heapBytes?: number;
   /** The shard's revision. It rises by one with each write, so two reports give the write rate. */
   readonly revision: number;
   /** The queries that this server has answered since the shard arrived or the server started. */
@@ -162,6 +164,8 @@ export interface GroupReport {
   /** The capacity that is left within `maxStateBytes` and `maxKeys`. Null means no limit. */
   readonly freeBytes: number | null;
   readonly freeKeys: number | null;
+  /** The capacity that is left on V8's heap, if that has a limit of its own. */
+  readonly freeHeapBytes?: number;
   /** Set while the group refuses writes, and so installs, for lack of disk space. */
   readonly isDiskFull?: true;
   /** The largest part that the group's log takes. */

@@ -97,7 +97,7 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
             - { name: KVRAFT_SECRET_FILE, value: /etc/kvraft/secret }
-            # The stores may take a third of the heap. Buffers need the rest of the memory limit.
+            # Keys and short values may take a third of the heap. Long values and buffers need the rest of the memory limit.
             - { name: NODE_OPTIONS, value: --max-old-space-size=1024 }
           ports:
             - { name: kvraft, containerPort: 7001 }

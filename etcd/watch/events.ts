@@ -1,6 +1,6 @@
 // Converts the store's undo records to etcd's events.
 
-import type { ByteString, Item, Past } from "../../kvraft/internal.js";
+import { beforeAppend, undecoded, type ByteString, type Item, type Past } from "../../kvraft/internal.js";
 import { EventType, FilterType, type KeyValue, type WatchCreateRequest, type WatchEvent } from "../messages.js";
 import { MAX_REQUEST_BYTES } from "../rpc.js";
 
@@ -24,6 +24,7 @@ export class Change {
   readonly #event: WatchEvent;
   readonly #bytes: number;
   readonly #before: Item | null;
+  readonly #value: Item["value"];
   readonly #appendedAt: number;
   #eventWithPrevKv: WatchEvent | undefined;
 
@@ -36,6 +37,7 @@ export class Change {
         : { type: EventType.put, kv: keyValueOf(after, after.value), prevKv: undefined };
     this.#bytes = KV_BYTES + key.length + (after?.bytes ?? 0);
     this.#before = before;
+    this.#value = after?.value ?? "";
     this.#appendedAt = appendedAt;
   }
 
@@ -58,14 +60,21 @@ export class Change {
     if ((format & Format.prevKv) === 0 || before === null) return this.#event;
     if (this.#eventWithPrevKv !== undefined) return this.#eventWithPrevKv;
     // An append records only the length of the previous value, which is a prefix of the new one.
-    const value = this.#appendedAt < 0 ? before.value : (kv.value as string).slice(0, this.#appendedAt);
+    const value = this.#appendedAt < 0 ? before.value : beforeAppend(this.#value, this.#appendedAt);
     return (this.#eventWithPrevKv = { type, kv, prevKv: keyValueOf(before, value) });
   }
 }
 
 /** A key of release 0.1 has revision 0, which means "absent" to etcd's clients, so it shows 1. */
 function keyValueOf({ base, created, key, lease, modified, version }: Item, value: Item["value"]): KeyValue {
-  return { key, createRevision: created || 1, modRevision: modified || 1, version: version - base, value, lease };
+  return {
+    key,
+    createRevision: created || 1,
+    modRevision: modified || 1,
+    version: version - base,
+    value: undecoded(value),
+    lease,
+  };
 }
 
 /** The events of one response: whole revisions in one format. */

@@ -77,6 +77,8 @@ export interface KVServerStatus {
   readonly keys: number;
   /** The estimated memory of keys, values and their overhead, which `limits.stateBytes` bounds. */
   readonly bytes: number;
+  /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
+  readonly heapBytes: number;
   /** The estimated memory of the history, which serves watches and reads at earlier revisions. */
   readonly historyBytes: number;
   readonly limits: StateLimits;
@@ -162,11 +164,22 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   }
 
   status(): KVServerStatus {
-    const { size: keys, bytes, historyBytes, revision, leases, watchers } = this.#store;
+    const { size: keys, bytes, heapBytes, historyBytes, revision, leases, watchers } = this.#store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
     const counts = { sessions, leases: leases.size, watchers: watchers.size + this.streamTotals.watches };
-    return { keys, bytes, historyBytes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
+    return {
+      keys,
+      bytes,
+      heapBytes,
+      historyBytes,
+      limits,
+      revision,
+      ...counts,
+      lastApplied,
+      pendingEntries,
+      pendingBytes,
+    };
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */
@@ -215,6 +228,12 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     // A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading.
     if (isLeader && term !== this.#currentTerm) this.read(() => (this.#currentTerm = term)).catch(() => {});
   }
+}
+
+/** @internal Returns the size at which a store is full, if it goes on putting the same fraction of its bytes on the heap. */
+export function maxBytesOf({ bytes, heapBytes, limits }: KVServerStatus): number {
+  const byHeap = heapBytes === 0 ? Infinity : Math.floor((limits.heapBytes ?? Infinity) * (bytes / heapBytes));
+  return Math.min(limits.stateBytes, byHeap);
 }
 
 /** @internal Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */

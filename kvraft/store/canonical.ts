@@ -9,6 +9,7 @@ import type { Int64 } from "../etcd-commands.js";
 import { costOf, ITEM_BYTES, type Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
 import type { TimedLeaseRow } from "./leases.js";
+import { fromStored } from "./stored-value.js";
 import { SHARDS } from "./ordered-map.js";
 import { headerOf } from "./store-snapshot.js";
 
@@ -52,7 +53,7 @@ function* itemChunks(items: Iterable<Item | null>, used: LeaseIds | null): Gener
       continue;
     }
     const { key, value, version, base, created, modified, lease } = item;
-    cells.push(key, value, version, base, created, modified, lease);
+    cells.push(key, fromStored(value), version, base, created, modified, lease);
     if (lease !== 0) used?.of(lease).add(lease);
     bytes += costOf(item);
     if (bytes < CHUNK_BYTES) continue;

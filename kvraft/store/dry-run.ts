@@ -28,5 +28,5 @@ export function dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Transac
 }
 
 export function withoutStoreLimits({ rules, limits }: WriteContext): WriteContext {
-  return { rules, limits: { ...limits, stateBytes: Infinity, keys: Infinity } };
+  return { rules, limits: { ...limits, stateBytes: Infinity, heapBytes: Infinity, keys: Infinity } };
 }

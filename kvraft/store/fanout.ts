@@ -31,6 +31,8 @@ interface Published {
 
 /** The key lookups and subscriber notifications that may run before yielding to the event loop: a few milliseconds. */
 const SLICE_STEPS = 4096;
+/** Decoding and measuring this much of a value takes about as long as a step. */
+const BYTES_PER_STEP = 2048;
 
 export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
   /** Called when revisions wait for `work`. Without it everything is dispatched at once. */
@@ -94,7 +96,9 @@ export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
   }
 
   protected bytesOf(row: ChangeRow): number {
-    return bytesOfRow(row);
+    const bytes = bytesOfRow(row);
+    this.budget.spend(Math.floor(bytes / BYTES_PER_STEP));
+    return bytes;
   }
 
   /** One revision's changes under a prefix must fit into a reply, in bytes and in number. */

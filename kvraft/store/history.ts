@@ -8,6 +8,7 @@ import { ChunkedArray } from "../../runtime/index.js";
 import { isVersion1Key, upgradedKey, utf16LengthOf } from "../keys.js";
 import { costOf, surchargeOf, type Item } from "./items.js";
 import { OrderedMap, prefixEnd } from "./ordered-map.js";
+import { beforeAppend } from "./stored-value.js";
 
 /** A key as it was just before a revision changed it. A revision has one for each key that it changed. */
 export interface Past {
@@ -255,7 +256,7 @@ export class History {
       text = { position: next || Infinity, value: ((next === 0 ? now(key) : this.#at(next).before) as Item).value };
       texts?.set(key, text);
     }
-    return { ...before, value: text.value.slice(0, appendedAt) };
+    return { ...before, value: beforeAppend(text.value, appendedAt) };
   }
 
   // ---- reads: no revision may be compacted --------------------------------------------------------------------------------

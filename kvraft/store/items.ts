@@ -2,12 +2,13 @@ import { InvariantError, utf8Length } from "../../runtime/index.js";
 import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
+import { fromStored, isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./stored-value.js";
 
 /** A stored key with its value and metadata. */
 export interface Item {
   /** Inside the store this is the key's bytes, one character each (see keys.ts). */
   readonly key: string;
-  value: Value;
+  value: StoredValue;
   /** The size of the value, counting a string as UTF-8. */
   bytes: number;
   /** Increases by one with every write. A key's version is never reused, even after the key is deleted. */
@@ -23,6 +24,7 @@ export interface Item {
 
 /** An item as `KvStore.entries` shows it: its key is text, and a lease id beyond 2^53, which only etcd's clients choose, is rounded. */
 export interface PublicItem extends Readonly<Item> {
+  readonly value: Value;
   readonly lease: number;
 }
 
@@ -44,17 +46,8 @@ export function copyOf({ key, value, bytes, version, base, created, modified, le
   return { key, value, bytes, version, base, created, modified, lease };
 }
 
-export function sizeOf(value: Value): number {
-  return typeof value === "string" ? utf8Length(value) : value.length;
-}
-
-/** V8 needs about 60 bytes per node of a rope (a concatenated string), so shorter strings are flattened after every append. */
-const MIN_ROPE_LENGTH = 4096;
-
-/** Flattens a V8 rope by reading it. Flattening copies the string, so a longer string is flattened less often. */
-export function flattenSometimes(text: string, version: number): void {
-  const every = text.length < MIN_ROPE_LENGTH ? 1 : 2 ** Math.floor(Math.log2(text.length / 64));
-  if (version % every === 0) utf8Length(text);
+export function sizeOf(value: StoredValue): number {
+  return typeof value === "string" ? utf8Length(value) : value.byteLength;
 }
 
 export function costOf({ key, bytes }: Item): number {
@@ -62,9 +55,20 @@ export function costOf({ key, bytes }: Item): number {
 }
 
 /** Returns the memory that a value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1. */
-export function surchargeOf(value: Value, bytes: number): number {
-  if (typeof value !== "string") return Surcharge.bytesValue;
+export function surchargeOf(value: StoredValue, bytes: number): number {
+  if (!isStoredText(value)) return Surcharge.bytesValue;
   return bytes === value.length ? 0 : Math.max(0, 2 * value.length - bytes);
+}
+
+/** V8 keeps a byte value of up to this size on its heap. */
+const MAX_HEAP_ARRAY_BYTES = 64;
+/** The objects around the bytes of long text. */
+const LONG_TEXT_HEAP_BYTES = 256;
+
+/** Returns how much of `bytes` and its surcharge takes no room on V8's heap. All replicas must agree on it. */
+export function offHeapBytesOf(value: StoredValue, bytes: number): number {
+  if (!isStoredText(value)) return bytes > MAX_HEAP_ARRAY_BYTES ? bytes : 0;
+  return bytes < LONG_TEXT_BYTES ? 0 : bytes + surchargeOf(value, bytes) - LONG_TEXT_HEAP_BYTES;
 }
 
 /**
@@ -74,13 +78,16 @@ export function surchargeOf(value: Value, bytes: number): number {
 export type UnknownRevision = 0 | 1;
 
 /** Returns an item as the Clerk sees it, with its key as text. */
-export function rowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): KeyValue {
-  return [fromByteString(key), value, version, created || unknown, modified || unknown];
+export function rowOf(item: Item, unknown: UnknownRevision, keysOnly = false): KeyValue {
+  const { key, value, version, created, modified } = item;
+  return [fromByteString(key), keysOnly ? null : fromStored(value), version, created || unknown, modified || unknown];
 }
 
-function isSameValue(one: Value, other: Value): boolean {
+function isSameValue(stored: StoredValue, other: Value): boolean {
+  if (stored.length !== other.length) return false;
+  const one = fromStored(stored);
   if (typeof one === "string" || typeof other === "string") return one === other;
-  return one.length === other.length && one.every((byte, i) => byte === other[i]);
+  return one.every((byte, i) => byte === other[i]);
 }
 
 /** Evaluates a condition against its key's item, which is undefined if the key is absent. */

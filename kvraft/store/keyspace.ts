@@ -6,16 +6,18 @@
 // collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { isRemoval, type Step } from "./changeset.js";
-import { isInQueue, type Value } from "../commands.js";
+import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
 import { ItemMap, type VisibleItems } from "./item-map.js";
-import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
+import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
 import { Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import type { SortedList } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
+import type { StoredValue } from "./stored-value.js";
 
 /** Larger ranges are deleted lazily. */
 export const MAX_EAGER_DELETES = 512;
@@ -34,6 +36,8 @@ export class Keyspace {
   #bytes = 0;
   /** The further memory that counts toward the store's limit from cluster version 2 on. */
   #surcharge = 0;
+  /** The part of both that lies outside V8's heap. */
+  #offHeapBytes = 0;
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];
   /** The keys that `upgrade` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
@@ -76,6 +80,11 @@ export class Keyspace {
     return this.#bytes + this.#surcharge + this.leases.sharedCount * Surcharge.lease;
   }
 
+  /** The part of the estimated memory that lies on V8's heap, which `limits.heapBytes` bounds. */
+  get heapBytes(): number {
+    return this.bytesIn(CLUSTER_VERSION_3) - this.#offHeapBytes;
+  }
+
   /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
   hasCapacity(bytes: () => number, limit: number): boolean {
     while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
@@ -113,10 +122,11 @@ export class Keyspace {
    * Writes a value, and returns the item's next version, which is a copy if a snapshot shares the old one. The caller sets
    * `modified`.
    */
-  change(item: Item, value: Value, bytes: number, lease: Int64): Item {
+  change(item: Item, value: StoredValue, bytes: number, lease: Int64): Item {
     const own = this.items.nextVersion(item);
     this.#bytes += bytes - own.bytes;
     this.#surcharge += valueSurcharge(value, bytes, lease) - valueSurcharge(own.value, own.bytes, own.lease);
+    this.#offHeapBytes += offHeapBytesOf(value, bytes) - offHeapBytesOf(own.value, own.bytes);
     own.value = value;
     own.bytes = bytes;
     if (own.lease !== lease) {
@@ -227,6 +237,7 @@ export class Keyspace {
   #count({ key, value, bytes, lease }: Item, sign: number): void {
     this.#bytes += sign * (ITEM_BYTES + key.length + bytes);
     this.#surcharge += sign * valueSurcharge(value, bytes, lease);
+    this.#offHeapBytes += sign * offHeapBytesOf(value, bytes);
   }
 }
 
@@ -244,6 +255,6 @@ export function growthOf(
   return growth + valueSurcharge(value, bytes, lease) + other;
 }
 
-function valueSurcharge(value: Value, bytes: number, lease: Int64): number {
+function valueSurcharge(value: StoredValue, bytes: number, lease: Int64): number {
   return surchargeOf(value, bytes) + (lease === 0 ? 0 : Surcharge.leasedKey);
 }

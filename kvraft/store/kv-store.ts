@@ -28,6 +28,7 @@ import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list, type
 import type { WriteContext } from "./refusals.js";
 import { publish, record } from "./revisions.js";
 import { encodeChunks, headerOf, RestoredState } from "./store-snapshot.js";
+import { fromStored } from "./stored-value.js";
 import { Watchers } from "./watchers.js";
 import { Writer } from "./writer.js";
 
@@ -86,6 +87,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#keys.bytesIn(this.#clusterVersion);
   }
 
+  /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
+  get heapBytes(): number {
+    return Math.min(this.#keys.heapBytes, this.bytes);
+  }
+
   get historyBytes(): number {
     return this.#history.bytes;
   }
@@ -113,8 +119,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   *entries(): Iterable<PublicItem> {
     for (const item of this.#keys.items.from()) {
       const key = fromByteString(item.key);
-      const isSame = key === item.key && typeof item.lease === "number";
-      yield isSame ? (item as PublicItem) : { ...item, key, lease: Number(item.lease) };
+      const value = fromStored(item.value);
+      const isSame = key === item.key && value === item.value && typeof item.lease === "number";
+      yield isSame ? (item as PublicItem) : { ...item, key, value, lease: Number(item.lease) };
     }
   }
 
@@ -155,7 +162,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   query(query: Query): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") {
       const item = this.#keys.items.get(this.#keys.encodeKey(query));
-      return item === undefined ? null : [item.value, item.version];
+      return item === undefined ? null : [fromStored(item.value), item.version];
     }
     switch (query[0]) {
       case QueryKind.entry:

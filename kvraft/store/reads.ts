@@ -106,17 +106,13 @@ export function list(
   let bytes = 0;
   const bounds = storedBounds(view, span);
   for (const item of itemsAt(view, revision, ...bounds)) {
-    const row = rowOf(item, view.unknown);
+    const row = rowOf(item, view.unknown, keysOnly);
     const rowBytes = ITEM_BYTES + utf8Length(row[KeyValueAt.key]) + (keysOnly ? 0 : item.bytes);
     const isFull = bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     if (isFull && revision === view.revision && view.clusterVersion >= 2)
       return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
-    rows.push(
-      keysOnly
-        ? [row[KeyValueAt.key], null, row[KeyValueAt.version], row[KeyValueAt.created], row[KeyValueAt.modified]]
-        : row,
-    );
+    rows.push(row);
     bytes += rowBytes;
   }
   return [revision, rows, false];

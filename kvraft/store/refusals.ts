@@ -1,7 +1,8 @@
 import type { ApplyContext } from "../../service/internal.js";
-import { Refused, type Refusal, type Value } from "../commands.js";
-import type { Item } from "./items.js";
+import { Refused, type Refusal } from "../commands.js";
+import { offHeapBytesOf, type Item } from "./items.js";
 import { growthOf, type Keyspace } from "./keyspace.js";
+import type { StoredValue } from "./stored-value.js";
 
 /** The hard limit on a value's size. V8 cannot create or decode a string of more than 512 MiB. */
 export const MAX_VALUE_BYTES = 256 << 20;
@@ -27,13 +28,24 @@ export function refusalOf(
   if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
   if (item === undefined && keys.items.size >= limits.keys) return [Refused.keys, keys.items.size + 1, limits.keys];
   const growth = growthOf(key, item, next, context.rules);
-  if (growth <= 0 || keys.bytesIn(context.rules) + growth <= limits.stateBytes) return null;
-  const wanted = (): number => keys.bytesIn(context.rules) + growth;
-  return keys.hasCapacity(wanted, limits.stateBytes) ? null : [Refused.stateBytes, wanted(), limits.stateBytes];
+  if (growth > 0 && keys.bytesIn(context.rules) + growth > limits.stateBytes) {
+    const wanted = (): number => keys.bytesIn(context.rules) + growth;
+    if (!keys.hasCapacity(wanted, limits.stateBytes)) return [Refused.stateBytes, wanted(), limits.stateBytes];
+  }
+  const offHeapGrowth = offHeapBytesOf(next.value, next.bytes) - (item ? offHeapBytesOf(item.value, item.bytes) : 0);
+  return heapRefusalOf(keys, growth - offHeapGrowth, context);
+}
+
+/** Checks a growth of the state on V8's heap. Older clients know only one refusal for a full store, so it is that one. */
+export function heapRefusalOf(keys: Keyspace, growth: number, { limits }: WriteContext): Refusal | null {
+  const { heapBytes = Infinity } = limits;
+  if (growth <= 0 || keys.heapBytes + growth <= heapBytes) return null;
+  const wanted = (): number => keys.heapBytes + growth;
+  return keys.hasCapacity(wanted, heapBytes) ? null : [Refused.stateBytes, wanted(), heapBytes];
 }
 
 /** Adds to the decimal integer in a value. An absent value counts as 0. Both the value and the sum must be safe integers. */
-export function sumOf(value: Value | undefined, by: number): number | Refusal {
+export function sumOf(value: StoredValue | undefined, by: number): number | Refusal {
   const text = value ?? "0";
   if (typeof text !== "string" || !/^-?\d{1,32}$/.test(text)) return [Refused.notInteger, 0, 0];
   const sum = Number(text) + by;

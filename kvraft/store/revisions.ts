@@ -5,8 +5,9 @@ import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } 
 import { fromByteString } from "../keys.js";
 import type { Fanout } from "./fanout.js";
 import { pastOf } from "./history.js";
-import { rowOf } from "./items.js";
+import { copyOf, rowOf, type Item } from "./items.js";
 import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
+import { LONG_TEXT_BYTES } from "./stored-value.js";
 
 /** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;
@@ -39,16 +40,18 @@ export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): W
 /** Hands a revision to the watches of its keys. */
 export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): void {
   if (fanout.size === 0) return;
-  const rows: ChangeRow[] = [];
+  // The store changes items in place, so these are copies. Their text is decoded only when it is dispatched.
+  const changed: (Item | string)[] = [];
   for (const { before, key } of changes.pasts.values()) {
     const after = items.get(key);
-    if (after !== undefined) rows.push(rowOf(after, unknown));
-    else if (before !== null) rows.push([fromByteString(key)]);
+    if (after === undefined) {
+      if (before !== null) changed.push(key);
+    } else if (after.bytes < LONG_TEXT_BYTES || fanout.watches(key)) changed.push(copyOf(after));
   }
   const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
   function* all(): Generator<ChangeRow> {
     for (const { key } of changes.removed(removals)) yield [fromByteString(key)];
-    yield* rows;
+    for (const each of changed) yield typeof each === "string" ? [fromByteString(each)] : rowOf(each, unknown);
   }
-  fanout.publish(changes.revision, removals.length === 0 ? rows : all());
+  fanout.publish(changes.revision, all());
 }

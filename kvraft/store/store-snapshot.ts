@@ -9,6 +9,7 @@ import { History, pastOf, type Past } from "./history.js";
 import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
+import { fromStored, toStored } from "./stored-value.js";
 
 /**
  * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
@@ -76,7 +77,7 @@ function keyOfCell(cell: Value, clusterVersion: number): string {
 
 const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[] => [
   cellOfKey(key),
-  value,
+  fromStored(value),
   version,
   created,
   modified,
@@ -84,9 +85,9 @@ const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[
 ];
 
 function itemOf([key, value, version, created, modified, lease, base = 0]: readonly Cell[]): Item {
-  const own = typeof value === "string" ? value : new Uint8Array(value as Uint8Array);
+  const bytes = sizeOf(value as Value);
   const numbers = { version, base, created, modified, lease } as Omit<Item, "key" | "value" | "bytes">;
-  return { key: key as string, value: own, bytes: sizeOf(own), ...numbers };
+  return { key: key as string, value: toStored(value as Value, bytes), bytes, ...numbers };
 }
 
 /** Encodes the chunks lazily. A null in `items` is a tombstone. Skipping it takes time too, so a chunk may have no rows. */

@@ -1,9 +1,10 @@
+import type { Value } from "../values.js";
 import type { ChangeRow, QueryResult, RevisionRow } from "../commands.js";
 import type { Fanout, Subscriber } from "./fanout.js";
 import type { Item } from "./items.js";
 
 /** An item and a change as `Watchers.tell` takes them. Their keys are text. */
-type ToldItem = Omit<Item, "base">;
+type ToldItem = Omit<Item, "base" | "value"> & { readonly value: Value };
 interface ToldChange {
   readonly revision: number;
   readonly key: string;

@@ -26,13 +26,14 @@ import { removalOf, type Step } from "./changeset.js";
 import { applyEtcd, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
-import { copyOf, flattenSometimes, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
+import { copyOf, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
 import { boundsOf } from "./reads.js";
-import { MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
+import { heapRefusalOf, MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
 import { resultOf } from "./revisions.js";
 import { storedCommand } from "./stored-commands.js";
+import { appended, isStoredText, toStored, type StoredValue } from "./stored-value.js";
 import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
@@ -187,6 +188,8 @@ export class Writer {
       keys.bytesIn(context.rules) + (context.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
     if (!keys.hasCapacity(wanted, context.limits.stateBytes))
       return [Refused.stateBytes, wanted(), context.limits.stateBytes];
+    const refusal = heapRefusalOf(keys, Surcharge.lease, context);
+    if (refusal !== null) return refusal;
     return keys.leaseOf(id) === undefined && leases.grant(id, ttlMs, false, true, owner) ? 1 : 0;
   }
 
@@ -262,12 +265,17 @@ export class Writer {
     return result;
   }
 
-  #put(key: string, item: Item | undefined, value: Value, context: WriteContext, lease: Int64 = 0): number | Refusal {
+  #put(
+    key: string,
+    item: Item | undefined,
+    value: StoredValue,
+    context: WriteContext,
+    lease: Int64 = 0,
+  ): number | Refusal {
     const bytes = sizeOf(value);
     const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    // Copy the bytes: they are a view of a larger buffer, which they would otherwise keep alive.
-    const own = typeof value === "string" ? value : new Uint8Array(value);
+    const own = toStored(value, bytes);
     const revision = this.#next();
     this.#steps.push(pastOf(revision, key, item === undefined ? null : copyOf(item)));
     if (item !== undefined) return this.#change(item, own, bytes, context, lease);
@@ -281,12 +289,12 @@ export class Writer {
 
   #append(item: Item, text: string, context: WriteContext): number | Refusal {
     const { key, lease, value } = item;
-    if (typeof value !== "string") return [Refused.notText, 0, 0];
+    if (!isStoredText(value)) return [Refused.notText, 0, 0];
     const bytes = item.bytes + utf8Length(text);
     // Check the size before concatenating, because V8 throws if the string gets too long.
     if (bytes > MAX_VALUE_BYTES)
       return [Refused.valueBytes, bytes, Math.min(context.limits.valueBytes, MAX_VALUE_BYTES)];
-    const joined = value + text;
+    const joined = appended(value, text, bytes);
     const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
     // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
@@ -295,12 +303,10 @@ export class Writer {
     this.#steps.push(
       isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),
     );
-    const version = this.#change(item, joined, bytes, context, lease);
-    flattenSometimes(joined, version);
-    return version;
+    return this.#change(item, joined, bytes, context, lease);
   }
 
-  #change(item: Item, value: Value, bytes: number, context: WriteContext, lease: Int64): number {
+  #change(item: Item, value: StoredValue, bytes: number, context: WriteContext, lease: Int64): number {
     const own = this.#keys.change(item, value, bytes, lease);
     // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores none.
     own.modified = context.rules === 0 ? 0 : this.#revision;

@@ -48,6 +48,8 @@ export interface ReplayedCluster {
 export interface StoreContents {
   readonly keys: number;
   readonly bytes: number;
+  /** The part of `bytes` that lies on V8's heap. It is left out of a sum. */
+  readonly heapBytes?: number;
   readonly leases: number;
   /** In a group with shards, the highest of their revisions. */
   readonly revision: number;
@@ -116,8 +118,8 @@ function summarize({ store, clusterVersion }: LoadedStore): Omit<ReplayedStore, 
 }
 
 function measure(store: KvStore): StoreContents {
-  const { size: keys, bytes, leases, revision } = store;
-  return { keys, bytes, leases: leases.size, revision, jobs: jobsOf(store) };
+  const { size: keys, bytes, heapBytes, leases, revision } = store;
+  return { keys, bytes, heapBytes, leases: leases.size, revision, jobs: jobsOf(store) };
 }
 
 export class Replayed {

@@ -315,14 +315,19 @@ export const nodeSettings = {
    */
   maxValueBytes: setting(integer(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "maximum size of a value"),
   /**
-   * The maximum size of a group's state, counted as described in [limits](limits.md). Default: an equal share of a third of the
-   * heap, see `--max-old-space-size` of Node.js.
+   * The memory that the node may use, from which the default of `maxStateBytes` follows. Set it if the node shares its machine.
+   * Default: the container's limit or the machine's memory, and a quarter of that with `openStore`.
+   */
+  maxMemoryBytes: setting(stateBytes, undefined, "<bytes>", "memory for this node (default: the machine's)"),
+  /**
+   * The maximum size of a group's state, counted as described in [limits](limits.md#memory). Default: an equal share of two fifths
+   * of `maxMemoryBytes`, and for keys and short values of a third of the heap. A value that you set replaces both limits.
    */
   maxStateBytes: setting(
     stateBytes,
     undefined,
     "<bytes>",
-    "maximum state size per group (default: its share of a third of the heap)",
+    "maximum state size per group (default: by memory and heap)",
   ),
   /** The maximum number of keys in a group. Default: as many as `maxStateBytes` allows. */
   maxKeys: setting(integer(1), undefined, "<count>", "maximum keys per group"),

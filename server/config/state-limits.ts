@@ -1,7 +1,8 @@
-// Divides the heap among the groups of a node, so that writes fail with STORE_FULL before the process runs out of memory.
+// Divides the memory among the groups of a node, so that writes fail with STORE_FULL before the process runs out of it.
 //
 // Keys and history may be in memory twice, because a copy-on-write snapshot in progress retains what has been overwritten since
-// it began. So keys get a third of a group's share, and the history a sixteenth. The log keeps its bytes outside the heap, but
+// it began. So the state gets two fifths of a group's share of the machine's memory. V8's heap has a limit of its own. Keys and
+// short values get a third of a group's share of it, and the history a sixteenth. The log keeps its bytes outside the heap, but
 // each entry has objects in it.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
@@ -9,11 +10,17 @@ import type { Runtime } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/internal.js";
 import type { ResolvedNode } from "./config.js";
 
-type Config = Pick<ResolvedNode, "groups" | "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes">;
-type Heap = Pick<Runtime, "heapBytes">;
+type Config = Pick<
+  ResolvedNode,
+  "groups" | "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxMemoryBytes"
+>;
+type Heap = Pick<Runtime, "heapBytes" | "memoryBytes">;
 
 /** The heap that is reserved for code, connections and requests in flight. */
 const RESERVED_BYTES = 32 << 20;
+/** The memory that is reserved for those, and for Node.js itself. */
+const RESERVED_MEMORY_BYTES = 128 << 20;
+const MEMORY_FRACTION = 2 / 5;
 const STATE_FRACTION = 1 / 3;
 const HISTORY_FRACTION = 1 / 16;
 const LOG_FRACTION = 1 / 16;
@@ -26,7 +33,21 @@ function shareOf({ groups }: Config, { heapBytes = Infinity }: Heap): number {
   return Math.max(heapBytes - RESERVED_BYTES, heapBytes / 4) / Math.max(1, groups.length);
 }
 
-/** Returns the limits of each group's state: the node's settings, with defaults that follow the heap. */
+function memoryShareOf({ groups, maxMemoryBytes }: Config, { memoryBytes = Infinity }: Heap): number {
+  const bytes = maxMemoryBytes ?? memoryBytes;
+  return Math.max(bytes - RESERVED_MEMORY_BYTES, bytes / 2) / Math.max(1, groups.length);
+}
+
+/**
+ * Returns `maxMemoryBytes` for a node that gets one of so many equal parts of the machine's memory, or undefined if that is not
+ * known. It is never too little for the state that the node's heap can hold.
+ */
+export function partOfMemory({ heapBytes = 0, memoryBytes }: Heap, parts: number): number | undefined {
+  const forHeap = (heapBytes * STATE_FRACTION) / MEMORY_FRACTION + RESERVED_MEMORY_BYTES;
+  return memoryBytes && Math.ceil(Math.min(memoryBytes, Math.max(memoryBytes / parts, forHeap)));
+}
+
+/** Returns the limits of each group's state: the node's settings, with defaults that follow the memory and the heap. */
 export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   const { maxValueBytes: valueBytes, maxStateBytes, maxKeys: keys = Infinity, maxHistoryBytes } = config;
   const share = shareOf(config, heap);
@@ -36,15 +57,30 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   // If `maxHistoryBytes` exceeds the history's share of the heap, the excess comes out of the keys' share, up to 75% of it.
   const stateShare = share * STATE_FRACTION;
   const left = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
-  return { valueBytes, stateBytes: maxStateBytes ?? Math.floor(left), keys, historyBytes };
+  const heapBytes = Math.floor(left);
+  const byMemory = Math.floor(memoryShareOf(config, heap) * MEMORY_FRACTION);
+  if (maxStateBytes !== undefined || byMemory === Infinity)
+    return { valueBytes, stateBytes: maxStateBytes ?? heapBytes, keys, historyBytes };
+  return { valueBytes, stateBytes: byMemory, keys, historyBytes, heapBytes };
 }
 
-/** Returns how much state and history all groups together may have. A `maxStateBytes` beyond the heap counts only up to the heap. */
-export function memoryCapacityOf(config: Config, heap: Heap): { stateBytes: number; historyBytes: number } {
-  const { stateBytes, historyBytes = 0 } = stateLimitsOf(config, heap);
+/** How much state and history all groups of a node together may have. */
+export interface MemoryCapacity {
+  readonly stateBytes: number;
+  /** The part of the state that may lie on V8's heap. */
+  readonly heapBytes: number;
+  readonly historyBytes: number;
+}
+
+/** A `maxStateBytes` counts only as far as the memory and the heap go. */
+export function memoryCapacityOf(config: Config, heap: Heap): MemoryCapacity {
+  const { stateBytes, heapBytes = stateBytes, historyBytes = 0 } = stateLimitsOf(config, heap);
   const count = Math.max(1, config.groups.length);
-  const held = Math.floor(Math.min(stateBytes, shareOf(config, heap)));
-  return { stateBytes: count * held, historyBytes: count * historyBytes };
+  return {
+    stateBytes: count * Math.floor(Math.min(stateBytes, memoryShareOf(config, heap))),
+    heapBytes: count * Math.floor(Math.min(heapBytes, shareOf(config, heap))),
+    historyBytes: count * historyBytes,
+  };
 }
 
 export interface LogLimits {

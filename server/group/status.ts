@@ -1,4 +1,4 @@
-import type { KVServer, KVServerStatus } from "../../kvraft/internal.js";
+import { maxBytesOf, type KVServer, type KVServerStatus } from "../../kvraft/internal.js";
 import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
 import type { GroupStatus, ShardingStatus } from "../protocol/status.js";
@@ -33,17 +33,11 @@ export function diskStatus(durable: DurableStorage, dir: string): GroupStatus["d
   return { ...durable.stats(), dir, recovered: describeRecovery(durable.recovery) };
 }
 
-export function storeStatus({
-  keys,
-  bytes,
-  historyBytes,
-  limits,
-  revision,
-  sessions,
-}: KVServerStatus): GroupStatus["store"] {
-  const maxBytes = limits.stateBytes === Infinity ? null : limits.stateBytes;
-  const maxKeys = limits.keys === Infinity ? null : limits.keys;
-  return { keys, maxKeys, bytes, maxBytes, historyBytes, revision, sessions };
+export function storeStatus(status: KVServerStatus): GroupStatus["store"] {
+  const { keys, bytes, heapBytes, historyBytes, limits, revision, sessions } = status;
+  const orNull = (limit: number): number | null => (limit === Infinity ? null : limit);
+  const maxBytes = orNull(maxBytesOf(status));
+  return { keys, maxKeys: orNull(limits.keys), bytes, maxBytes, heapBytes, historyBytes, revision, sessions };
 }
 
 export function shardingStatus(server: NodeShardServer): ShardingStatus {

@@ -3,11 +3,11 @@
 
 import type { Disk, Runtime } from "../../runtime/index.js";
 import type { ResolvedNode } from "../config/config.js";
-import { memoryCapacityOf } from "../config/state-limits.js";
+import { memoryCapacityOf, type MemoryCapacity } from "../config/state-limits.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type GroupStatus, type NodeStatus } from "../protocol/status.js";
 
-/** Measures what this node can hold in `directory` and in its heap. */
+/** Measures what this node can hold in `directory` and in memory. */
 export async function measureCapacity(
   config: ResolvedNode,
   runtime: Runtime,
@@ -25,16 +25,21 @@ export async function measureCapacity(
  */
 export function shortageOf(
   joiner: { readonly capacity: Capacity; readonly status: NodeStatus },
-  leader: { readonly stateBytes: number; readonly status: NodeStatus },
+  leader: { readonly memory: MemoryCapacity; readonly status: NodeStatus },
 ): string | null {
-  const { stateBytes, historyBytes, freeDiskBytes } = joiner.capacity;
+  const { stateBytes, heapBytes = stateBytes, historyBytes, freeDiskBytes } = joiner.capacity;
   // The leader's limit decides how much history every replica keeps, so any excess takes the room of keys.
   const history = total(leader.status, ({ store }) => store?.historyBytes ?? 0);
-  const state = total(leader.status, ({ store, snapshotBytes }) => store?.bytes ?? snapshotBytes);
-  const memory = state + Math.max(0, history - historyBytes);
-  if (memory > stateBytes && stateBytes < leader.stateBytes) {
-    const what = `has memory for ${stateBytes} bytes of state, but the cluster's groups hold ${memory}`;
+  const excess = Math.max(0, history - historyBytes);
+  const onHeap = excess + total(leader.status, ({ store, snapshotBytes }) => store?.heapBytes ?? snapshotBytes);
+  if (onHeap > heapBytes && heapBytes < leader.memory.heapBytes) {
+    const what = `has memory for ${heapBytes} bytes of state, but the cluster's groups hold ${onHeap}`;
     return `${what}; start it with a larger heap (--max-old-space-size of Node.js), and raise its maxStateBytes if that is set`;
+  }
+  const state = excess + total(leader.status, ({ store, snapshotBytes }) => store?.bytes ?? snapshotBytes);
+  if (state > stateBytes && stateBytes < leader.memory.stateBytes) {
+    const what = `has memory for ${stateBytes} bytes of state, but the cluster's groups hold ${state}`;
+    return `${what}; give it more memory, and raise its maxMemoryBytes and maxStateBytes if they are set`;
   }
   // A snapshot stays on disk until its successor is complete. A node that has lost only one group overwrites its other files.
   const needed = total(leader.status, ({ snapshotBytes, logBytes }) => 2 * snapshotBytes + logBytes);

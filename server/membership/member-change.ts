@@ -7,6 +7,7 @@ import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
 import type { Capacity } from "../protocol/standing.js";
 import { allGroups, type NodeStatus } from "../protocol/status.js";
+import type { MemoryCapacity } from "../config/state-limits.js";
 import { shortageOf } from "./capacity.js";
 import { startCommandOf } from "./start-command.js";
 import type { Target } from "./system-state.js";
@@ -71,7 +72,7 @@ export interface Survey {
   readonly present: readonly Member[];
   readonly own: NodeStatus;
   /** How much state the leader's own memory is meant to hold. */
-  readonly stateBytes: number;
+  readonly memory: MemoryCapacity;
   /** The environment variables in which a node of this cluster can get its credentials. */
   readonly credentials?: readonly string[];
   /** Returns the address at which the leader has found a member, which may not be logged yet. */
@@ -198,7 +199,7 @@ async function admit(node: NodeAddress, isVoter: boolean, survey: Survey): Promi
     throw new MemberChangeError("NODE_NOT_JOINING", `${what}; ${anew}`);
   }
   const { capacity, status } = probe;
-  const shortage = capacity && shortageOf({ capacity, status }, { stateBytes: survey.stateBytes, status: survey.own });
+  const shortage = capacity && shortageOf({ capacity, status }, { memory: survey.memory, status: survey.own });
   if (shortage) throw new MemberChangeError("NODE_TOO_SMALL", `node ${id} at ${address} ${shortage}`);
   return { id, incarnation, address, isVoter, hasJoined: true };
 }

@@ -208,7 +208,7 @@ export class System {
         target: before,
         present,
         own: nodeStatus(this.#parts),
-        stateBytes: memoryCapacityOf(config, this.#parts.runtime).stateBytes,
+        memory: memoryCapacityOf(config, this.#parts.runtime),
         credentials: [...(config.secret === undefined ? [] : ["KVRAFT_SECRET"]), ...(config.tls ? TLS_VARIABLES : [])],
         locate: (member) =>
           member.id === this.#parts.id ? { ...transport.advertised, id: member.id } : peers.addressOf(member),

@@ -9,6 +9,8 @@ export const JOINING_SERVICE = "Joining";
 /** A node's capacity, for all its groups together. A figure is Infinity if there is no limit, or none is known. */
 export interface Capacity {
   readonly stateBytes: number;
+  /** How much of the state may lie on V8's heap. Default: all of it. */
+  readonly heapBytes?: number;
   readonly historyBytes: number;
   readonly freeDiskBytes: number;
 }

@@ -12,7 +12,10 @@ export interface StoreStatus {
   readonly keys: number;
   readonly maxKeys: number | null;
   readonly bytes: number;
+  /** The size at which the store is full. By default it is lower while keys and short values, which take heap, dominate. */
   readonly maxBytes: number | null;
+  /** The part of `bytes` that lies on V8's heap. Release 0.2.0 does not report it. */
+  readonly heapBytes?: number;
   /** The size of the change history, which `maxHistoryBytes` bounds. */
   readonly historyBytes: number;
   readonly revision: number;

@@ -13,7 +13,7 @@ import type { Rsm } from "./rsm.js";
 import type { Sessions, Results } from "./sessions.js";
 import { writtenLimits } from "../state-machine.js";
 import type { StateLimits } from "../state-machine.js";
-import { FIRST_RULES, type Upgrader } from "../versions.js";
+import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
 
 /** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
 const TIME_FRACTION = 1 / 6;
@@ -36,8 +36,9 @@ export class Proposer<C, R> {
   readonly #clock: Clock;
   readonly #limits: StateLimits;
   readonly #idleMs: number;
-  /** The term and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
+  /** The term, cluster version and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
   #settingsTerm = 0;
+  #settingsVersion = 0;
   #settingsAtMs = 0;
   /** The latest time seen in the log, and the local time at which it was seen. */
   #logTimeMs = 0;
@@ -87,10 +88,14 @@ export class Proposer<C, R> {
     const now = this.#clock.now();
     const { term } = this.#log.getState();
     const isLate = isFirst && now - this.#settingsAtMs >= this.#idleMs * TIME_FRACTION;
-    if (term !== this.#settingsTerm || isLate) {
+    const { clusterVersion } = this.#state;
+    const hasNewLimits = clusterVersion !== this.#settingsVersion && this.#limits.heapBytes !== undefined;
+    if (term !== this.#settingsTerm || hasNewLimits || isLate) {
       this.#settingsTerm = term;
+      this.#settingsVersion = clusterVersion;
       this.#settingsAtMs = now;
-      const settings = [EntryKind.settings, Math.floor(this.logTime()), ...writtenLimits(this.#limits)] as const;
+      const limits = writtenLimits(limitsUnder(clusterVersion, this.#limits));
+      const settings = [EntryKind.settings, Math.floor(this.logTime()), ...limits] as const;
       this.#rsm.submit(settings).catch(() => {});
     }
     return this.#rsm.submit(entry);

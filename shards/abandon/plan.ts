@@ -9,7 +9,7 @@ import type { GroupReport, ShardReport } from "../protocol.js";
 /** The reports of the other groups that reply, by name. */
 export type Reports = ReadonlyMap<string, GroupReport>;
 
-export type Size = Pick<ShardReport, "keys" | "bytes">;
+export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes">;
 
 export type Fate =
   /** Only the lost group had the shard. Another group gets it empty, or from a backup. */
@@ -91,7 +91,7 @@ function isAbandoned({ abandoned = [], config }: ShardMapState, name: string): b
 class Targets {
   readonly #config: ShardConfig;
   readonly #reports: Reports;
-  readonly #groups: { readonly name: string; keys: number; bytes: number; shards: number }[];
+  readonly #groups: { readonly name: string; keys: number; bytes: number; heapBytes: number; shards: number }[];
 
   constructor(config: ShardConfig, reports: Reports) {
     this.#config = config;
@@ -100,17 +100,19 @@ class Targets {
       const report = reports.get(name);
       if (report === undefined) return [];
       const shards = config.shards.filter((owner) => owner === name).length;
-      return { name, keys: report.freeKeys ?? Infinity, bytes: report.freeBytes ?? Infinity, shards };
+      const { freeKeys, freeBytes, freeHeapBytes = Infinity } = report;
+      return { name, keys: freeKeys ?? Infinity, bytes: freeBytes ?? Infinity, heapBytes: freeHeapBytes, shards };
     });
   }
 
   /** Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError */
-  choose(shard: number, { keys, bytes }: Size, except: string | null): string {
+  choose(shard: number, { keys, bytes, heapBytes = bytes }: Size, except: string | null): string {
     const others = this.#groups.filter(({ name }) => name !== except);
     const roomy = others.filter((group) => {
       if (this.#reports.get(group.name)?.isDiskFull) return false;
       const old = this.#copyAt(group.name, shard);
-      return keys <= Math.max(0, group.keys + old.keys) && bytes <= Math.max(0, group.bytes + old.bytes);
+      const fitsHeap = heapBytes <= Math.max(0, group.heapBytes + (old.heapBytes ?? 0));
+      return fitsHeap && keys <= Math.max(0, group.keys + old.keys) && bytes <= Math.max(0, group.bytes + old.bytes);
     });
     const wanted = roomy.find(({ name }) => name === this.#config.shards[shard]);
     const target = wanted ?? roomy.toSorted((a, b) => a.shards - b.shards)[0];
@@ -118,6 +120,7 @@ class Targets {
       const old = this.#copyAt(target.name, shard);
       target.keys -= keys - old.keys;
       target.bytes -= bytes - old.bytes;
+      target.heapBytes -= heapBytes - (old.heapBytes ?? 0);
       if (wanted === undefined) target.shards++;
       return target.name;
     }

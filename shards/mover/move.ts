@@ -31,7 +31,10 @@ export interface MoveEvent {
 }
 
 /** The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it is installed there. */
-export type Reservations = Map<number, Pick<ShardReport, "bytes" | "keys"> & { readonly to: string }>;
+export type Reservations = Map<
+  number,
+  Required<Pick<ShardReport, "bytes" | "heapBytes" | "keys">> & { readonly to: string }
+>;
 
 export interface MoveContext {
   readonly map: ShardMap;
@@ -241,7 +244,7 @@ export class Move {
   }
 
   /** Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits. */
-  #reserve({ shard, bytes, keys }: ShardReport, target: GroupReport): void {
+  #reserve({ shard, bytes, heapBytes = bytes, keys }: ShardReport, target: GroupReport): void {
     const { reservations } = this.#context;
     const to = this.#to.name;
     if (target.isDiskFull)
@@ -249,6 +252,7 @@ export class Move {
         `the disk of group ${to} is full; free disk space, or move the shard to another group`,
       );
     let freeBytes = target.freeBytes ?? Infinity;
+    let freeHeapBytes = target.freeHeapBytes ?? Infinity;
     let freeKeys = target.freeKeys ?? Infinity;
     const counted = new Set(
       target.shards.flatMap((each) => (["serving", "installed"].includes(each.state) ? each.shard : [])),
@@ -256,15 +260,20 @@ export class Move {
     for (const [other, reserved] of reservations) {
       if (other === shard || reserved.to !== to || counted.has(other)) continue;
       freeBytes -= reserved.bytes;
+      freeHeapBytes -= reserved.heapBytes;
       freeKeys -= reserved.keys;
     }
-    const [needed, free, unit, setting] =
-      keys > Math.max(0, freeKeys) ? [keys, freeKeys, "keys", "maxKeys"] : [bytes, freeBytes, "bytes", "maxStateBytes"];
-    if (needed > Math.max(0, free)) {
+    const limits = [
+      [keys, freeKeys, "keys", "maxKeys"],
+      [bytes, freeBytes, "bytes", "maxStateBytes"],
+      [heapBytes, freeHeapBytes, "bytes on the heap", "--max-old-space-size"],
+    ] as const;
+    for (const [needed, free, unit, setting] of limits) {
+      if (needed <= Math.max(0, free)) continue;
       const what = `shard ${shard} has ${needed} ${unit}, but group ${to} has capacity for ${Math.max(0, free)}`;
       throw new MoveBlockedError(`${what}; raise its ${setting}, or move the shard to another group`);
     }
-    reservations.set(shard, { to, bytes, keys });
+    reservations.set(shard, { to, bytes, heapBytes, keys });
   }
 
   #report(group: ShardGroup): Promise<GroupReport> {

@@ -3,7 +3,7 @@
 
 import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { CLUSTER_VERSION_3, NO_LIMITS, type Denial } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, limitsUnder, NO_LIMITS, type Denial } from "../../service/internal.js";
 import {
   KV_SERVER_OPTIONS,
   KVServerBase,
@@ -109,6 +109,7 @@ export class ShardServer extends KVServerBase {
       state,
       keys: store?.size ?? 0,
       bytes: store?.bytes ?? arrival?.received ?? 0,
+      ...(store !== undefined && { heapBytes: store.heapBytes }),
       revision: store?.revision ?? 0,
       reads: this.#hosted.get(shard)?.reads ?? 0,
       attempt: arrival?.attempt ?? 0,
@@ -122,6 +123,7 @@ export class ShardServer extends KVServerBase {
       if (store === undefined || shard === MAP_SHARD) continue;
       status.keys += store.size;
       status.bytes += store.bytes;
+      status.heapBytes += store.heapBytes;
       status.historyBytes += store.historyBytes;
       status.revision += store.revision;
       status.leases += store.leases.size;
@@ -289,7 +291,7 @@ export class ShardServer extends KVServerBase {
     const { enrollment, mapOf, hasPlainData, usage } = this.group;
     usage.refresh();
     // The log learns this leader's limits only with the next write, which a group that waits for a shard may never get.
-    const { limits = NO_LIMITS } = this.#options;
+    const limits = limitsUnder(this.versions.cluster, this.#options.limits ?? NO_LIMITS);
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
     return {
       member: enrollment?.member ?? null,
@@ -300,6 +302,7 @@ export class ShardServer extends KVServerBase {
       shards: this.shards(),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
+      ...(limits.heapBytes !== undefined && { freeHeapBytes: limits.heapBytes - usage.heapBytes }),
       ...(this.isDiskFull?.() === true && { isDiskFull: true }),
     };
   }

@@ -12,6 +12,7 @@ const TRIM_FRACTION = 1 / 256;
 
 interface Counts {
   bytes: number;
+  heapBytes: number;
   keys: number;
   historyBytes: number;
 }
@@ -22,13 +23,14 @@ interface Share extends Counts {
 
 export class Usage implements Counts {
   bytes = 0;
+  heapBytes = 0;
   keys = 0;
   historyBytes = 0;
   /** The part of the totals that each store has contributed. */
   readonly #counted = new Map<KvStore, Share>();
 
   add(store: KvStore): void {
-    const counts = { store, bytes: 0, keys: 0, historyBytes: 0 };
+    const counts = { store, bytes: 0, heapBytes: 0, keys: 0, historyBytes: 0 };
     this.#counted.set(store, counts);
     this.#recount(store, counts);
   }
@@ -36,7 +38,7 @@ export class Usage implements Counts {
   delete(store: KvStore): void {
     const counts = this.#counted.get(store);
     if (counts === undefined) return;
-    this.#recount({ bytes: 0, size: 0, historyBytes: 0 }, counts);
+    this.#recount({ bytes: 0, heapBytes: 0, size: 0, historyBytes: 0 }, counts);
     this.#counted.delete(store);
   }
 
@@ -56,7 +58,14 @@ export class Usage implements Counts {
     }
     this.#recount(store, counts);
     this.trimHistory(context.limits.historyBytes ?? 0);
-    if (isRefusal(result, Refused.stateBytes)) return withOthers(result, this.bytes - counts.bytes);
+    if (isRefusal(result, Refused.stateBytes)) {
+      const others = this.bytes - counts.bytes;
+      const [, , limit] = result;
+      return withOthers(
+        result,
+        limit + others === context.limits.stateBytes ? others : this.heapBytes - counts.heapBytes,
+      );
+    }
     return isRefusal(result, Refused.keys) ? withOthers(result, this.keys - counts.keys) : result;
   }
 
@@ -78,16 +87,22 @@ export class Usage implements Counts {
 
   #applyWithin(store: KvStore, own: Counts, op: WriteOp, { rules, limits }: WriteContext): WriteResult {
     const stateBytes = limits.stateBytes - (this.bytes - own.bytes);
+    const heapBytes = (limits.heapBytes ?? Infinity) - (this.heapBytes - own.heapBytes);
     const keys = limits.keys - (this.keys - own.keys);
     const { valueBytes, historyBytes = 0 } = limits;
-    return store.apply(op, { rules, limits: { valueBytes, stateBytes, keys, historyBytes } });
+    return store.apply(op, { rules, limits: { valueBytes, stateBytes, keys, historyBytes, heapBytes } });
   }
 
-  #recount({ bytes, size, historyBytes }: Pick<KvStore, "bytes" | "size" | "historyBytes">, counts: Counts): void {
+  #recount(
+    { bytes, heapBytes, size, historyBytes }: Pick<KvStore, "bytes" | "heapBytes" | "size" | "historyBytes">,
+    counts: Counts,
+  ): void {
     this.bytes += bytes - counts.bytes;
+    this.heapBytes += heapBytes - counts.heapBytes;
     this.keys += size - counts.keys;
     this.historyBytes += historyBytes - counts.historyBytes;
     counts.bytes = bytes;
+    counts.heapBytes = heapBytes;
     counts.keys = size;
     counts.historyBytes = historyBytes;
   }

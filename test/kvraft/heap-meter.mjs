@@ -17,7 +17,7 @@ function fill() {
   // Each write is decoded by itself, as from the log, so that no two share a value.
   for (const write of writes) store.apply(decode(write), context);
   store.history.index();
-  return { counted: store.bytes + store.historyBytes, keys: store.size, revisions: store.revision - floor };
+  return { counted: store.heapBytes + store.historyBytes, keys: store.size, revisions: store.revision - floor };
 }
 
 function usedHeap() {

@@ -19,6 +19,7 @@ import type { Branches, ByteString, EtcdCompare, EtcdRow, RangeStep } from "../.
 import { dependsOnOrder } from "../../keys.js";
 import type { Value } from "../../values.js";
 import type { Item } from "../items.js";
+import { undecoded, type StoredValue } from "../stored-value.js";
 
 export type Work<T> = Generator<number, T, void>;
 
@@ -59,11 +60,12 @@ function* upTo(items: Iterable<Item | null>, rangeEnd: ByteString): Generator<It
   }
 }
 
-const bytesOf = (value: Value): Uint8Array => (typeof value === "string" ? Buffer.from(value) : value);
+const bytesOf = (value: StoredValue): Uint8Array =>
+  typeof value === "string" ? Buffer.from(value) : (undecoded(value) as Uint8Array);
 const compareOrdered = <T>(a: T, b: T): number => (a < b ? -1 : a > b ? 1 : 0);
 
 /** Compares in byte order. Most strings are in that order already, and encoding them would cost more than the comparison. */
-function compareValues(a: Value, b: Value): number {
+function compareValues(a: StoredValue, b: StoredValue): number {
   const isSameOrder = typeof a === "string" && typeof b === "string" && !(dependsOnOrder(a) && dependsOnOrder(b));
   return isSameOrder ? compareOrdered(a, b) : Buffer.compare(bytesOf(a), bytesOf(b));
 }

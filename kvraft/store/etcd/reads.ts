@@ -19,6 +19,7 @@ import type { VisibleItems } from "../item-map.js";
 import type { Item } from "../items.js";
 import { SortedList } from "../ordered-map.js";
 import type { StoreView } from "../reads.js";
+import { beforeAppend } from "../stored-value.js";
 import { boundsOfRange, choosePath, readRange, type Keys, type Work } from "./ranges.js";
 
 /** One slice visits this many keys, which takes a few milliseconds. */
@@ -171,7 +172,7 @@ function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, 
 /** An append records only the old length, so the old text is a prefix of the key's next value that is stored whole. */
 function completeText(changed: Changed, later: Item): void {
   if (changed.length < 0) return;
-  changed.item = { ...(changed.item as Item), value: later.value.slice(0, changed.length) };
+  changed.item = { ...(changed.item as Item), value: beforeAppend(later.value, changed.length) };
   changed.length = -1;
 }
 

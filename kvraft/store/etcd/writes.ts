@@ -23,10 +23,10 @@ import {
 } from "../../etcd-commands.js";
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
 import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
-import type { Value } from "../../values.js";
 import { sizeOf, type Item } from "../items.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
 import type { WriteContext } from "../refusals.js";
+import { fromStored, type StoredValue } from "../stored-value.js";
 import { boundsOfRange, choosePath, etcdRowOf, readRange, type Keys, type Work } from "./ranges.js";
 import { UntouchedKeys } from "./untouched-keys.js";
 
@@ -34,7 +34,7 @@ import { UntouchedKeys } from "./untouched-keys.js";
 export interface EtcdTarget {
   readonly keys: Keyspace;
   revision(): number;
-  put(key: string, item: Item | undefined, value: Value, lease: Int64, context: WriteContext): number | Refusal;
+  put(key: string, item: Item | undefined, value: StoredValue, lease: Int64, context: WriteContext): number | Refusal;
   deleteRange(from: string, to: string, context: WriteContext): number;
   grant(lease: Int64, ttlMs: number, owner: string, context: WriteContext): number | Refusal;
   revoke(lease: Int64, context: WriteContext): number;
@@ -226,7 +226,7 @@ class Txn {
     const nextLease = (flags & PutFlag.ignoreLease) === 0 ? lease : (item as Item).lease;
     const result = this.#store.put(key, item, next, nextLease, this.#context);
     if (typeof result !== "number") abort(result[0] === Refused.valueBytes ? Failure.valueTooLarge : Failure.noSpace);
-    return [this.#store.revision(), previous];
+    return [this.#store.revision(), previous && plainRowOf(previous)];
   }
 
   #delete(step: DeleteStep): StepResult {
@@ -242,9 +242,9 @@ class Txn {
   }
 
   #rows(step: RangeStep, keys: Keys = this.#keys.items): [rows: EtcdRow[], more: boolean, count: number] {
-    const result = this.#spend(readRange(keys, step));
-    for (const [key, value] of result[0]) this.#charge(0, bytesOfRow(key, value));
-    return result;
+    const [rows, more, count] = this.#spend(readRange(keys, step));
+    for (const [key, value] of rows) this.#charge(0, bytesOfRow(key, value));
+    return [rows.map(plainRowOf), more, count];
   }
 
   /** Charges the work of counting this many keys by blocks. */
@@ -284,7 +284,12 @@ function isInRange(key: string, start: string, rangeEnd: string): boolean {
   return rangeEnd === "" ? key === start : key >= start && (rangeEnd === "\0" || key < rangeEnd);
 }
 
+/** Decodes long text, because the result of a write is cached in its session and sent to other nodes. */
+function plainRowOf([key, value, ...rest]: EtcdRow): EtcdRow {
+  return [key, fromStored(value), ...rest];
+}
+
 /** A byte of a key above 0x7f takes two in a result. */
-function bytesOfRow(key: string, value: Value): number {
+function bytesOfRow(key: string, value: StoredValue): number {
   return ROW_BYTES + 2 * key.length + sizeOf(value);
 }

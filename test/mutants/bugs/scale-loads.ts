@@ -80,7 +80,7 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   watched("old-append-shows-later-text", "a late watch sees text that was appended after the revision", 100, [
     HISTORY,
-    "text.value.slice(0, appendedAt)",
+    "beforeAppend(text.value, appendedAt)",
     "text.value",
   ]),
   watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [

@@ -38,7 +38,7 @@ async function expectRefusals(cluster: NodeCluster, { members }: KvClient, messa
 test("a node whose memory holds one group, but not both, is refused until it has more", () =>
   story(async (cluster, client) => {
     await cluster.join(4, { maxStateBytes: 20_000 });
-    await expectRefusals(cluster, client, /memory for 40000 bytes of state, .* hold 6\d{4}; .*--max-old-space-size/);
+    await expectRefusals(cluster, client, /memory for 40000 bytes of state, .* hold 6\d{4}; .*maxStateBytes/);
     cluster.crash(4);
     await cluster.join(4, { maxStateBytes: 40_000 });
     expect(cluster.node(4).status().memberState).toBe("waiting");
@@ -80,7 +80,7 @@ test("the capacity follows the heap, which also bounds a maxStateBytes that is s
   const MIB = 1 << 20;
   const capacity = (settings: object): number => {
     const config = resolveNode({ nodes: "1=127.0.0.1:1", myid: 1, groups, ...settings });
-    return memoryCapacityOf(config, { heapBytes: 128 * MIB }).stateBytes;
+    return memoryCapacityOf(config, { heapBytes: 128 * MIB }).heapBytes;
   };
   expect([capacity({}), capacity({ maxStateBytes: 1024 * MIB })]).toEqual([32 * MIB, 96 * MIB]);
 });

@@ -87,7 +87,8 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     announced = text;
   };
   const hooks = { report, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
-  const crews = plans.map((plan) => new Crew(plan, hooks));
+  const allNodes = plans.flatMap(({ nodes }) => nodes).length;
+  const crews = plans.map((plan) => new Crew(plan, hooks, allNodes));
   // If this process exits abruptly, kill the nodes so that none is orphaned.
   process.on("exit", () => crews.forEach((crew) => crew.kill()));
   onStop(() => {

@@ -68,7 +68,7 @@ export function runTxn(state: EtcdState, txn: Branches): EtcdTxnResult | Failed 
     // An earlier step may have deleted the key or ended the lease.
     failure ??= failureOfPut(state, step);
     if (failure === undefined)
-      state.put(key, keepsValue ? row![EtcdRowAt.value] : value, keepsLease ? row![EtcdRowAt.lease] : lease);
+      state.put(key, keepsValue ? (row![EtcdRowAt.value] as Value) : value, keepsLease ? row![EtcdRowAt.lease] : lease);
     return [state.revision(), flags & PutFlag.prevKv ? (row ?? null) : null];
   };
   const run = (one: Branches): EtcdTxnResult => {
@@ -99,7 +99,7 @@ function holds(rows: readonly EtcdRow[], [start, rangeEnd, target, result, opera
   if (found.length === 0 && target === CompareTarget.value) return false;
   const absent: EtcdRow = [start, "", 0, 0, 0, 0];
   return (found.length > 0 ? found : [absent]).every(([, value, created, modified, version, lease]) => {
-    const own = [version, created, modified, bytesOf(value), lease][target] as string | Int64;
+    const own = [version, created, modified, bytesOf(value as Value), lease][target] as string | Int64;
     const other = target === CompareTarget.value ? bytesOf(operand as Value) : operand;
     if (result === CompareResult.greater) return own > other;
     if (result === CompareResult.less) return own < other;
@@ -118,7 +118,9 @@ export function readRange(rows: readonly EtcdRow[], step: RangeStep): [rows: Etc
       isBetween(modified, minModified, maxModified) && isBetween(created, minCreated, maxCreated),
   );
   const rank = ([key, value, created, modified, version]: EtcdRow): string | number =>
-    target === SortTarget.value ? bytesOf(value) : ([key, version, created, modified][target] as string | number);
+    target === SortTarget.value
+      ? bytesOf(value as Value)
+      : ([key, version, created, modified][target] as string | number);
   const sign = order === SortOrder.descend ? -1 : 1;
   kept.sort((a, b) => (rank(a) < rank(b) ? -sign : rank(a) > rank(b) ? sign : 0));
   const page = kept.slice(0, limit || Infinity);

@@ -1,7 +1,7 @@
 // The reference model of one shard. It never moves: whichever group commits a write, the write is applied here. So after a move the
 // new owner must hold exactly this model's state. The model checks the invariants on writes, revisions and leases.
 
-import { CheckpointAt, ExpireAt, OpKind, Refused, TransactionAt } from "../../../kvraft/internal.js";
+import { CheckpointAt, ExpireAt, fromStored, OpKind, Refused, TransactionAt } from "../../../kvraft/internal.js";
 import type { Int64, KvStore, LeaderOp, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 import type { ApplyContext } from "../../../service/internal.js";
 import type { Invariant } from "../invariant-list.js";
@@ -87,7 +87,8 @@ export class ShardModel implements StoreModel {
       this.#fail("shardRevisions", `${group} has it at revision ${real.revision}, after ${revision}`);
     for (const key of keys) {
       const item = items.get(key);
-      const found = real.view.items.get(key);
+      const stored = real.view.items.get(key);
+      const found = stored && { ...stored, value: fromStored(stored.value) };
       const own = describe(key, item ?? null);
       const theirs = describe(key, found ?? null);
       if (own === theirs) continue;
