@@ -6,7 +6,7 @@
 
 import type { X509Certificate } from "node:crypto";
 
-import { poll, type Clock } from "../runtime/index.js";
+import { poll, Shares, type Clock } from "../runtime/index.js";
 import { clientNamesOf, DEFAULT_USER, namesAnyNode, parseUserSecret, Passwords } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, TokenKind, Tokens } from "./auth-tokens.js";
@@ -21,7 +21,7 @@ export type { AuthHost };
 /** The name with which the holder of the node secret logs in. It is the name of etcd's administrator. */
 export const ROOT_USER = "root";
 
-/** A user's secret takes up to a millisecond to verify for the first time. One is verified per interval. */
+/** A user's secret takes up to a millisecond to verify for the first time. One is verified per interval, and addresses take turns. */
 const VERIFY_INTERVAL_MS = 10;
 const MAX_WAITING_LOGINS = 256;
 /** A login waits this long for the node's replica of the users. */
@@ -59,9 +59,9 @@ class Authenticator {
   readonly #secrets: { readonly passwords: Passwords; readonly tokens: Tokens } | undefined;
   /** Parsing a certificate's names is too slow for every call. */
   readonly #certificates = new WeakMap<X509Certificate, { readonly isNode: boolean; readonly names: string[] }>();
-  /** Resolves when the next login may verify a secret. */
-  #queueTail: Promise<void> = Promise.resolve();
-  #waiting = 0;
+  /** The right to verify a secret, which is held for one interval, and the logins that wait for it. */
+  readonly #turn = new Shares(1);
+  readonly #waiting = new Shares(MAX_WAITING_LOGINS);
 
   constructor(host: AuthHost, users: AuthUsers, clock: Clock) {
     this.#host = host;
@@ -96,10 +96,11 @@ class Authenticator {
   }
 
   /** Returns a token. @throws EtcdError, which is the same for an unknown user as for a wrong password. */
-  async logIn(request: AuthenticateRequest, { certificate, address }: Credentials): Promise<string> {
+  async logIn(request: AuthenticateRequest, credentials: Credentials): Promise<string> {
+    const { certificate, address } = credentials;
     if (this.#secrets === undefined) throw etcdError("authNotEnabled");
     const hasCertificate = !this.#host.hasTls || certificate !== undefined;
-    const token = hasCertificate ? await this.#tokenFor(request, certificate, this.#secrets) : undefined;
+    const token = hasCertificate ? await this.#tokenFor(request, credentials, this.#secrets) : undefined;
     if (token !== undefined) return token.toString();
     // The name stays out of the log, because it may be a misplaced password.
     this.#host.logDenial({ address }, "log in on the etcd port");
@@ -108,7 +109,7 @@ class Authenticator {
 
   async #tokenFor(
     { name, password }: AuthenticateRequest,
-    certificate: X509Certificate | undefined,
+    { certificate, address }: Credentials,
     { passwords, tokens }: { readonly passwords: Passwords; readonly tokens: Tokens },
   ): Promise<Buffer | undefined> {
     if (name === ROOT_USER && passwords.isNodeSecret(password)) return tokens.ofOwner;
@@ -122,7 +123,7 @@ class Authenticator {
     const secret = parseUserSecret(password.trim()) ?? parseUserSecret(`${name}:${password.trim()}`);
     if (secret?.name !== name || !passwords.isOfCluster(secret)) return undefined;
     await this.#catchUp();
-    if (!passwords.wasVerified(secret, this.#users.find(name)?.verifier)) await this.#pace();
+    if (!passwords.wasVerified(secret, this.#users.find(name)?.verifier)) await this.#pace(address);
     checkCurrent(this.#users);
     const user = this.#users.find(name);
     const isValid = passwords.wasVerified(secret, user?.verifier) || passwords.verify(secret, user?.verifier);
@@ -155,12 +156,10 @@ class Authenticator {
   }
 
   /** Waits until one interval after the previous verification. @throws EtcdError if too many logins are waiting. */
-  async #pace(): Promise<void> {
-    if (this.#waiting >= MAX_WAITING_LOGINS) throw etcdError("tooManyRequests");
-    const previous = this.#queueTail;
-    this.#queueTail = previous.then(() => this.#clock.sleep(VERIFY_INTERVAL_MS));
-    this.#waiting++;
-    await previous;
-    this.#waiting--;
+  async #pace(address: string): Promise<void> {
+    if (!this.#waiting.tryTake(address, 1)) throw etcdError("tooManyRequests");
+    await this.#turn.take(address, 1);
+    this.#waiting.change(address, -1);
+    void this.#clock.sleep(VERIFY_INTERVAL_MS).then(() => this.#turn.change(address, -1));
   }
 }

@@ -1,6 +1,6 @@
 // The front end of a node: it composes the services on one `Replica`, bounds their calls in flight, and opens the port.
 
-import type { Runtime } from "../runtime/index.js";
+import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, StoreClient } from "../kvraft/internal.js";
 import type { Logger, Memory, TransportTls } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
@@ -13,7 +13,7 @@ import { leaseService } from "./leases.js";
 import { Replica } from "./replica.js";
 import type { Services, Unary } from "./rpc.js";
 import { watchService } from "./watch/index.js";
-import { listen } from "./wire/index.js";
+import { CALL_BYTES, listen } from "./wire/index.js";
 
 export interface FrontOptions {
   readonly host: string;
@@ -51,8 +51,8 @@ export interface Front {
 }
 
 /**
- * Further unary calls fail with "too many requests". This is half of the port's limit, so that a backlog of them leaves room for
- * keep-alives, watches, logins and calls that wait for a lock.
+ * Further unary calls fail with "too many requests". This is half of the port's limit, so that a user's backlog of them leaves room
+ * for its keep-alives, watches and calls that wait for a lock. In a small heap they get three quarters of the calls that fit.
  */
 const MAX_CALLS_IN_FLIGHT = 8192;
 /** Streams that require a leader end after this many election timeouts without one, as in etcd. */
@@ -75,9 +75,10 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const { health, ...cluster } = clusterService(replica, options.cluster);
   const { leaseKeepAlive, ...leases } = leaseService(replica);
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
+  const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
   let isSharded = false;
   const services: Services = {
-    ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, MAX_CALLS_IN_FLIGHT),
+    ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, maxInFlight),
     health,
     leaseKeepAlive,
     lock,
@@ -141,16 +142,16 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   };
 }
 
-/** Wraps unary methods so that together they have at most `max` calls in flight. */
+/** Wraps unary methods so that together they have at most `max` calls in flight, with a share for each user. */
 export function bounded<T extends Record<string, Unary<never, unknown>>>(methods: T, max: number): T {
-  let inFlight = 0;
-  const leave = (): void => void inFlight--;
+  const inFlight = new Shares(max);
   const wrap =
     (method: Unary<never, unknown>): Unary<never, unknown> =>
     (request, call) => {
-      if (inFlight >= max) return Promise.reject(etcdError("tooManyRequests"));
+      if (!inFlight.fits(call.holder, 1)) return Promise.reject(etcdError("tooManyRequests"));
       const response = method(request, call);
-      inFlight++;
+      const leave = (): void => inFlight.change(call.holder, -1);
+      inFlight.change(call.holder, 1);
       response.then(leave, leave);
       return response;
     };

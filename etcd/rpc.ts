@@ -34,8 +34,25 @@ export interface Rights {
   operate<T>(what: string, act: () => Promise<T>): Promise<T>;
 }
 
+/** The heap that a service takes for a call, beyond its request. The port gives it back when the call ends. */
+export interface CallMemory {
+  /**
+   * Sets the size of the response. Call it before building a large one, and again once its size is known. Returns a promise if it
+   * has to wait for room, which rejects if the call ends first.
+   */
+  reserveResponse(bytes: number): Promise<void> | undefined;
+  /** Counts the requests that a stream has received and not answered. Returns false if it should pause until it has none. */
+  changeBacklog(by: number): boolean;
+}
+
+/** The memory of a call that has not come through a port, as in a simulation. */
+export const UNLIMITED_MEMORY: CallMemory = { reserveResponse: () => undefined, changeBacklog: () => true };
+
 /** One call or stream of a client. */
 export interface Call {
+  /** The name under which the call counts against the shared limits: its user, or else its address. */
+  readonly holder: string;
+  readonly memory: CallMemory;
   readonly credentials: Credentials;
   /** The rights of the authenticated caller. */
   readonly rights: Rights;

@@ -48,12 +48,12 @@ export class Forwarder {
 
   /** Sends a request to node `nodeId`. `args` is valid only during the call. */
   send(nodeId: string, method: string, args: Uint8Array, onReply: OnReply): void {
-    const { limits, memory, runtime } = this.#endpoint;
+    const { limits, runtime } = this.#endpoint;
     const { held } = this;
     const peer = this.#peerOf(nodeId);
     const length = Buffer.byteLength(method);
     const bytes = 2 + length + args.length;
-    const isFull = held.bytes + bytes > limits.maxQueuedBytes || memory.bytes + bytes > memory.maxBytes;
+    const isFull = held.bytes + bytes > limits.maxQueuedBytes;
     // Fail at once if the peer is down or of an older release, so that the client can try another node.
     if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff)
       return onReply(null);

@@ -1,4 +1,4 @@
-import type { Socket } from "../runtime/index.js";
+import { heaviestGroup, type Socket } from "../runtime/index.js";
 import { hostAndPort } from "./text.js";
 
 /** The socket members that the limiter uses. The sockets of an HTTP server have them too. */
@@ -46,16 +46,10 @@ export class HandshakeLimiter {
 
   /** Closes the oldest unauthenticated socket of the host that has the most. */
   closeOldest(): void {
-    const counts = new Map<string | undefined, number>();
-    for (const { remoteAddress } of this.#sockets.values()) {
-      counts.set(remoteAddress, (counts.get(remoteAddress) ?? 0) + 1);
-    }
-    const most = Math.max(...counts.values());
-    for (const [address, socket] of this.#sockets) {
-      if (counts.get(socket.remoteAddress) !== most) continue;
-      this.#sockets.delete(address);
-      socket.destroy();
-      return;
-    }
+    const [oldest] = heaviestGroup(this.#sockets, ([, socket]) => socket.remoteAddress);
+    if (oldest === undefined) return;
+    const [address, socket] = oldest;
+    this.#sockets.delete(address);
+    socket.destroy();
   }
 }

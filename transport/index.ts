@@ -20,10 +20,11 @@ export {
   NAMED_RESTORE,
   type InstanceId,
 } from "./instance.js";
-export { transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
+export { memoryFor, transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
 export { HandshakeLimiter } from "./handshake-limiter.js";
 export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";
-export { Memory } from "./memory.js";
+export { holderOf, Memory, Reservation } from "./memory.js";
 export { Passwords } from "./passwords.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName, type TransportTls } from "./settings.js";
+export { clip, quote } from "./text.js";

@@ -6,6 +6,7 @@ import {
   type Setting,
   type Resolved,
 } from "../runtime/index.js";
+import { Memory } from "./memory.js";
 
 const limit = (defaultValue: number): Setting<number, number> => setting(positive(2 ** 31 - 1), defaultValue);
 const duration = (ms: number): Setting<number, number> => setting(positive(2 ** 31 - 1), ms, "<ms>");
@@ -24,7 +25,8 @@ export const transportLimits = {
   maxQueuedBytes: size(32 << 20),
   /**
    * Maximum bytes buffered by all connections of a node: incomplete frames, requests and outgoing data. Beyond it, the node
-   * disconnects the client that has held the most for longest, and further client requests resolve with null.
+   * disconnects a client of the user that has held the most for longest, and the requests of busy users resolve with null.
+   * The default is lowered to half of a small heap.
    */
   maxBufferedBytes: size(256 << 20),
   /** Maximum connections to a server, from nodes and clients together. */
@@ -34,7 +36,10 @@ export const transportLimits = {
    * oldest such connection from the host that has the most.
    */
   maxHandshakes: limit(128),
-  /** Maximum client connections. The remainder is reserved for nodes, so that clients cannot lock them out. */
+  /**
+   * Maximum client connections. The remainder is reserved for nodes, so that clients cannot lock them out. At this limit, a new
+   * connection replaces one of the user that has the most, unless it belongs to that user.
+   */
   maxClientConnections: limit(896),
   /** Maximum requests in flight on a connection. Further calls resolve with null. A server does not count parked long polls. */
   maxInFlight: limit(4096),
@@ -79,6 +84,14 @@ export function resolveLimits(given?: Partial<TransportLimits>): TransportLimits
     throw new InvalidArgumentError(message);
   }
   return limits;
+}
+
+/** Returns the memory budget of a node with these limits and this heap. */
+export function memoryFor(given: Partial<TransportLimits> | undefined, heapBytes = Infinity): Memory {
+  const { maxBufferedBytes, maxQueuedBytes } = resolveLimits(given);
+  // Some of what the budget counts lies in the heap, such as the events for slow watchers.
+  const fitting = Math.min(maxBufferedBytes, Math.max(Math.floor(heapBytes / 2), 2 * maxQueuedBytes));
+  return new Memory(given?.maxBufferedBytes ?? fitting, heapBytes);
 }
 
 const ORDERED = [

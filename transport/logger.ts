@@ -1,5 +1,5 @@
-import type { Clock, TimerHandle } from "../runtime/index.js";
-import { clip } from "./text.js";
+import { getOrMake, type Clock, type TimerHandle } from "../runtime/index.js";
+import { clip, MAX_QUOTED_LENGTH } from "./text.js";
 
 type LogMethod = (details: object, message: string) => void;
 
@@ -19,10 +19,10 @@ export const silentLogger: Logger = { debug: nothing, info: nothing, warn: nothi
 /** Maximum log lines per kind and minute. The rest are counted. */
 const MAX_LINES = 10;
 const MINUTE_MS = 60_000;
-/** Maximum length of an untrusted string in a log line, such as a name, address or reason. */
-export const MAX_QUOTED_LENGTH = 100;
-/** Maximum length of a logged error message, which has its own text around the strings that it quotes. */
-const MAX_ERROR_LENGTH = 400;
+/** Maximum kinds of one user. Its further lines share one kind, so that varying their text gains it nothing. */
+const MAX_KINDS = 32;
+/** Maximum length of a logged message or error, which has its own text around the strings that it quotes. */
+const MAX_MESSAGE_LENGTH = 400;
 
 /** A rate-limit bucket: lines with the same level, text before the first quote, user, error code and error reason. */
 interface Kind {
@@ -39,7 +39,8 @@ interface Kind {
 export class RateLimitedLogger implements Logger {
   readonly #inner: Logger;
   readonly #clock: Clock;
-  readonly #kinds = new Map<string, Kind>();
+  /** The kinds of each user. The lines of callers that have not authenticated belong to the user "". */
+  readonly #kinds = new Map<string, Map<string, Kind>>();
   #timer: TimerHandle | undefined;
 
   constructor(inner: Logger, clock: Clock) {
@@ -58,7 +59,8 @@ export class RateLimitedLogger implements Logger {
     this.#flushCounts();
   }
 
-  #add(level: keyof Logger, details: object, message: string): void {
+  #add(level: keyof Logger, details: object, wholeMessage: string): void {
+    const message = clip(wholeMessage, MAX_MESSAGE_LENGTH);
     const kind = this.#kindOf(level, details, message);
     const nowMs = this.#clock.now();
     if (nowMs - kind.sinceMs >= MINUTE_MS) {
@@ -71,21 +73,24 @@ export class RateLimitedLogger implements Logger {
   }
 
   #kindOf(level: keyof Logger, details: object, message: string): Kind {
-    const { err = {}, user } = details as { err?: { code?: unknown; reason?: unknown }; user?: unknown };
-    const [text] = message.split('"');
-    const key = [level, text, err.code, err.reason, user].join("|");
-    let kind = this.#kinds.get(key);
-    if (kind === undefined) {
-      const log: LogMethod = (...line) => this.#inner[level](...line);
-      kind = { log, text: (text as string).trimEnd(), sinceMs: this.#clock.now(), lines: 0 };
-      this.#kinds.set(key, kind);
-    }
-    return kind;
+    const { err = {}, user = "" } = details as { err?: { code?: unknown; reason?: unknown }; user?: string };
+    const kinds = getOrMake(this.#kinds, clip(user, MAX_QUOTED_LENGTH), () => new Map<string, Kind>());
+    const [text = ""] = message.split('"', 1);
+    const key = clip([level, err.code, err.reason, text].join("|"), MAX_MESSAGE_LENGTH);
+    const isExcess = !kinds.has(key) && kinds.size >= MAX_KINDS;
+    // The timer forgets the kinds, which makes room for new ones.
+    if (isExcess) this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
+    return getOrMake(kinds, isExcess ? level : key, () => ({
+      log: (...line) => this.#inner[level](...line),
+      text: isExcess ? "lines of other kinds" : text.trimEnd(),
+      sinceMs: this.#clock.now(),
+      lines: 0,
+    }));
   }
 
   readonly #flushCounts = (): void => {
     this.#timer = undefined;
-    for (const kind of this.#kinds.values()) logSuppressed(kind);
+    for (const kinds of this.#kinds.values()) kinds.forEach(logSuppressed);
     this.#kinds.clear();
   };
 }
@@ -107,9 +112,9 @@ function shortened(details: object): object {
 
 /** Truncates an error. A short one without a cause is returned as it is, since a logger may show more than its message. */
 function brief(error: Error): Error {
-  if (error.message.length <= MAX_ERROR_LENGTH && error.cause === undefined) return error;
+  if (error.message.length <= MAX_MESSAGE_LENGTH && error.cause === undefined) return error;
   const { code, reason } = error as { code?: unknown; reason?: unknown };
-  const short = new Error(clip(error.message, MAX_ERROR_LENGTH));
+  const short = new Error(clip(error.message, MAX_MESSAGE_LENGTH));
   short.name = error.name;
   return Object.assign(short, code !== undefined && { code }, reason !== undefined && { reason });
 }

@@ -1,17 +1,118 @@
-/** The memory budget that the buffers of all connections of a node share. */
+// The memory that callers take from a node, on either port.
+//
+// Buffers lie outside the heap and grow as bytes arrive, so they are counted afterwards, and an excess is evicted from the user
+// that holds the most. The objects of a call lie in the heap and cannot be evicted, so they are reserved before they are made, from
+// limits that follow the heap's size and have a share for each user (runtime/shares.ts).
+
+import { Shares } from "../runtime/index.js";
+
+/** The fractions of the heap for each kind of reservation. With their reserves they take about a quarter of it. */
+const CALLS_FRACTION = 1 / 12;
+const REQUESTS_FRACTION = 1 / 16;
+const RESPONSES_FRACTION = 1 / 16;
+/** A caller whose calls and requests take less than this fraction of `maxBytes` is served even while the buffers are full. */
+const LIGHT_FRACTION = 1 / 256;
+/** The fixed charge for a call covers a request or response of this size, so that a keep-alive never waits for memory. */
+const COVERED_BYTES = 1024;
+
+/**
+ * Returns the name under which a caller's use of the shared limits is counted: its user, or its host if it has none. `user` is
+ * undefined before a login, and "" in a cluster without users and for the nodes' secret. `address` may have a port.
+ */
+export function holderOf(user: string | undefined, address = ""): string {
+  if (user !== undefined && user !== "") return user;
+  const [, bracketed, plain] = /^(?:\[(.*)\]|([^:]*)):\d+(?: |$)/.exec(address) ?? [];
+  // A user's name has no space.
+  return `${user === undefined ? "stranger" : "client"} ${bracketed ?? plain ?? address}`;
+}
+
+/** The memory budget that all connections of a node share. */
 export class Memory {
+  /** The bytes of all buffers, and of the requests in progress. */
   bytes = 0;
   readonly maxBytes: number;
   /** Called when `bytes` grows beyond `maxBytes`. It may free memory by closing connections. */
   onFull: () => void = () => {};
+  /** The fixed heap bytes of open calls, streams and long polls. */
+  readonly calls: Shares;
+  /** The heap bytes of decoded requests. */
+  readonly requests: Shares;
+  /** The heap bytes of results that have not been encoded yet. */
+  readonly responses: Shares;
 
-  constructor(maxBytes: number) {
+  constructor(maxBytes: number, heapBytes = Infinity) {
     this.maxBytes = maxBytes;
+    this.calls = new Shares(Math.floor(heapBytes * CALLS_FRACTION));
+    this.requests = new Shares(Math.floor(Math.min(heapBytes * REQUESTS_FRACTION, maxBytes / 2)));
+    this.responses = new Shares(Math.floor(heapBytes * RESPONSES_FRACTION));
   }
 
   change(by: number): void {
     this.bytes += by;
     if (by > 0 && this.bytes > this.maxBytes) this.onFull();
+  }
+
+  /** Whether a caller may add `bytes`. One that holds little always may, and the excess is then evicted from another. */
+  hasRoom(holder: string, bytes: number): boolean {
+    if (this.bytes + bytes <= this.maxBytes) return true;
+    return this.calls.heldBy(holder) + this.requests.heldBy(holder) + bytes <= this.maxBytes * LIGHT_FRACTION;
+  }
+}
+
+/** The heap that one call has reserved for its request or its response. */
+export class Reservation {
+  bytes = 0;
+  readonly #shares: Shares;
+  readonly #holder: string;
+  #endWait: (() => void) | undefined;
+
+  constructor(shares: Shares, holder: string) {
+    this.#shares = shares;
+    this.#holder = holder;
+  }
+
+  get isWaiting(): boolean {
+    return this.#endWait !== undefined;
+  }
+
+  /** Whether a caller that holds less is waiting for this memory. */
+  get isWanted(): boolean {
+    return this.bytes > 0 && this.#shares.isCrowdingOut(this.#holder);
+  }
+
+  /** Resizes the reservation. Returns false, and changes nothing, if there is no room. It can always shrink. */
+  tryResize(bytes: number): boolean {
+    const by = this.#chargeOf(bytes) - this.bytes;
+    if (by === 0) return true;
+    if (by > 0 && !this.#shares.fits(this.#holder, by)) return false;
+    this.bytes += by;
+    this.#shares.change(this.#holder, by);
+    return true;
+  }
+
+  /** Waits for `bytes` after `tryResize` has failed. It holds nothing meanwhile, so that waiting calls cannot deadlock. */
+  wait(bytes: number, onReserved: () => void): void {
+    const charge = this.#chargeOf(bytes);
+    const held = this.bytes;
+    this.bytes = 0;
+    this.#endWait = this.#shares.wait(this.#holder, charge, () => {
+      this.#endWait = undefined;
+      this.bytes = charge;
+      onReserved();
+    });
+    if (held > 0) this.#shares.change(this.#holder, -held);
+  }
+
+  /** Gives the memory back, or ends the wait for it. */
+  release(): void {
+    this.#endWait?.();
+    this.#endWait = undefined;
+    this.tryResize(0);
+  }
+
+  /** A size above three quarters of the limit counts as that much: it must fit some time, but not beside another such one. */
+  #chargeOf(bytes: number): number {
+    return bytes <= COVERED_BYTES ? 0 : Math.ceil(Math.min(bytes, 0.75 * this.#shares.limit));
   }
 }
 

@@ -4,7 +4,7 @@ import type { Channel } from "./channel.js";
 import { FrameError } from "./errors.js";
 import { ADDRESS_MARK, type Forwarder } from "./forwarder.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";
-import { Held } from "./memory.js";
+import { Held, holderOf, Reservation } from "./memory.js";
 import type { Endpoint } from "./settings.js";
 import { clip } from "./text.js";
 import type { QueuedRequest, FairQueue, Flow } from "./fair-queue.js";
@@ -15,6 +15,11 @@ const MAX_ERROR_LENGTH = 2000;
  * could hold 16 million, which would block the node for seconds.
  */
 const MAX_CLIENT_VALUES = 65_536;
+/** Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded value takes. */
+export const REQUEST_BYTES = 2048;
+const VALUE_BYTES = 64;
+/** A user may begin a long poll while it holds at most this fraction of the memory for calls. */
+const MAX_POLL_FRACTION = 7 / 8;
 
 let lastRoute = "";
 
@@ -73,6 +78,8 @@ class Request implements QueuedRequest, Caller {
   readonly isForwarded: boolean;
   /** Whether the request is a parked long poll: its handler only waits for an event. */
   isParked = false;
+  /** The heap of a client's decoded arguments. */
+  reservation: Reservation | undefined;
   readonly #budget: LongPollBudget;
 
   constructor(
@@ -108,23 +115,30 @@ class Request implements QueuedRequest, Caller {
   }
 }
 
-/** Executes the requests of one connection. Requests from nodes start at once; those from clients pass the fair queue. */
+/**
+ * Executes the requests of one connection. Requests from nodes start at once. Those from clients pass the fair queue, and reserve
+ * then wait until the heap has room for their arguments. A request beyond a limit gets a `busy` frame, and the client tries again.
+ */
 export class Requests {
   readonly #host: RequestHost;
   readonly #channel: Channel;
   readonly #sender: Sender;
   /** The connection's flow in the fair queue, or null for a node, whose requests bypass the queue. */
   readonly #flow: Flow | null;
+  readonly #holder: string;
   /** The number and total size of the requests without a reply, queued ones included. */
   count = 0;
   bytes = 0;
   /** The parked long polls, which count against `maxLongPolls` instead of `maxInFlight`. */
   #longPolls = 0;
   #longPollBytes = 0;
+  /** The copies of the requests that wait, in the fair queue or for memory. */
   readonly #waiting: Held;
+  readonly #waitingForMemory = new Set<Request>();
 
   constructor(host: RequestHost, channel: Channel, sender: Sender) {
-    const { role, name } = sender.caller;
+    const { role, name, address } = sender.caller;
+    this.#holder = holderOf(name, address);
     this.#host = host;
     this.#channel = channel;
     this.#sender = sender;
@@ -145,8 +159,11 @@ export class Requests {
       this.count--;
       this.bytes -= bytes;
     }
+    this.#reserveCalls(-this.#flow.queue.length);
     this.#waiting.set(0);
     this.#host.fairQueue.removeFlow(this.#flow);
+    // The newest goes first, because the end of the first wait may admit the next one.
+    for (const request of [...this.#waitingForMemory].reverse()) this.#end(request, 0);
   }
 
   /** Accepts a request frame. `body` is valid only during the call. @throws FrameError if it is malformed. */
@@ -175,6 +192,7 @@ export class Requests {
     }
     this.count++;
     this.bytes += bytes;
+    this.#reserveCalls(1);
     const args = body.subarray(routeEnd);
     const request = new Request(id, route, handler, bytes, this.#sender, this.#budget);
     if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) this.#wait(request, args);
@@ -182,7 +200,9 @@ export class Requests {
   }
 
   #forward(forwarder: Forwarder, nodeId: string, id: number, route: string, args: Uint8Array): void {
+    this.#reserveCalls(1);
     forwarder.send(nodeId, route, args, (reply) => {
+      this.#reserveCalls(-1);
       if (this.#channel.isClosed) return;
       if (reply === null) this.#channel.send(FrameKind.busy, id, null, null);
       else this.#reply({ id, route }, reply);
@@ -194,15 +214,39 @@ export class Requests {
     const { limits, memory } = endpoint;
     const inFlight = this.count - this.#longPolls;
     if (isClosing || inFlight >= limits.maxInFlight || this.bytes + bytes > limits.maxQueuedBytes) return true;
-    return this.#flow !== null && memory.bytes + bytes > memory.maxBytes;
+    if (this.#flow === null) return false;
+    return !memory.hasRoom(this.#holder, bytes) || !memory.calls.fits(this.#holder, REQUEST_BYTES);
   }
 
+  #reserveCalls(count: number): void {
+    if (this.#flow !== null) this.#host.endpoint.memory.calls.change(this.#holder, count * REQUEST_BYTES);
+  }
+
+  /** Reserves the heap for a client's arguments. If there is no room, it returns false and begins the request later. */
+  #reserveArguments(request: Request, args: Uint8Array): boolean {
+    if (this.#flow === null) return true;
+    const bytes = request.bytes + request.values * VALUE_BYTES;
+    const reservation = (request.reservation ??= new Reservation(this.#host.endpoint.memory.requests, this.#holder));
+    if (reservation.tryResize(bytes)) return true;
+    this.#waitingForMemory.add(request);
+    this.#host.fairQueue.markAsync(this.#flow);
+    this.#wait(request, args);
+    if (this.#channel.isClosed) return false;
+    reservation.wait(bytes, () => {
+      this.#waitingForMemory.delete(request);
+      request.begin?.();
+    });
+    return false;
+  }
+
+  /** Copies a request's arguments, and sets its `begin`. */
   #wait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
     const { clock } = this.#host.endpoint.runtime;
     // Assign to a constant first: V8 keeps a function literal assigned directly to a property, and the bytes that it captures,
     // alive until a full garbage collection.
     const begin = (): void => {
+      request.begin = null;
       this.#waiting.set(this.#waiting.bytes - request.bytes, clock.now());
       try {
         this.#begin(request, copy);
@@ -217,7 +261,7 @@ export class Requests {
   #begin(request: Request, bytes: Uint8Array): void {
     const { nodeId, endpoint, fairQueue } = this.#host;
     const flow = this.#flow;
-    endpoint.memory.change(request.bytes);
+    if (!this.#reserveArguments(request, bytes)) return;
     let args: unknown;
     try {
       args = decode(bytes, flow === null ? Infinity : MAX_CLIENT_VALUES);
@@ -227,7 +271,11 @@ export class Requests {
       if (!(cause instanceof DecodeError)) throw cause;
       throw new FrameError(`the arguments of a request do not decode: ${cause.message}`, { cause });
     }
+    // Only decoding shows the number of values. Until here they are garbage, of one request at a time.
+    if (!this.#reserveArguments(request, bytes)) return;
+    endpoint.memory.change(request.bytes);
     const onReply = (reply: Uint8Array | RemoteError): void => {
+      endpoint.memory.change(-request.bytes);
       if (!this.#channel.isClosed) this.#reply(request, reply);
       this.#end(request, reply instanceof RemoteError ? 0 : reply.length);
       this.#host.onCompleted();
@@ -238,7 +286,10 @@ export class Requests {
 
   readonly #budget: LongPollBudget = {
     hasCapacity: ({ bytes }) => {
-      const { maxLongPolls, maxQueuedBytes } = this.#host.endpoint.limits;
+      const { limits, memory } = this.#host.endpoint;
+      const { maxLongPolls, maxQueuedBytes } = limits;
+      // A user's long polls leave room for its other requests.
+      if (memory.calls.heldBy(this.#holder) > MAX_POLL_FRACTION * memory.calls.limit) return false;
       // The first long poll may have any size; otherwise a large one could never be served.
       const fits = this.#longPolls === 0 || this.#longPollBytes + bytes <= maxQueuedBytes / 2;
       return this.#longPolls < maxLongPolls && fits;
@@ -258,12 +309,12 @@ export class Requests {
   }
 
   #end(request: Request, replyBytes: number): void {
-    const { endpoint, fairQueue } = this.#host;
     if (request.isParked) this.#countLongPoll(request, -1);
     this.count--;
     this.bytes -= request.bytes;
-    endpoint.memory.change(-request.bytes);
-    if (this.#flow !== null) fairQueue.end(this.#flow, request, replyBytes, request.values);
+    this.#reserveCalls(-1);
+    request.reservation?.release();
+    if (this.#flow !== null) this.#host.fairQueue.end(this.#flow, request, replyBytes, request.values);
   }
 
   #reply({ id, route }: Pick<Request, "id" | "route">, reply: Uint8Array | RemoteError): void {

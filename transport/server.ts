@@ -2,7 +2,14 @@ import type { AddressInfo } from "node:net";
 import { createServer as createTlsServer, type TLSSocket } from "node:tls";
 
 import type { Caller, Services } from "../labrpc/internal.js";
-import { CALL_OPTIONS, checkOptions, InvalidArgumentError, portNumber } from "../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  heaviestGroup,
+  InvalidArgumentError,
+  itemToPreempt,
+  portNumber,
+} from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";
 import { parseUserSecret } from "./credentials.js";
@@ -251,23 +258,17 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   /**
-   * Disconnects clients until the memory budget is met, starting with the one that has buffered the most bytes for the longest
-   * (bytes times age). Nodes are exempt.
+   * Disconnects clients until the memory budget is met. It takes the user, and then the connection, that has buffered the most
+   * bytes for the longest (bytes times age). Nodes are exempt.
    */
   #evictClients(): void {
     const { memory, runtime } = this.endpoint;
     while (memory.bytes > memory.maxBytes) {
       const nowMs = runtime.clock.now();
-      let worst: Session | null = null;
-      let most = 0;
-      for (const session of this.#sessions) {
-        const cost = session.role === "client" ? session.costAt(nowMs) : 0;
-        if (cost > most) {
-          worst = session;
-          most = cost;
-        }
-      }
-      if (worst === null) return;
+      const costOf = (session: Session): number => session.costAt(nowMs);
+      const ofUser = heaviestGroup(this.#clients(), ({ holder }) => holder, costOf);
+      const [worst] = heaviestGroup(ofUser, (session) => session, costOf);
+      if (worst === undefined) return;
       const { maxBytes } = memory;
       worst.destroy(
         new FrameError(`connections buffer more than ${maxBytes} bytes in total, and this one holds the most`),
@@ -288,16 +289,25 @@ class TcpServer implements TransportServer, SessionHost {
     if (this.isClosing) return new RefusedError("busy", "this node is closing");
     const { role, name, advertised = "" } = session.hello as Hello;
     if (role === "peer" && advertised !== "") this.#options.onPeer?.(name, advertised);
-    if (role === "client") {
-      let clients = 0;
-      for (const other of this.#sessions) if (other.role === "client") clients++;
-      if (clients >= maxClientConnections) {
-        return new RefusedError("busy", `this node serves ${maxClientConnections} clients already; try another node`);
-      }
+    if (role === "client" && !this.#makeRoomFor(session)) {
+      return new RefusedError("busy", `this node serves ${maxClientConnections} clients already; try another node`);
     }
     this.#handshakes.leave(session.remoteAddress);
     this.#logger.debug({ ...session.caller }, "a connection was accepted");
     return null;
+  }
+
+  #clients(): Session[] {
+    return [...this.#sessions].filter(({ role }) => role === "client");
+  }
+
+  /** Returns whether a client may connect. At the limit, it replaces a connection of a user that has more. */
+  #makeRoomFor({ holder }: Session): boolean {
+    const clients = this.#clients();
+    if (clients.length < this.endpoint.limits.maxClientConnections) return true;
+    const victim = itemToPreempt(clients, (client) => client.holder, holder);
+    victim?.destroy(new RefusedError("busy", "another user needs a connection, and this one's user has the most"));
+    return victim !== undefined;
   }
 
   onStranger({ role, name, advertised = "" }: Hello): void {

@@ -21,9 +21,9 @@ import {
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "./instance.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
-import { MAX_QUOTED_LENGTH } from "./logger.js";
+import { holderOf } from "./memory.js";
 import { Requests, type RequestHost } from "./requests.js";
-import { clip, hostAndPort } from "./text.js";
+import { clip, hostAndPort, MAX_QUOTED_LENGTH } from "./text.js";
 
 /** The server state that all incoming connections share. */
 export interface SessionHost extends RequestHost {
@@ -50,6 +50,8 @@ export class Session implements ChannelOwner {
   isReady = false;
   /** The caller's identity, once authenticated. */
   caller: Caller | undefined;
+  /** The name under which this connection counts against the shared limits. */
+  holder: string;
   /** The identity under which this caller's requests are forwarded, or null if they must not be. */
   #claim: ClaimedCaller | null = null;
   /** Executes this connection's requests. It is created when the first one arrives. */
@@ -62,6 +64,7 @@ export class Session implements ChannelOwner {
     this.#host = host;
     this.#socket = socket;
     this.remoteAddress = remoteAddress;
+    this.holder = holderOf(undefined, remoteAddress);
     const { runtime, limits, coalesce } = host.endpoint;
     const { clock } = runtime;
     const { handshakeMs } = limits;
@@ -250,6 +253,7 @@ export class Session implements ChannelOwner {
     const { onBehalfOf } = hello;
     const via = onBehalfOf && `${onBehalfOf.address} via node ${hello.name}`;
     this.caller = { ...method.caller, address: via ?? this.remoteAddress };
+    this.holder = holderOf(this.caller.name, this.caller.address);
     // From here on, a forwarding node's connection is that of its client, with a client's services and limits.
     if (onBehalfOf === undefined) this.#claim = claimFor(this.caller, this.#host.authPolicy);
     else this.hello = { ...hello, role: "client" };

@@ -7,9 +7,9 @@ import { RefusedError, UnsafeBindError } from "./errors.js";
 import type { Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
 import type { InstanceId } from "./instance.js";
-import { resolveLimits, type TransportLimits } from "./limits.js";
+import { memoryFor, resolveLimits, type TransportLimits } from "./limits.js";
 import { silentLogger, type Logger } from "./logger.js";
-import { Memory } from "./memory.js";
+import type { Memory } from "./memory.js";
 import { nodeSockets } from "./sockets.js";
 
 type Pem = string | Buffer | (string | Buffer)[];
@@ -71,7 +71,7 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
   const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret, instanceId = () => null } = options;
   const { clusterIdentity = () => null, logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
   const limits = resolveLimits(options.limits);
-  const { memory = new Memory(limits.maxBufferedBytes) } = options;
+  const { memory = memoryFor(options.limits, runtime.heapBytes) } = options;
   checkName("clusterId", clusterId);
   checkTls(tls);
   checkSecret(secret);

@@ -1,8 +1,19 @@
-/** Truncates an untrusted string to `length` characters plus "...", for quoting in a message. */
+/** Maximum length of an untrusted string in a log line, such as a name, address or reason. */
+export const MAX_QUOTED_LENGTH = 100;
+
+/**
+ * Truncates an untrusted string to `length` characters plus "...", for quoting in a message. The result is a copy, because a slice
+ * would keep the whole string alive in V8.
+ */
 export function clip(text: string, length: number): string {
   const clipped = text.length > length ? `${text.slice(0, length)}...` : text;
-  // Truncation may split a surrogate pair, which cannot be encoded. `toWellFormed` is ES2024, available since Node 20.
-  return (clipped as string & { toWellFormed(): string }).toWellFormed();
+  // The round trip also replaces a surrogate pair that truncation has split, which could not be encoded.
+  return Buffer.from(clipped).toString();
+}
+
+/** Truncates and quotes a caller's text for a log line or an error. Quotes and control characters in it are escaped. */
+export function quote(text: string): string {
+  return JSON.stringify(clip(text, MAX_QUOTED_LENGTH));
 }
 
 /** Formats an untrusted value for a message. Objects are not converted, because `String()` can throw on them. */

@@ -2,16 +2,23 @@ import type { X509Certificate } from "node:crypto";
 import type { ServerHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
 
+import { holderOf } from "../../transport/index.js";
 import type { Evictable } from "./budget.js";
 import type { Exchange, Host } from "./exchange.js";
-import { CALL_BYTES } from "./limits.js";
+import { callBytesOf } from "./limits.js";
 import type { Link } from "./links.js";
 
 /** A client's connection and its open calls. */
 export class Connection implements Evictable {
   /** The TCP socket, also below TLS. */
   readonly socket: Socket;
+  readonly id: string;
   readonly address: string;
+  /** The holders of its logins, and of its calls that have no user's name. */
+  readonly strangerHolder: string;
+  readonly namelessHolder: string;
+  /** The holder of its first authenticated call, or `strangerHolder` before that. */
+  holder: string;
   /** Whether the client has connected to a loopback address without TLS. */
   readonly isPlainLoopback: boolean;
   readonly calls = new Set<Exchange>();
@@ -23,6 +30,8 @@ export class Connection implements Evictable {
   /** Whether a call on this connection has passed `identify`. */
   hasAuthenticated = false;
   idleSinceMs: number;
+  /** The memory of `#replies`. */
+  replyBytes = 0;
   readonly #host: Host;
   /** The unfinished responses that belong to no call, such as refusals, and the time since which none of them has finished. */
   readonly #replies = new Set<Link>();
@@ -31,6 +40,9 @@ export class Connection implements Evictable {
   constructor(socket: Socket, isTls: boolean, host: Host) {
     this.socket = socket;
     this.address = socket.remoteAddress ?? "";
+    this.id = idOf(socket);
+    this.holder = this.strangerHolder = holderOf(undefined, this.address);
+    this.namelessHolder = holderOf("", this.address);
     this.isPlainLoopback = !isTls && /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
     this.#host = host;
     this.idleSinceMs = host.clock.now();
@@ -46,16 +58,19 @@ export class Connection implements Evictable {
     const { budget, clock } = this.#host;
     if (this.#replies.size === 0) this.#repliesSinceMs = clock.now();
     this.#replies.add(link);
+    const bytes = callBytesOf(link.headers);
     link.onClose(() => {
       if (!this.#replies.delete(link)) return;
       this.#repliesSinceMs = clock.now();
-      budget.changeBuffered(-CALL_BYTES);
+      this.replyBytes -= bytes;
+      budget.changeBuffered(-bytes);
     });
-    budget.changeBuffered(CALL_BYTES);
+    this.replyBytes += bytes;
+    budget.changeBuffered(bytes);
   }
 
   costAt(nowMs: number): number {
-    return this.#replies.size * CALL_BYTES * (nowMs - this.#repliesSinceMs);
+    return this.replyBytes * (nowMs - this.#repliesSinceMs);
   }
 
   evict(): void {
@@ -73,29 +88,15 @@ export class Connection implements Evictable {
 
   destroy(): void {
     for (const call of this.calls) call.close();
-    this.#host.budget.changeBuffered(-this.#replies.size * CALL_BYTES);
+    this.#host.budget.changeBuffered(-this.replyBytes);
+    this.replyBytes = 0;
     this.#replies.clear();
     this.session?.destroy();
     this.socket.destroy();
   }
 }
 
-/**
- * Chooses the connection that makes room for a new one: the oldest unauthenticated one of the host that has the most of those, or
- * else the one that has been idle for longest. Returns undefined if all are authenticated and busy.
- */
-export function chooseVictim(connections: Iterable<Connection>): Connection | undefined {
-  const strangers = new Map<string, Connection[]>();
-  let most: Connection[] = [];
-  let idlest: Connection | undefined;
-  for (const connection of connections) {
-    if (!connection.hasAuthenticated) {
-      const ofHost = strangers.get(connection.address) ?? [];
-      strangers.set(connection.address, ofHost);
-      if (ofHost.push(connection) > most.length) most = ofHost;
-    } else if (connection.calls.size === 0 && connection.idleSinceMs < (idlest?.idleSinceMs ?? Infinity)) {
-      idlest = connection;
-    }
-  }
-  return most[0] ?? idlest;
+/** Identifies a connection. A TLS socket has the same id as the TCP socket below it. */
+export function idOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
 }

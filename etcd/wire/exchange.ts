@@ -2,16 +2,18 @@
 //
 // A call is *over* once its status is decided: the service gets no more requests, and its messages are ignored. It is *closed* once
 // the response has been written or the client has gone. It counts against the limits until it is closed and its handler has returned,
-// so a client cannot pile up work by cancelling. A call has no timer of its own; the listener calls `check` periodically.
+// so a client cannot pile up work by cancelling. A request is decoded only when the heap has room for it, and the client is paused
+// until then. A call has no timer of its own; the listener calls `check` periodically.
 
-import { type Clock, type TimeSlicer } from "../../runtime/index.js";
+import type { Clock, FairSlicer, Shares } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import { etcdError, EtcdError, Status } from "../errors.js";
 import type { Call, Credentials, Inbound, Outbound, Rights, Services, Stream, Unary } from "../rpc.js";
 import type { Budget, Evictable } from "./budget.js";
+import { ReservedMemory } from "./call-memory.js";
 import { LOGIN_LIMITS, REQUEST_LIMITS } from "./decoding.js";
 import type { Deframer } from "./framing.js";
-import { CALL_BYTES, type WireLimits } from "./limits.js";
+import type { WireLimits } from "./limits.js";
 import type { Link } from "./links.js";
 import type { Method, MethodName } from "./methods.js";
 import { Outbox, type OutboxOwner } from "./outbox.js";
@@ -27,15 +29,17 @@ export interface Host {
   readonly logger: Logger;
   readonly limits: WireLimits;
   readonly budget: Budget;
-  readonly decoding: TimeSlicer;
-  readonly encoding: TimeSlicer;
+  readonly decoding: FairSlicer;
+  readonly encoding: FairSlicer;
   readonly onCall: OnCall | undefined;
-  /** The number of calls that count against `limits.maxCalls`. */
-  calls: number;
+  /** The calls that count against `limits.maxCalls`. */
+  readonly calls: Shares;
 }
 
-/** An admitted call. `CALL_BYTES` have been reserved for it. */
+/** An admitted call. The limits have room for it and its `bytes`. */
 export interface Admitted {
+  readonly holder: string;
+  readonly bytes: number;
   readonly link: Link;
   readonly protocol: Protocol;
   readonly method: Method;
@@ -49,6 +53,8 @@ export interface Admitted {
 /** The work of handling a request and of decoding one of its fields, in the units of slices.ts. */
 const REQUEST_WORK = 512;
 const FIELD_WORK = 32;
+/** An estimate of the heap that a decoded field takes, with its part of the command that a service makes of it. */
+const FIELD_BYTES = 48;
 /** HTTP/2's flow control window, which a client can fill while its stream is paused. */
 const WINDOW_BYTES = 64 << 10;
 const CANCELLED = new EtcdError(Status.cancelled, "context canceled");
@@ -61,6 +67,8 @@ export function publicError(error: unknown, method: string, logger: Logger): Etc
 }
 
 export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable {
+  readonly holder: string;
+  readonly memory: ReservedMemory;
   readonly credentials: Credentials;
   readonly rights: Rights;
   readonly requiresLeader: boolean;
@@ -73,7 +81,6 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #inbound: Inbound<object> | undefined;
   #controller: AbortController | undefined;
   #abortReason: EtcdError | undefined;
-  #reservedBytes = CALL_BYTES;
   #bufferedBytes = 0;
   /** When the incomplete request began to arrive, and when the client last read part of the response. */
   #inputSinceMs: number;
@@ -82,6 +89,9 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #hasBodyEnded = false;
   #isBodyPaused = false;
   #isPaused = false;
+  #isWaitingForMemory = false;
+  /** Since when a user that holds less has been waiting for this call's memory. */
+  #wantedSinceMs: number | undefined;
   /** Whether `#deliver` is running or scheduled. */
   #isDelivering = false;
   #isHandlerRunning = false;
@@ -90,6 +100,8 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   constructor(host: Host, admitted: Admitted) {
     const { link, protocol, method } = admitted;
+    this.holder = admitted.holder;
+    this.memory = new ReservedMemory(host.budget.memory, this.holder, admitted.bytes);
     this.credentials = admitted.credentials;
     this.rights = admitted.rights;
     this.requiresLeader = admitted.requiresLeader;
@@ -99,7 +111,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#deframer = protocol.deframer(method, method.name === "authenticate" ? LOGIN_LIMITS : REQUEST_LIMITS);
     this.#outbox = new Outbox(link, protocol, method, host.encoding, this);
     this.#startMs = this.#inputSinceMs = host.clock.now();
-    host.calls++;
+    host.calls.change(this.holder, 1);
   }
 
   start(): void {
@@ -120,6 +132,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   get isOver(): boolean {
     return this.#isOver;
+  }
+
+  /** Whether the call waits for its client, to send the request or to read the response. */
+  get isStalled(): boolean {
+    return !this.#isHandlerRunning && !this.#isDelivering;
   }
 
   get signal(): AbortSignal {
@@ -148,10 +165,12 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     try {
       while (this.#wantsRequests && !this.#isPaused) {
         if (decoding.isSpent) {
-          decoding.defer(() => this.#deliver());
+          decoding.deferFor(this.holder, () => this.#deliver());
           return this.#charge();
         }
-        if (!this.#deliverOne()) break;
+        if (this.#deliverOne()) continue;
+        if (this.#isWaitingForMemory) return this.#charge();
+        break;
       }
     } catch (error) {
       this.end(error);
@@ -161,15 +180,17 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#charge();
   }
 
-  /** Returns false if there is no complete request. */
+  /** Returns false if there is no complete request, or no memory for it. */
   #deliverOne(): boolean {
     const deframer = this.#deframer;
     const request = this.#decodeNext();
     if (request === undefined) {
-      if (this.#hasBodyEnded) this.#onRequestsEnd();
+      if (this.#hasBodyEnded && !this.#isWaitingForMemory) this.#onRequestsEnd();
       return false;
     }
-    if (this.#inbound === undefined) this.#runUnary(request, deframer.lastBytes);
+    // The reservation was for an upper bound of the fields.
+    this.memory.tryReserveRequest(deframer.lastBytes + deframer.lastFields * FIELD_BYTES);
+    if (this.#inbound === undefined) this.#runUnary(request);
     else {
       if (!deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
       this.#inbound.onRequest(request);
@@ -181,27 +202,37 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #decodeNext(): object | undefined {
     const deframer = this.#deframer;
     try {
-      return deframer.next();
+      return deframer.next(this.#reserve);
     } finally {
       const { lastBytes, lastFields } = deframer;
       if (lastBytes > 0) this.#host.decoding.spend(REQUEST_WORK + lastBytes + lastFields * FIELD_WORK);
     }
   }
 
+  readonly #reserve = (bytes: number, fields: number): boolean => {
+    if (this.memory.tryReserveRequest(bytes + fields * FIELD_BYTES)) return true;
+    this.#isWaitingForMemory = true;
+    this.memory.awaitRequest(bytes + fields * FIELD_BYTES, () => {
+      this.#host.decoding.deferFor(this.holder, () => {
+        this.#isWaitingForMemory = false;
+        this.#deliver();
+      });
+    });
+    return false;
+  };
+
   #onRequestsEnd(): void {
     const deframer = this.#deframer;
     const lacksRequest = this.#inbound === undefined && !this.#admitted.protocol.allowsEmptyBody;
     if (!deframer.isEmpty || lacksRequest) throw deframer.truncated();
     this.#wantsRequests = false;
-    if (this.#inbound === undefined) this.#runUnary({ ...this.method.request.defaults }, 0);
+    if (this.#inbound === undefined) this.#runUnary({ ...this.method.request.defaults });
     else this.#inbound.onRequestsEnd();
   }
 
-  #runUnary(request: object, bytes: number): void {
+  #runUnary(request: object): void {
     this.#stopRequests();
     this.#charge();
-    if (!this.#host.budget.reserve(bytes)) throw etcdError("tooManyRequests");
-    this.#reservedBytes += bytes;
     const result = (this.#host.services[this.method.name] as Unary<object, object>)(request, this);
     this.#isHandlerRunning = true;
     result.then(
@@ -249,7 +280,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   send(message: object): boolean {
     if (this.#isOver) return false;
     try {
-      return this.#outbox.send(message, this.#host.budget.maxBytes / 4) && !this.#isOver;
+      return this.#outbox.send(message, this.#host.budget.memory.maxBytes / 4) && !this.#isOver;
     } catch (error) {
       this.end(error);
       return false;
@@ -291,6 +322,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (this.#isOver) return;
     this.#isOver = true;
     this.#stopRequests();
+    this.memory.abort(error ?? CANCELLED);
     const nowMs = (this.#outputSinceMs = this.#host.clock.now());
     this.#host.onCall?.(this.method.name, error?.status ?? Status.ok, nowMs - this.#startMs);
     if (!this.method.isStream && !this.#isHandlerRunning) return;
@@ -309,9 +341,13 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
 
   /** Enforces the timeouts. */
   check(nowMs: number, isLeaderLost: boolean): void {
-    const { stallMs } = this.#host.limits;
-    const isReceiving = this.#wantsRequests && !this.#isPaused && !(this.method.isStream && this.#deframer.isEmpty);
-    if (this.#isOver) {
+    const { stallMs, yieldMs } = this.#host.limits;
+    const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
+    const isReceiving = this.#wantsRequests && !this.#isPaused && !this.#isWaitingForMemory && !isIdleStream;
+    this.#wantedSinceMs = this.memory.isWanted ? (this.#wantedSinceMs ?? nowMs) : undefined;
+    if (nowMs - (this.#wantedSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
+      this.evict("another user is waiting for the memory that it holds");
+    } else if (this.#isOver) {
       if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
     } else if (nowMs - this.#startMs >= this.#admitted.timeoutMs) {
       this.fail(new EtcdError(Status.deadlineExceeded, "context deadline exceeded"));
@@ -320,6 +356,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     } else if (isReceiving && nowMs - this.#inputSinceMs >= stallMs) {
       this.fail(new EtcdError(Status.unavailable, `kvraft: the request did not arrive within ${stallMs} ms`));
     }
+  }
+
+  /** Whether the call may keep its memory for as long as its client likes. Other calls end by themselves within seconds. */
+  get #mayLastForever(): boolean {
+    return this.#isOver || this.method.isStream || this.method.waitsForOthers;
   }
 
   /** Ends the call because the port closes. A response that is being sent may still complete. */
@@ -341,14 +382,20 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     return this.#inputBytes * (nowMs - this.#inputSinceMs) + this.#outbox.bytes * (nowMs - this.#outputSinceMs);
   }
 
-  evict(): void {
+  evict(reason = "the node's buffers are full and it holds the most"): void {
     const details = { method: this.method.name, address: this.credentials.address, bytes: this.#bufferedBytes };
-    this.#host.logger.warn(details, "ended an etcd call, because the node's buffers are full and it holds the most");
+    this.#host.logger.warn(details, `ended an etcd call, because ${reason}`);
     // A watch that ends with "too many requests" is not reopened by etcd's clients, and one that is reset is.
-    const mustReset = this.method.isStream || this.#outbox.bytes > 0;
+    const mustReset = this.method.isStream || this.#isOver || this.#outbox.bytes > 0;
     if (!mustReset) return this.fail(etcdError("tooManyRequests"));
     this.#conclude(etcdError("tooManyRequests"));
     this.#reset();
+  }
+
+  /** Ends a login that `isStalled`, and frees its place at once. */
+  preempt(): void {
+    this.evict("there are too many logins and it has stalled");
+    if (!this.#isClosed) this.#reset();
   }
 
   #reset(): void {
@@ -369,7 +416,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   #release(): void {
-    this.#host.calls--;
-    this.#host.budget.release(this.#reservedBytes);
+    this.#host.calls.change(this.holder, -1);
+    this.memory.release();
   }
 }

@@ -9,6 +9,10 @@ import type { Message, Type } from "./schema.js";
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
+/** Reserves the heap for decoding a message of this size and with at most this many fields. Returns false if there is no room. */
+export type Reserve = (bytes: number, fields: number) => boolean;
+const ALWAYS: Reserve = () => true;
+
 /** The bytes that have not been decoded yet. Messages that arrive whole are decoded from their chunk without a copy. */
 export abstract class Deframer {
   /** The encoded size of the message that the last call of `next` has decoded, or 0, and its number of fields or values. */
@@ -64,15 +68,18 @@ export abstract class Deframer {
     if (this.isEmpty) this.clear();
   }
 
-  /** Returns the next message, or undefined if it is incomplete. @throws EtcdError, after which the deframer is unusable. */
-  abstract next(): Message | undefined;
+  /**
+   * Returns the next message, or undefined if it is incomplete or `reserve` has refused it.
+   * @throws EtcdError, after which the deframer is unusable.
+   */
+  abstract next(reserve?: Reserve): Message | undefined;
 
   /** Returns the error for a body that ends inside a message. */
   abstract truncated(): EtcdError;
 }
 
 export class GrpcDeframer extends Deframer {
-  next(): Message | undefined {
+  next(reserve = ALWAYS): Message | undefined {
     this.lastBytes = 0;
     const { bytes, start } = this;
     if (this.end - start < FRAME_HEADER_BYTES) return undefined;
@@ -83,7 +90,8 @@ export class GrpcDeframer extends Deframer {
     const length = bytes.readUInt32BE(start + 1);
     if (length > this.limits.bytes) throw etcdError("requestTooLarge");
     const end = start + FRAME_HEADER_BYTES + length;
-    if (end > this.end) return undefined;
+    // A field takes at least two bytes.
+    if (end > this.end || !reserve(length, Math.min(length / 2, this.limits.fields))) return undefined;
     this.consume((this.lastBytes = end - start));
     const builder = new Builder(this.limits);
     try {
@@ -129,7 +137,7 @@ export class JsonDeframer extends Deframer {
   /** The offsets in the current object at which long integers start and end. */
   #quotes: number[] = [];
 
-  next(): Message | undefined {
+  next(reserve = ALWAYS): Message | undefined {
     this.lastBytes = 0;
     if (this.#scanned === 0) {
       let at = this.start;
@@ -138,9 +146,9 @@ export class JsonDeframer extends Deframer {
       if (this.isEmpty) return undefined;
       if (this.bytes[this.start] !== OPEN_OBJECT) throw invalidJson("a request must be an object");
     }
-    const isComplete = this.#scan();
+    const isComplete = (this.#scanned > 0 && this.#depth === 0) || this.#scan();
     if (this.#scanned > maxJsonBytes(this.limits)) throw etcdError("requestTooLarge");
-    if (!isComplete) return undefined;
+    if (!isComplete || !reserve(this.#scanned, this.#values)) return undefined;
     const text = this.#text();
     this.consume((this.lastBytes = this.#scanned));
     this.lastFields = this.#values;

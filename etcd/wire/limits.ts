@@ -1,15 +1,17 @@
+import type { IncomingHttpHeaders } from "node:http";
+
 /** The limits of the port. Times are in milliseconds. */
 export const WIRE_LIMITS = {
   /**
-   * Maximum connections, or fewer if they would take more than a quarter of the memory budget. At the limit, a new one replaces one
-   * that has never authenticated, or else the longest idle one.
+   * Maximum connections, or fewer if they would take more than a quarter of the buffers or a twelfth of the heap. See connections.ts
+   * for the one that gives way.
    */
   maxConnections: 2048,
   /** Maximum concurrent calls and streams on one connection. gRPC clients queue further ones. */
   maxCallsPerConnection: 4096,
-  /** Maximum concurrent calls and streams in all. Further ones fail with "too many requests". */
+  /** Maximum concurrent calls and streams in all, with a share for each user. Further ones fail with "too many requests". */
   maxCalls: 16_384,
-  /** Maximum concurrent calls of Authenticate, so that unauthenticated clients cannot use up `maxCalls`. */
+  /** Maximum concurrent calls of Authenticate, with a share for each address. At the limit, a new one replaces a stalled one. */
   maxLogins: 1024,
   /** The timeout for the TLS handshake, and the HTTP/2 preface or the headers of the first HTTP/1.1 request. */
   handshakeMs: 10_000,
@@ -17,6 +19,8 @@ export const WIRE_LIMITS = {
   idleMs: 300_000,
   /** The timeout for receiving one request message, and for a client that reads nothing of a finished call's response. */
   stallMs: 30_000,
+  /** A call may keep heap for this long after a user that holds less has begun to wait for it. */
+  yieldMs: 2000,
   /** When the port closes, clients get this long to read their last responses. It is also the default timeout of `close`. */
   closeGraceMs: 500,
 };
@@ -26,3 +30,15 @@ export type WireLimits = typeof WIRE_LIMITS;
 /** Estimates of the memory that Node needs for a connection and for a call, apart from their buffers. */
 export const CONNECTION_BYTES = 32 << 10;
 export const CALL_BYTES = 4 << 10;
+/** The part of a connection's memory that lies in the heap. */
+export const CONNECTION_HEAP_BYTES = 8 << 10;
+/** `CALL_BYTES` covers headers of this size. A header takes its name and value, and a fixed amount as in HPACK. */
+const COVERED_HEADER_BYTES = 1024;
+const BYTES_PER_HEADER = 32;
+
+/** Returns the heap that a call with these headers takes, apart from its messages. */
+export function callBytesOf(headers: IncomingHttpHeaders): number {
+  let bytes = 0;
+  for (const name in headers) bytes += BYTES_PER_HEADER + name.length + String(headers[name]).length;
+  return CALL_BYTES + Math.max(0, bytes - COVERED_HEADER_BYTES);
+}

@@ -8,13 +8,14 @@ import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Se
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from "node:tls";
 
-import { poll, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { poll, Shares, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { ListenError, RateLimitedLogger, type Logger, type Memory, type TransportTls } from "../../transport/index.js";
 import type { Services } from "../rpc.js";
 import { Budget } from "./budget.js";
-import { chooseVictim, Connection } from "./connection.js";
+import { Connection, idOf } from "./connection.js";
+import { Connections } from "./connections.js";
 import type { Exchange, Host, OnCall } from "./exchange.js";
-import { CONNECTION_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
+import { CALL_BYTES, CONNECTION_BYTES, CONNECTION_HEAP_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
 import { readPreface } from "./preface.js";
 import { Router } from "./router.js";
@@ -79,8 +80,7 @@ class Listener implements WireServer {
   readonly #http1 = createHttp1Server({ keepAliveTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES });
   readonly #http2: Http2Server;
   readonly #tls: TlsServer | undefined;
-  /** The connections by `idOf`, oldest first. */
-  readonly #connections = new Map<string, Connection>();
+  readonly #connections: Connections;
   #timer: TimerHandle | undefined;
   #leaderlessSinceMs: number | undefined;
   #closing: Promise<void> | undefined;
@@ -88,14 +88,18 @@ class Listener implements WireServer {
   constructor(options: ListenOptions) {
     const { services, clock, memory, onCall, tls, names = [] } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
-    limits.maxConnections = Math.min(limits.maxConnections, Math.ceil(memory.maxBytes / 4 / CONNECTION_BYTES));
+    const fitting = Math.min(memory.maxBytes / 4 / CONNECTION_BYTES, memory.calls.limit / CONNECTION_HEAP_BYTES);
+    limits.maxConnections = Math.min(limits.maxConnections, Math.ceil(fitting));
+    // Eviction cannot free the memory of a call, so the calls may take only half of the buffers.
+    const calls = new Shares(Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES)));
     this.#options = options;
     this.#tls = tls && this.#createTls(tls);
     const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
     const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
-    this.#host = { services, clock, logger, limits, budget, onCall, calls: 0, ...slicers };
-    this.#router = new Router(this.#host, options.hasLeader, [options.host, ...names]);
+    this.#host = { services, clock, logger, limits, budget, onCall, calls, ...slicers };
+    this.#connections = new Connections(this.#host);
+    this.#router = new Router(this.#host, this.#connections, options.hasLeader, [options.host, ...names]);
     this.#http2 = createHttp2Server({
       ...CANCELLATIONS,
       // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.
@@ -150,34 +154,16 @@ class Listener implements WireServer {
   }
 
   #accept(socket: Socket): void {
-    const { budget, clock } = this.#host;
     socket.on("error", ignore);
-    if (socket.remoteAddress === undefined || !this.#makeRoom()) return void socket.destroy();
-    const id = idOf(socket);
+    if (socket.remoteAddress === undefined) return void socket.destroy();
     const connection = new Connection(socket, this.#tls !== undefined, this.#host);
-    this.#connections.set(id, connection);
-    socket.once("close", () => {
-      if (this.#connections.get(id) === connection) this.#connections.delete(id);
-      connection.destroy();
-      budget.release(CONNECTION_BYTES);
-    });
-    this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);
+    if (!this.#connections.add(connection)) {
+      this.#logger.warn({ connections: this.connections }, "refused an etcd connection, because there are too many");
+      return void socket.destroy();
+    }
+    this.#timer ??= this.#host.clock.setTimeout(this.#sweep, SWEEP_MS);
     if (this.#tls === undefined) this.#sniff(socket, connection);
     else this.#tls.emit("connection", socket);
-  }
-
-  /** Reserves the memory of a new connection, and closes another one if there are too many. Returns false if there is no room. */
-  #makeRoom(): boolean {
-    const { budget, limits } = this.#host;
-    if (this.#connections.size >= limits.maxConnections) {
-      const victim = chooseVictim(this.#connections.values());
-      for (const [id, connection] of this.#connections) if (connection === victim) this.#connections.delete(id);
-      victim?.destroy();
-    }
-    if (this.#connections.size < limits.maxConnections && budget.reserve(CONNECTION_BYTES)) return true;
-    const details = { connections: this.#connections.size };
-    this.#logger.warn(details, "refused an etcd connection, because there are too many or the node's buffers are full");
-    return false;
   }
 
   #sniff(socket: Socket, connection: Connection): void {
@@ -230,6 +216,7 @@ class Listener implements WireServer {
     this.#leaderlessSinceMs = isIdle || hasLeader() ? undefined : (this.#leaderlessSinceMs ?? nowMs);
     const isLeaderLost = nowMs - (this.#leaderlessSinceMs ?? Infinity) >= leaderLossMs;
     for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
+    this.#connections.limitReplies();
     if (budget.isExceeded) budget.shed();
   };
 
@@ -266,9 +253,4 @@ class Listener implements WireServer {
     let pollsLeft = timeoutMs / CLOSE_POLL_MS;
     await poll(this.#host.clock, { intervalMs: CLOSE_POLL_MS }, () => pollsLeft-- <= 0 || !condition());
   }
-}
-
-/** Identifies a connection. A TLS socket has the same id as the TCP socket below it. */
-function idOf({ remoteAddress, remotePort, localAddress }: Socket): string {
-  return `${remoteAddress} ${remotePort} ${localAddress}`;
 }

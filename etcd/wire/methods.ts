@@ -14,9 +14,11 @@ export interface Method {
   readonly request: Type;
   readonly response: Type;
   readonly isStream: boolean;
+  /** Whether a unary call may wait for other clients, without a timeout. */
+  readonly waitsForOthers: boolean;
 }
 
-type Row = readonly [grpc: string, json: string, request: TypeName, response: TypeName, kind?: "stream"];
+type Row = readonly [grpc: string, json: string, request: TypeName, response: TypeName, kind?: "stream" | "waits"];
 
 const ROWS: Record<MethodName, Row> = {
   range: ["KV/Range", "kv/range", "RangeRequest", "RangeResponse"],
@@ -35,9 +37,9 @@ const ROWS: Record<MethodName, Row> = {
     "LeaseTimeToLiveResponse",
   ],
   leaseLeases: ["Lease/LeaseLeases", "lease/leases kv/lease/leases", "Empty", "LeaseLeasesResponse"],
-  lock: ["v3lockpb.Lock/Lock", "lock/lock", "LockRequest", "LockResponse"],
+  lock: ["v3lockpb.Lock/Lock", "lock/lock", "LockRequest", "LockResponse", "waits"],
   unlock: ["v3lockpb.Lock/Unlock", "lock/unlock", "UnlockRequest", "Response"],
-  campaign: ["v3electionpb.Election/Campaign", "election/campaign", "CampaignRequest", "CampaignResponse"],
+  campaign: ["v3electionpb.Election/Campaign", "election/campaign", "CampaignRequest", "CampaignResponse", "waits"],
   proclaim: ["v3electionpb.Election/Proclaim", "election/proclaim", "ProclaimRequest", "Response"],
   leader: ["v3electionpb.Election/Leader", "election/leader", "LeaderRequest", "LeaderResponse"],
   observe: ["v3electionpb.Election/Observe", "election/observe", "LeaderRequest", "LeaderResponse", "stream"],
@@ -58,8 +60,8 @@ for (const name of Object.keys(ROWS) as MethodName[]) {
   const [grpc, json, request, response, kind] = ROWS[name];
   const grpcPath = grpc.includes(".") ? `/${grpc}` : `/etcdserverpb.${grpc}`;
   const jsonPaths = json.split(" ");
-  const isStream = kind === "stream";
-  const method = { name, grpcPath, jsonPaths, request: TYPES[request], response: TYPES[response], isStream };
+  const kinds = { isStream: kind === "stream", waitsForOthers: kind === "waits" };
+  const method = { name, grpcPath, jsonPaths, request: TYPES[request], response: TYPES[response], ...kinds };
   METHODS[name] = method;
   BY_GRPC_PATH.set(grpcPath, method);
   for (const path of jsonPaths) BY_JSON_PATH.set(`/v3/${path}`, method).set(`/v3beta/${path}`, method);

@@ -3,7 +3,7 @@
 // One write is in flight at a time, and the small messages that are queued meanwhile, or in the same tick, share the next one. A
 // large message is encoded one slice at a time, each after the previous one has been written.
 
-import { type TimeSlicer } from "../../runtime/index.js";
+import type { FairSlicer } from "../../runtime/index.js";
 import type { EtcdError } from "../errors.js";
 import type { Link } from "./links.js";
 import type { Method } from "./methods.js";
@@ -19,6 +19,7 @@ const OBJECT_BYTES = 128;
 const MAX_POOLED_BUFFERS = 16;
 
 export interface OutboxOwner {
+  readonly holder: string;
   /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has read everything before it. */
   onQueued(isProgress: boolean): void;
   onDrain(): void;
@@ -36,7 +37,7 @@ export class Outbox {
   readonly #link: Link;
   readonly #protocol: Protocol;
   readonly #method: Method;
-  readonly #slicer: TimeSlicer;
+  readonly #slicer: FairSlicer;
   readonly #owner: OutboxOwner;
   #queue: (Buffer | LargeMessage)[] = [];
   #writingBytes = 0;
@@ -50,7 +51,7 @@ export class Outbox {
   #state: "open" | "ending" | "ended" = "open";
   #error: EtcdError | undefined;
 
-  constructor(link: Link, protocol: Protocol, method: Method, slicer: TimeSlicer, owner: OutboxOwner) {
+  constructor(link: Link, protocol: Protocol, method: Method, slicer: FairSlicer, owner: OutboxOwner) {
     this.#link = link;
     this.#protocol = protocol;
     this.#method = method;
@@ -146,7 +147,7 @@ export class Outbox {
 
   #awaitSlice(message: LargeMessage): void {
     this.#isBusy = true;
-    this.#slicer.defer(() => {
+    this.#slicer.deferFor(this.#owner.holder, () => {
       try {
         if (this.#state !== "ended") this.#writeSlice(message);
       } catch (error) {

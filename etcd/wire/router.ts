@@ -1,14 +1,16 @@
-// Routes a request by its headers, and admits or refuses it before its body is read.
+// Routes a request by its headers, and admits or refuses it before its body is read. Every call of every method passes here.
 
 import { isIP } from "node:net";
 
+import { heaviestGroup, Shares } from "../../runtime/index.js";
 import { etcdError, EtcdError, Status } from "../errors.js";
 import { ETCD_VERSION, type Rights } from "../rpc.js";
 import type { Connection } from "./connection.js";
+import type { Connections } from "./connections.js";
 import { REQUEST_LIMITS } from "./decoding.js";
 import { Exchange, publicError, type Host } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
-import { CALL_BYTES } from "./limits.js";
+import { callBytesOf } from "./limits.js";
 import { Http2Link, type Link } from "./links.js";
 import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
@@ -29,10 +31,15 @@ export class Router {
   readonly #names: ReadonlySet<string>;
   /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
   #health: Promise<boolean> | undefined;
-  #logins = 0;
+  readonly #connections: Connections;
+  /** The open calls of Authenticate with their connections, oldest first, and their count by address. */
+  readonly #logins = new Map<Exchange, Connection>();
+  readonly #loginShares: Shares;
 
-  constructor(host: Host, hasLeader: () => boolean, names: readonly string[]) {
+  constructor(host: Host, connections: Connections, hasLeader: () => boolean, names: readonly string[]) {
     this.#host = host;
+    this.#connections = connections;
+    this.#loginShares = new Shares(host.limits.maxLogins);
     this.#hasLeader = hasLeader;
     this.#names = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
   }
@@ -109,9 +116,11 @@ export class Router {
     const token = protocol.metadata(headers, "token") ?? headers.authorization;
     const credentials = { token, certificate: connection.certificate, address: connection.address };
     const isLogin = method.name === "authenticate";
-    if (isLogin && this.#logins >= host.limits.maxLogins) throw etcdError("tooManyRequests");
     const rights = isLogin ? NO_RIGHTS : host.services.identify(credentials);
-    connection.hasAuthenticated ||= !isLogin;
+    const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
+    if (!isLogin && !connection.hasAuthenticated && !this.#connections.authenticate(connection, holder)) {
+      throw new EtcdError(Status.unavailable, "kvraft: this node has too many connections; try another node");
+    }
     const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
     if (requiresLeader && !this.#hasLeader()) throw etcdError("noLeader");
     const timeout = headers["grpc-timeout"] as string | undefined;
@@ -122,22 +131,41 @@ export class Router {
     if (protocol === GATEWAY && !method.isStream && Number(headers["content-length"]) > maxJsonBytes(REQUEST_LIMITS)) {
       throw etcdError("requestTooLarge");
     }
-    const { maxCalls, maxCallsPerConnection } = host.limits;
-    if (host.calls >= maxCalls || connection.calls.size >= maxCallsPerConnection || !host.budget.reserve(CALL_BYTES)) {
+    const bytes = callBytesOf(headers);
+    if (isLogin && !this.#hasRoom(holder, bytes, isLogin)) this.#endStalledLogin();
+    if (connection.calls.size >= host.limits.maxCallsPerConnection || !this.#hasRoom(holder, bytes, isLogin)) {
+      const details = { user: rights.user, address: connection.address };
+      host.logger.warn(details, "refused an etcd call, because its caller has too many open; look for a leak");
       throw etcdError("tooManyRequests");
     }
-    const onClose = isLogin ? this.#countLogin(connection) : connection.onCallClosed;
-    return new Exchange(host, { link, protocol, method, credentials, rights, requiresLeader, timeoutMs, onClose });
+    const onClose = isLogin ? this.#onLoginClosed : connection.onCallClosed;
+    const call = { holder, bytes, link, protocol, method, credentials, rights, requiresLeader, timeoutMs, onClose };
+    const exchange = new Exchange(host, call);
+    if (isLogin) {
+      this.#logins.set(exchange, connection);
+      this.#loginShares.change(holder, 1);
+    }
+    return exchange;
   }
 
-  /** Counts a call of Authenticate, and returns the function to call when it closes. */
-  #countLogin(connection: Connection): (call: Exchange) => void {
-    this.#logins++;
-    return (call) => {
-      this.#logins--;
-      connection.onCallClosed(call);
-    };
+  #hasRoom(holder: string, bytes: number, isLogin: boolean): boolean {
+    const { budget, calls } = this.#host;
+    if (isLogin && !this.#loginShares.fits(holder, 1)) return false;
+    return calls.fits(holder, 1) && budget.memory.calls.fits(holder, bytes) && budget.makeRoom(holder, bytes);
   }
+
+  /** Ends the oldest stalled login of the address, and then the connection, that has the most. Clients may share an address. */
+  #endStalledLogin(): void {
+    const stalled = [...this.#logins.keys()].filter(({ isStalled }) => isStalled);
+    const ofAddress = heaviestGroup(stalled, ({ holder }) => holder);
+    heaviestGroup(ofAddress, (login) => this.#logins.get(login))[0]?.preempt();
+  }
+
+  readonly #onLoginClosed = (login: Exchange): void => {
+    this.#logins.get(login)?.onCallClosed(login);
+    this.#logins.delete(login);
+    this.#loginShares.change(login.holder, -1);
+  };
 }
 
 function isGrpc(contentType: string | undefined): boolean {

@@ -2,7 +2,7 @@
 //
 // Work is measured in bytes, plus a fixed amount for each message or element.
 
-import { TimeSlicer } from "../../runtime/index.js";
+import { FairSlicer } from "../../runtime/index.js";
 import { Kind, type Field, type Message, type Type } from "./schema.js";
 
 /** The work of one slice, which takes a few milliseconds at most. */
@@ -52,8 +52,8 @@ export function countElements(type: Type, message: Message): number {
 }
 
 /** Returns a slicer for many calls to share. Its turns are immediates, because a timer would add a millisecond to each slice. */
-export function makeWireSlicer(): TimeSlicer {
-  return new TimeSlicer(SLICE_WORK, (run) => {
+export function makeWireSlicer(): FairSlicer {
+  return new FairSlicer(SLICE_WORK, (run) => {
     const immediate = setImmediate(run);
     return () => clearImmediate(immediate);
   });

@@ -8,8 +8,8 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
 import type { Runtime, Sockets } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
-import { Memory, resolveLimits, silentLogger } from "../../transport/index.js";
-import type { Logger, TransportLimits, TransportServer } from "../../transport/index.js";
+import { memoryFor, resolveLimits, silentLogger } from "../../transport/index.js";
+import type { Logger, Memory, TransportLimits, TransportServer } from "../../transport/index.js";
 import { NodeBackups } from "../backup/node-backups.js";
 import { adviseSalvage } from "../backup/only-copy.js";
 import { addressText } from "../config/address-text.js";
@@ -107,7 +107,7 @@ export class Assembly implements NodeParts {
     this.#sockets = options.sockets;
     this.logger = options.logger ?? silentLogger;
     this.#limits = options.limits;
-    this.#memory = new Memory(resolveLimits(options.limits).maxBufferedBytes);
+    this.#memory = memoryFor(options.limits, this.runtime.heapBytes);
     this.files = new NodeFiles({
       config,
       disk: options.disk ?? nodeDisk,

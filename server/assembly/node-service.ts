@@ -2,6 +2,7 @@ import { makeService, type Service } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../raft/internal.js";
 import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
 import { checkGroup } from "../../shards/internal.js";
+import { clip, quote } from "../../transport/index.js";
 import { describeRequest, isMemberRequest, type MemberRequest } from "../membership/member-change.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
@@ -51,14 +52,14 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     Status: (): AdminReply => ({ ok: true, status: node.status() }),
     Transfer: (args: unknown, caller) => {
       const [group, target] = parse(args);
-      const what = `transfer leadership of group ${group} to ${target === null ? "another node" : `node ${target}`}`;
+      const what = `transfer leadership of group ${quote(group)} to ${target === null ? "another node" : `node ${target}`}`;
       const act = (): Promise<void> => node.transferLeadership(group, target ?? undefined);
       return toReply(group, () => access.operate(caller, what, act));
     },
     Snapshot: (args: unknown, caller) => {
       const [group] = parse(args);
       return toReply(group, () =>
-        access.operate(caller, `take a snapshot of group ${group}`, () => node.snapshot(group)),
+        access.operate(caller, `take a snapshot of group ${quote(group)}`, () => node.snapshot(group)),
       );
     },
     Verify: (_args: unknown, caller) =>
@@ -84,7 +85,7 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
       if (typeof mapGroup !== "string" || typeof dryRun !== "boolean")
         throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
       const group = checkGroup(given);
-      const what = `${dryRun ? "check" : "admit"} shard group ${group.name} at ${JSON.stringify(group.servers).slice(0, 500)}`;
+      const what = `${dryRun ? "check" : "admit"} shard group ${quote(group.name)} at ${clip(JSON.stringify(group.servers), 500)}`;
       // An admission waits for another cluster, so it passes through the queue of operator commands without holding it.
       return toReply(null, async () => {
         await access.operate(caller, `begin to ${what}`, () => Promise.resolve(), { isCheap: true });

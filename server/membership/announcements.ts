@@ -51,6 +51,9 @@ interface Question {
   readonly removes?: (id: number) => boolean;
 }
 
+/** An inquiry names members of one cluster, which has fewer than this. */
+const MAX_ADDRESSES = 64;
+
 /** The state of the question for one step. */
 interface Inquiry {
   readonly beganAtMs: number;
@@ -73,7 +76,7 @@ export class Announcements {
     const connected = (): string[] => parts.transport.connections().map(({ remoteAddress }) => remoteAddress);
     this.followers = new Followers(parts.runtime.clock, connected);
     this.service = makeService(ANNOUNCEMENTS_SERVICE, {
-      Unaware: (addresses: unknown): Unaware => this.#unaware([addresses].flat().map(String)),
+      Unaware: (addresses: unknown): Unaware => this.#unaware(addressesIn(addresses)),
       Receipt: async (receipt: unknown, caller): Promise<{ isLogged: boolean }> => {
         if (!isReceipt(receipt)) throw new InvalidArgumentError("malformed request: expected a shard map's receipt");
         try {
@@ -202,4 +205,11 @@ function isReceipt(value: unknown): value is MapReceipt {
   return (
     typeof store === "string" && typeof group === "string" && isCount(revision) && isCount(generation) && hasServers
   );
+}
+
+/** Reads the addresses of an inquiry. Each costs a pass over the node's connections, and any client may ask. */
+function addressesIn(args: unknown): string[] {
+  const addresses = [args].flat();
+  if (addresses.length <= MAX_ADDRESSES && addresses.every((each) => typeof each === "string")) return addresses;
+  throw new InvalidArgumentError(`malformed request: expected at most ${MAX_ADDRESSES} addresses`);
 }

@@ -2,7 +2,7 @@ import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../.
 import type { Caller } from "../../labrpc/internal.js";
 import { errorOf, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
-import { RateLimitedLogger, type Logger } from "../../transport/index.js";
+import { quote, RateLimitedLogger, type Logger } from "../../transport/index.js";
 import type { UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
@@ -130,7 +130,7 @@ export class Access {
     for (const right of ["read", "write"] as const) {
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
       if (key === undefined) continue;
-      const shown = JSON.stringify(key.slice(0, 100));
+      const shown = quote(key);
       this.logDenial(caller, `${right} ${shown}`);
       return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
     }

@@ -211,6 +211,6 @@ test("the log records what operators did and what was denied", async () => {
   expect(lines).toEqual([
     ': make "web" a user: client, reads ["app/"], writes []',
     'web: denied: read "x"',
-    "web: denied: take a snapshot of group kv",
+    'web: denied: take a snapshot of group "kv"',
   ]);
 });

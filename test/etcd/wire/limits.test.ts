@@ -58,26 +58,48 @@ describe.each(PROTOCOLS)("limits over %s", (protocol) => {
     await etcd.call("put");
   });
 
-  test("times out an incomplete request, and limits unauthenticated ones", async () => {
-    const { client, advance, memory } = await serve({}, { limits: { maxLogins: 1 } });
+  test("times out an incomplete request, and ends a stalled login for a new one", async () => {
+    const authenticate = async () => ({ header, token: "t" });
+    const { client, advance, memory } = await serve({ authenticate }, { limits: { maxLogins: 1 } });
     const etcd = client({ protocol });
-    const login = etcd.stream("authenticate");
-    login.write(incomplete);
-    await until(() => memory.bytes > CONNECTION_BYTES + CALL_BYTES);
-    await expect(etcd.login("a", "b")).rejects.toMatchObject(TOO_MANY);
-    await etcd.call("put");
+    const stall = async () => {
+      const login = etcd.stream("authenticate");
+      login.write(incomplete);
+      await until(() => memory.bytes % CALL_BYTES > 0);
+      return login;
+    };
+    const replaced = await stall();
+    await etcd.login("a", "b");
+    expect(await replaced.ended).toBeDefined();
+    const login = await stall();
     await advance(WIRE_LIMITS.stallMs);
     expect((await login.ended)?.message).toContain("did not arrive");
   });
 
-  test("refuses calls while others fill the memory budget", async () => {
-    const { client, memory } = await serve();
+  test("refuses a busy caller while others fill the buffers, and serves one that holds little", async () => {
+    const { client, memory, served } = await serve({}, { memory: new Memory(256 * CALL_BYTES) });
     const etcd = client({ protocol });
-    const others = memory.maxBytes - CONNECTION_BYTES;
-    memory.change(others);
+    memory.change(memory.maxBytes);
+    etcd.stream("watch");
+    await served();
     await expect(etcd.call("put")).rejects.toMatchObject(TOO_MANY);
-    memory.change(-others);
+    memory.change(-memory.maxBytes);
     await etcd.call("put");
+  });
+
+  test("decodes a request only when the heap has room for it", async () => {
+    const finishers: (() => void)[] = [];
+    const put = () => new Promise<{ header: object }>((resolve) => finishers.push(() => resolve({ header })));
+    const { client, memory } = await serve({ put }, { memory: new Memory(256 << 20, 16 * 100_000) });
+    const etcd = client({ protocol });
+    const puts = Array.from({ length: 5 }, () => etcd.call("put", { key: "k", value: "v".repeat(60_000) }));
+    for (let i = 0; i < puts.length; i++) {
+      await until(() => finishers[i]);
+      expect(finishers).toHaveLength(i + 1);
+      finishers[i]?.();
+    }
+    await Promise.all(puts);
+    expect(memory.requests.peak).toBeLessThanOrEqual(memory.requests.limit);
   });
 });
 
@@ -207,7 +229,7 @@ describe("connections", () => {
 test("the slicer runs one slice of work per turn, in order", async () => {
   const slicer = makeWireSlicer();
   const done: number[] = [];
-  for (let i = 0; i < 5; i++) slicer.defer(() => (done.push(i), slicer.spend(SLICE_WORK / 2)));
+  for (let i = 0; i < 5; i++) slicer.deferFor("", () => (done.push(i), slicer.spend(SLICE_WORK / 2)));
   for (const count of [2, 4, 5]) {
     await new Promise((resolve) => setImmediate(resolve));
     expect(done).toEqual([0, 1, 2, 3, 4].slice(0, count));

@@ -1,5 +1,5 @@
 import { Replica } from "../../../etcd/replica.js";
-import type { Call, Rights } from "../../../etcd/rpc.js";
+import { UNLIMITED_MEMORY, type Call, type Rights } from "../../../etcd/rpc.js";
 import { VERSION_GATE, type StoreClient } from "../../../kvraft/internal.js";
 import { Client } from "../../../service/index.js";
 import { story, type Scene } from "./store-story.js";
@@ -38,5 +38,14 @@ const ALL_RIGHTS: Rights = { user: "", check: () => {}, checkLease: () => undefi
 /** Returns the call of a client that has every right. */
 export function callOf(changes: Partial<Call> = {}): Call {
   const credentials = { token: undefined, certificate: undefined, address: "127.0.0.1" };
-  return { credentials, rights: ALL_RIGHTS, requiresLeader: false, signal: new AbortController().signal, ...changes };
+  const { signal } = new AbortController();
+  return {
+    holder: "",
+    memory: UNLIMITED_MEMORY,
+    credentials,
+    rights: ALL_RIGHTS,
+    requiresLeader: false,
+    signal,
+    ...changes,
+  };
 }

@@ -3,7 +3,7 @@
 
 import { publicError } from "../../../../etcd/wire/exchange.js";
 import type * as M from "../../../../etcd/messages.js";
-import type { Call } from "../../../../etcd/rpc.js";
+import { UNLIMITED_MEMORY, type Call } from "../../../../etcd/rpc.js";
 import type { ListenOptions, WireServer } from "../../../../etcd/wire/index.js";
 import { makeService } from "../../../../labrpc/internal.js";
 import type { Process } from "../../../../sim/internal.js";
@@ -37,7 +37,9 @@ export function etcdPortOf(process: Process): (options: ListenOptions) => Promis
       try {
         // A login has no rights yet, and must not use them.
         const rights = method === "authenticate" ? undefined : services.identify(credentials);
-        const call = { credentials, rights, requiresLeader: false, signal: new AbortController().signal } as Call;
+        const share = { holder: rights?.user ?? "", memory: UNLIMITED_MEMORY };
+        const { signal } = new AbortController();
+        const call = { ...share, credentials, rights, requiresLeader: false, signal } as Call;
         // The wire leaves out the fields that are undefined.
         return { response: JSON.parse(JSON.stringify(await services[method](request as never, call), withoutBigInts)) };
       } catch (error) {

@@ -2,7 +2,13 @@ import { forkRandom, type Clock } from "../../../../runtime/index.js";
 import { kvService } from "../../../../etcd/kv.js";
 import { leaseService } from "../../../../etcd/leases.js";
 import { Replica } from "../../../../etcd/replica.js";
-import type { Call, KvService, LeaseService, WatchService } from "../../../../etcd/rpc.js";
+import {
+  UNLIMITED_MEMORY,
+  type Call,
+  type KvService,
+  type LeaseService,
+  type WatchService,
+} from "../../../../etcd/rpc.js";
 import { watchService } from "../../../../etcd/watch/index.js";
 import {
   branchesOf,
@@ -27,6 +33,8 @@ const MEMORY_BYTES = 64 << 10;
 
 /** The call of a client that has every right, and never cancels. */
 export const CALL: Call = {
+  holder: "",
+  memory: UNLIMITED_MEMORY,
   credentials: { token: undefined, certificate: undefined, address: "" },
   rights: { user: "", check: () => {}, checkLease: () => undefined, operate: (_what, act) => act() },
   requiresLeader: false,

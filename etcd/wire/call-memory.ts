@@ -1,0 +1,78 @@
+// What one call has reserved of the node's memory (transport/memory.ts). All of it is given back when the call ends.
+
+import { Reservation, type Memory } from "../../transport/index.js";
+import type { CallMemory } from "../rpc.js";
+
+export class ReservedMemory implements CallMemory {
+  readonly #memory: Memory;
+  readonly #holder: string;
+  readonly #callBytes: number;
+  /** The latest decoded request. */
+  readonly #request: Reservation;
+  readonly #response: Reservation;
+  /** The earlier requests of a stream that its service still holds. */
+  #backlogBytes = 0;
+  /** Rejects the promise of `reserveResponse`. */
+  #reject: ((error: Error) => void) | undefined;
+  /** The reason why the call is over, after which it gets no more memory. */
+  #reason: Error | undefined;
+
+  /** Takes `callBytes`, for which the caller has made room. */
+  constructor(memory: Memory, holder: string, callBytes: number) {
+    this.#memory = memory;
+    this.#holder = holder;
+    this.#callBytes = callBytes;
+    this.#request = new Reservation(memory.requests, holder);
+    this.#response = new Reservation(memory.responses, holder);
+    memory.calls.change(holder, callBytes);
+    memory.change(callBytes);
+  }
+
+  /** Whether a caller that holds less is waiting for memory of a kind that this call has. */
+  get isWanted(): boolean {
+    if (this.#backlogBytes > 0 && this.#memory.requests.isCrowdingOut(this.#holder)) return true;
+    return this.#request.isWanted || this.#response.isWanted;
+  }
+
+  /** Reserves the heap of a request before it is decoded. Returns false if there is no room. */
+  tryReserveRequest(bytes: number): boolean {
+    return this.#request.tryResize(bytes);
+  }
+
+  /** Waits for the room that `tryReserveRequest` did not find. */
+  awaitRequest(bytes: number, onReserved: () => void): void {
+    this.#request.wait(bytes, onReserved);
+  }
+
+  reserveResponse(bytes: number): Promise<void> | undefined {
+    if (this.#reason !== undefined && bytes > this.#response.bytes) return Promise.reject(this.#reason);
+    if (this.#response.tryResize(bytes)) return undefined;
+    return new Promise((resolve, reject) => {
+      this.#reject = reject;
+      this.#response.wait(bytes, resolve);
+    });
+  }
+
+  changeBacklog(by: number): boolean {
+    if (this.#reason !== undefined) return false;
+    this.#backlogBytes += by;
+    this.#memory.requests.change(this.#holder, by);
+    return this.#memory.requests.fits(this.#holder, 1);
+  }
+
+  /** Ends the waits of a call that is over. What its handler or its response uses stays reserved. */
+  abort(reason: Error): void {
+    this.#reason = reason;
+    if (this.#request.isWaiting) this.#request.release();
+    if (this.#response.isWaiting) this.#response.release();
+    this.#reject?.(reason);
+  }
+
+  release(): void {
+    this.#request.release();
+    this.#response.release();
+    if (this.#backlogBytes > 0) this.#memory.requests.change(this.#holder, -this.#backlogBytes);
+    this.#memory.calls.change(this.#holder, -this.#callBytes);
+    this.#memory.change(-this.#callBytes);
+  }
+}

@@ -1,0 +1,58 @@
+import { getOrMake } from "./maps.js";
+import { Queue } from "./queue.js";
+import { TimeSlicer } from "./time-slicer.js";
+
+/** A FIFO queue for each holder (see shares.ts). The holders take turns, so that one's backlog does not delay the others. */
+export class RoundRobinQueue<T> {
+  readonly #queues = new Map<string, Queue<T>>();
+  #length = 0;
+
+  get length(): number {
+    return this.#length;
+  }
+
+  push(holder: string, item: T): void {
+    getOrMake(this.#queues, holder, () => new Queue<T>()).push(item);
+    this.#length++;
+  }
+
+  shift(): T | undefined {
+    for (const [holder, queue] of this.#queues) {
+      const item = queue.shift();
+      this.#length--;
+      this.#queues.delete(holder);
+      if (queue.length > 0) this.#queues.set(holder, queue);
+      return item;
+    }
+    return undefined;
+  }
+}
+
+/** A time slicer whose waiting jobs take turns by their holder. */
+export class FairSlicer extends TimeSlicer {
+  readonly #jobs = new RoundRobinQueue<() => void>();
+
+  /** Runs `job` in a later turn. The job charges its own work. */
+  deferFor(holder: string, job: () => void): void {
+    this.#jobs.push(holder, job);
+    this.defer(this.#runJobs);
+  }
+
+  /** Like `pause`, in the holder's turn. */
+  pauseFor(holder: string): Promise<void> {
+    return new Promise((resolve) => {
+      this.deferFor(holder, () => {
+        this.spend(this.left);
+        resolve();
+      });
+    });
+  }
+
+  readonly #runJobs = (): void => {
+    try {
+      for (let left = this.#jobs.length; left > 0 && !this.isSpent; left--) this.#jobs.shift()?.();
+    } finally {
+      if (this.#jobs.length > 0) this.defer(this.#runJobs);
+    }
+  };
+}

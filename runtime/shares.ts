@@ -1,0 +1,153 @@
+// Limits that several users share. A *holder* is the name under which a user's part is counted.
+//
+// A holder that is alone may use the whole limit. A reserve on top of the limit is open only to holders that hold little, so a full
+// limit stops the holder that has filled it, and no other. The reserve has a dynamic threshold (Choudhury and Hahne, 1998): a
+// holder may have half of what is free, so the next one still finds some.
+
+import { getOrMake } from "./maps.js";
+
+/** The size of the reserve, as a fraction of the limit. */
+const RESERVE_FRACTION = 1 / 4;
+
+/** Whether the reserve above `limit` has `amount` for a holder that has `held` of the `total`. Its first item may take all of it. */
+export function fitsReserve(limit: number, total: number, held: number, amount: number): boolean {
+  const free = limit * RESERVE_FRACTION - Math.max(0, total - limit);
+  return held + amount <= (held === 0 ? free : free / 2);
+}
+
+interface Waiter {
+  readonly amount: number;
+  readonly onTaken: () => void;
+}
+
+/** A weighted semaphore with a share for each holder. Amounts are integers. */
+export class Shares {
+  readonly limit: number;
+  readonly #held = new Map<string, number>();
+  /** Each holder's waiters in FIFO order. The holder that was served last comes last. */
+  readonly #waiting = new Map<string, Set<Waiter>>();
+  #total = 0;
+  #peak = 0;
+  #isWaking = false;
+
+  constructor(limit: number) {
+    this.limit = limit;
+  }
+
+  get total(): number {
+    return this.#total;
+  }
+
+  /** The highest total so far. */
+  get peak(): number {
+    return this.#peak;
+  }
+
+  heldBy(holder: string): number {
+    return this.#held.get(holder) ?? 0;
+  }
+
+  /** Whether a holder may take `amount` now. Only the reserve lets it overtake the waiters of other holders. */
+  fits(holder: string, amount: number): boolean {
+    if (this.#waiting.size === 0 && this.#total + amount <= this.limit) return true;
+    return !this.#waiting.has(holder) && this.#fitsReserve(holder, amount);
+  }
+
+  tryTake(holder: string, amount: number): boolean {
+    if (!this.fits(holder, amount)) return false;
+    this.change(holder, amount);
+    return true;
+  }
+
+  /** Takes `amount` as soon as it fits. Returns undefined if it does so at once. */
+  take(holder: string, amount: number): Promise<void> | undefined {
+    return this.tryTake(holder, amount) ? undefined : new Promise((resolve) => this.wait(holder, amount, resolve));
+  }
+
+  /**
+   * Queues a holder for which `tryTake` has failed, and calls `onTaken` when `amount` is its. The holder that holds least goes
+   * first. Returns a function that ends the wait. `amount` must not exceed the limit.
+   */
+  wait(holder: string, amount: number, onTaken: () => void): () => void {
+    const waiter = { amount, onTaken };
+    const waiters = getOrMake(this.#waiting, holder, () => new Set()).add(waiter);
+    return () => {
+      if (!waiters.delete(waiter)) return;
+      if (waiters.size === 0) this.#waiting.delete(holder);
+      this.#wake();
+    };
+  }
+
+  /** Gives back a negative amount, or takes a positive one whether it fits or not. */
+  change(holder: string, by: number): void {
+    const held = this.heldBy(holder) + by;
+    if (held === 0) this.#held.delete(holder);
+    else this.#held.set(holder, held);
+    this.#total += by;
+    if (by < 0) this.#wake();
+    else if (this.#total > this.#peak) this.#peak = this.#total;
+  }
+
+  /** Whether a holder that holds less than this one is waiting. */
+  isCrowdingOut(holder: string): boolean {
+    for (const other of this.#waiting.keys()) if (this.heldBy(other) < this.heldBy(holder)) return true;
+    return false;
+  }
+
+  #fitsReserve(holder: string, amount: number): boolean {
+    return fitsReserve(this.limit, this.#total, this.heldBy(holder), amount);
+  }
+
+  #wake(): void {
+    // `onTaken` may give something back, and so enter this method again.
+    if (this.#waiting.size === 0 || this.#isWaking) return;
+    this.#isWaking = true;
+    try {
+      while (this.#admitOne());
+    } finally {
+      this.#isWaking = false;
+    }
+  }
+
+  #admitOne(): boolean {
+    const queues = [...this.#waiting].sort(([a], [b]) => this.heldBy(a) - this.heldBy(b));
+    for (const [rank, [holder, waiters]] of queues.entries()) {
+      const [waiter] = waiters as Iterable<Waiter> as [Waiter];
+      const fitsLimit = rank === 0 && this.#total + waiter.amount <= this.limit;
+      if (!fitsLimit && !this.#fitsReserve(holder, waiter.amount)) continue;
+      waiters.delete(waiter);
+      this.#waiting.delete(holder);
+      if (waiters.size > 0) this.#waiting.set(holder, waiters);
+      this.change(holder, waiter.amount);
+      waiter.onTaken();
+      return true;
+    }
+    return false;
+  }
+}
+
+/** Groups items by their holder, and returns the group with the highest weight, in the items' order. By default each weighs 1. */
+export function heaviestGroup<T>(
+  items: Iterable<T>,
+  holderOf: (item: T) => unknown,
+  weightOf: (item: T) => number = () => 1,
+): T[] {
+  const groups = new Map<unknown, { readonly items: T[]; weight: number }>();
+  for (const item of items) {
+    const group = getOrMake(groups, holderOf(item), () => ({ items: [], weight: 0 }));
+    group.items.push(item);
+    group.weight += weightOf(item);
+  }
+  let heaviest = { items: [] as T[], weight: 0 };
+  for (const group of groups.values()) if (group.weight > heaviest.weight) heaviest = group;
+  return heaviest.items;
+}
+
+/**
+ * Max-min fairness for items that can be taken away, such as connections. Returns the item that makes room for one more of
+ * `holder`: the last one of the holder that has the most, or undefined if that would not even out the two.
+ */
+export function itemToPreempt<T>(items: readonly T[], holderOf: (item: T) => unknown, holder: string): T | undefined {
+  const most = heaviestGroup(items, holderOf);
+  return most.length > items.filter((item) => holderOf(item) === holder).length + 1 ? most.at(-1) : undefined;
+}
