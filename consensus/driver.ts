@@ -24,6 +24,7 @@ import {
 } from "./core/index.js";
 import type { Engine, ReplicaOptions } from "./engine.js";
 import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
+import { Gate } from "./gate.js";
 import { LagTracker } from "./lag.js";
 import { MemberCalls } from "./member-calls.js";
 import { idsOf, MemberEnds } from "./member-ends.js";
@@ -119,7 +120,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       onBroken: (error) => this.#fail(error),
       onWriteFailed: (error) => this.#onWriteFailed(error),
     });
-    this.#messenger = new Messenger(engine, state, ends, (event) => this.#loop.step(event));
+    this.#messenger = new Messenger(engine, state, {
+      peers: ends,
+      gate: new Gate(runtime.clock, options.isFull ?? (() => false)),
+      step: (event) => this.#loop.step(event),
+    });
     this.service = this.#messenger.service;
     this.#removeReporter = runtime.describeWaiting?.(() =>
       this.#channel.isWaiting

@@ -2,6 +2,7 @@ import type { Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import type {
   CoreOptions,
+  Entry,
   Member,
   Message,
   ReplicaConfig,
@@ -22,6 +23,16 @@ export interface Engine<Q extends RequestMessage, A extends Message, S extends R
   senderOf(message: Q): number;
   /** Returns a copy of `message` with the snapshot bytes that were read for its `Slice`. */
   filled<M extends Q | A>(message: M, data: Uint8Array): M;
+  /** @internal Returns the entries that a message asks its recipient to store, or null if there are none. */
+  entriesIn?(message: Q | A): EntryRun | null;
+  /** @internal Returns a copy of `message` with `entries` in place of those that `entriesIn` returns. */
+  withEntries?<M extends Q | A>(message: M, entries: readonly Entry[]): M;
+}
+
+/** Consecutive entries of a log. */
+export interface EntryRun {
+  readonly firstIndex: number;
+  readonly entries: readonly Entry[];
 }
 
 /** The options that let the members of a log change. */
@@ -66,6 +77,8 @@ export interface LogOptions extends MemberOptions {
   readonly sendsChecksums?: () => boolean;
   /** @internal Called when the snapshot up to `index` from `server` has arrived with a wrong checksum. It is transferred again. */
   readonly onBadSnapshot?: (server: number, index: number) => void;
+  /** @internal Backpressure: while this returns true, messages with entries wait. Heartbeats and votes do not. */
+  readonly isFull?: () => boolean;
 }
 
 export interface ReplicaOptions<

@@ -1,6 +1,7 @@
 export { ApplyChannel } from "./apply-channel.js";
 export type { Engine, LogOptions, MemberOptions, ReplicaOptions } from "./engine.js";
 export { KilledError, NotLeaderError, StorageFailedError, TransferError } from "./errors.js";
+export { Gate } from "./gate.js";
 export type { ReplicaInput, ReplicaObserver } from "./observer.js";
 export { makeReplicatedLog } from "./driver.js";
 export type { ApplyMsg, BasicLog, ReplicatedLog, ReplicaStatus } from "./types.js";

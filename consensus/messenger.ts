@@ -3,6 +3,7 @@ import { makeService, type Caller, type Service } from "../labrpc/internal.js";
 import type { Member, Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
 import type { Engine } from "./engine.js";
 import { KilledError } from "./errors.js";
+import type { Gate } from "./gate.js";
 import type { MemberEnds } from "./member-ends.js";
 import { MEMBERS_METHOD, reportMembers } from "./removal.js";
 
@@ -12,12 +13,22 @@ interface OpenRequest {
   reject(error: Error): void;
 }
 
+export interface MessengerOptions<Q extends RequestMessage, A extends Message> {
+  /** Maps server ids to endpoints. */
+  readonly peers: MemberEnds;
+  /** Holds incoming entries while the log is full. */
+  readonly gate: Gate;
+  /** Passes an event to the core. */
+  readonly step: (event: ReplicaEvent<Q, A>) => void;
+}
+
 /** The RPC layer of a core: it sends the core's requests and replies, and turns incoming ones into events. */
 export class Messenger<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   readonly service: Service;
   readonly #engine: Engine<Q, A, S>;
   readonly #id: number;
   readonly #peers: MemberEnds;
+  readonly #gate: Gate;
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
   /** Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never added. */
   readonly #open = new RingMap<OpenRequest>();
@@ -28,11 +39,11 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   #currentReply: unknown;
   #isClosed = false;
 
-  /** `peers` maps server ids to endpoints, and `step` passes an event to the core. */
-  constructor(engine: Engine<Q, A, S>, state: S, peers: MemberEnds, step: (event: ReplicaEvent<Q, A>) => void) {
+  constructor(engine: Engine<Q, A, S>, state: S, { peers, gate, step }: MessengerOptions<Q, A>) {
     this.#engine = engine;
     this.#id = state.me;
     this.#peers = peers;
+    this.#gate = gate;
     this.#step = step;
     this.#fullNames = new Map(Array.from(engine.wire.methods.keys(), (method) => [method, `${engine.name}.${method}`]));
     const handlers = [...engine.wire.methods].map(
@@ -56,6 +67,15 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     if (caller !== undefined && caller.name !== String(sender)) {
       throw new InvalidArgumentError(`node "${caller.name}" cannot send messages as server ${sender}`);
     }
+    return this.#mustWait(message) ? this.#gate.hold(() => this.#answer(message)) : this.#answer(message);
+  }
+
+  #mustWait(message: Q | A): boolean {
+    return !this.#gate.isOpen && Boolean(this.#engine.entriesIn?.(message));
+  }
+
+  #answer(message: Q): unknown {
+    if (this.#isClosed) throw new KilledError(this.#id);
     const request = ++this.#requests;
     this.#current = request;
     this.#currentReply = undefined;
@@ -91,7 +111,10 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     const replied = slice === undefined ? call(message) : read(slice).then((data) => call(filled(message, data)));
     replied.then(
       (reply) => {
-        if (!this.#isClosed) this.#step(this.#eventOf(to, type, seq, reply));
+        if (this.#isClosed) return;
+        const event = this.#eventOf(to, type, seq, reply);
+        if (event.type !== "reply" || !this.#mustWait(event.message)) return this.#step(event);
+        return this.#gate.hold(() => (this.#isClosed ? undefined : this.#step(event)));
       },
       // The peer refused the request or is not ready. Treat that as a lost reply, so that its fault cannot stop this server.
       () => {
@@ -118,6 +141,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   close(): void {
     this.#isClosed = true;
+    this.#gate.flush();
     for (const [, { reject }] of this.#open) reject(new KilledError(this.#id));
     this.#open.clear();
   }

@@ -17,6 +17,7 @@ const OPTIONS = [
   "onAmnesia",
   "sendsChecksums",
   "onBadSnapshot",
+  "isFull",
 ];
 
 /** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */

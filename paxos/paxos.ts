@@ -24,6 +24,16 @@ const PAXOS: Engine<Request, Reply, PaxosState> = {
     if (message.type !== "learnReply" || message.snapshot === null) return message;
     return { ...message, snapshot: { ...message.snapshot, data } };
   },
+  entriesIn: (message) => {
+    if (message.type === "accept" && message.entries.length > 0)
+      return { firstIndex: message.first, entries: message.entries };
+    if (message.type !== "learnReply" || message.chosen[0] === undefined) return null;
+    return { firstIndex: message.chosen[0].instance, entries: message.chosen.map(({ entry }) => entry) };
+  },
+  withEntries: (message, entries) =>
+    message.type === "learnReply"
+      ? { ...message, chosen: message.chosen.map((vote, i) => ({ ...vote, entry: entries[i] })) }
+      : { ...message, entries },
 };
 
 /**

@@ -21,6 +21,11 @@ const RAFT: Engine<Request, Reply, RaftState> = {
   makeCore: (options) => new RaftCore(options),
   senderOf: (message) => (message.type === "requestVote" ? message.candidate : message.leader),
   filled: (message, data) => ({ ...message, data }),
+  entriesIn: (message) =>
+    message.type === "appendEntries" && message.entries.length > 0
+      ? { firstIndex: message.prevLogIndex + 1, entries: message.entries }
+      : null,
+  withEntries: (message, entries) => ({ ...message, entries }),
 };
 
 /**

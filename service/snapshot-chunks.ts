@@ -12,6 +12,8 @@ const END = 0xffff_ffff;
  * disk.
  */
 const WRITE_BYTES = 256 << 10;
+/** A snapshot that is behind makes its writes this many times as large, because each one waits for a tick of a busy event loop. */
+const CATCH_UP_FACTOR = 8;
 /** The snapshot's write buffer is flushed early if filling it has taken this long. */
 const MAX_FILL_MS = 10;
 /** Throttles a snapshot: after each write, the writer sleeps this many times as long as the write took. */
@@ -35,12 +37,14 @@ export function joinChunks(chunks: Iterable<Uint8Array>): Uint8Array[] {
 
 /**
  * Like `joinChunks`, but incremental and throttled, so that it does not block the event loop. `chunks` must be a point-in-time
- * view that later commands do not change. Each yielded buffer is valid only until the next one is requested.
+ * view that later commands do not change. Each yielded buffer is valid only until the next one is requested. The throttle is off
+ * while `isBehind` returns true.
  */
 export async function* streamChunks(
   chunks: Iterable<Uint8Array>,
   { atTurnEnd, clock }: Pick<Runtime, "atTurnEnd" | "clock">,
   writeBytes = WRITE_BYTES,
+  isBehind = (): boolean => false,
 ): AsyncGenerator<Uint8Array> {
   const buffer = new WriteBuffer();
   buffer.add(MAGIC);
@@ -50,10 +54,12 @@ export async function* streamChunks(
     buffer.add(uint32(next.value.length));
     buffer.add(next.value);
     // Check the time as well as the size, because small chunks may still be slow to produce.
-    if (buffer.length < writeBytes && (atTurnEnd === undefined || clock.now() - begun < MAX_FILL_MS)) continue;
+    const wanted = isBehind() ? writeBytes * CATCH_UP_FACTOR : writeBytes;
+    if (buffer.length < wanted && (atTurnEnd === undefined || clock.now() - begun < MAX_FILL_MS)) continue;
     yield buffer.take();
     const workedMs = clock.now() - begun;
-    if (atTurnEnd !== undefined && workedMs > 0)
+    if (atTurnEnd !== undefined && isBehind()) await new Promise<void>((resolve) => atTurnEnd(resolve));
+    else if (atTurnEnd !== undefined && workedMs > 0)
       await clock.sleep(Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS));
     begun = clock.now();
   }
@@ -70,7 +76,7 @@ class WriteBuffer {
   add(bytes: Uint8Array): void {
     const length = this.length + bytes.length;
     if (length > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(length, WRITE_BYTES + WRITE_BYTES / 4));
+      const grown = new Uint8Array(Math.max(length, 2 * this.#bytes.length, WRITE_BYTES + WRITE_BYTES / 4));
       grown.set(this.#bytes.subarray(0, this.length));
       this.#bytes = grown;
     }

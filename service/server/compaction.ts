@@ -1,4 +1,8 @@
 // Log compaction: decides when a server takes a snapshot, and streams it to the log.
+//
+// It also bounds the log. A snapshot of a large state takes long, and the log grows meanwhile. So that growth is tied to the
+// snapshot's progress: if the log gains too much, the snapshot first drops its throttle, and then new entries wait. They wait for
+// the next chunks only, not for the end of the snapshot, so writers slow down but do not stall.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { Runtime } from "../../runtime/index.js";
@@ -9,6 +13,10 @@ import type { Replicated } from "../state-machine.js";
 const SNAPSHOT_AT = 0.75;
 /** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
+/** A snapshot drops its throttle if the log gains more than this for each byte that the snapshot has written. */
+const UNTHROTTLED_GAIN = 1 / 4;
+/** New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`. */
+const MAX_GAIN = 1 / 2;
 
 /** The settings are those of `ServerOptions`. */
 interface CompactionOptions {
@@ -23,6 +31,7 @@ interface Compacted {
   readonly log: ReplicatedLog;
   readonly lastApplied: number;
   readonly isRestoring: boolean;
+  readonly isRebuilding: boolean;
 }
 
 export class Compaction {
@@ -38,6 +47,10 @@ export class Compaction {
   /** If the log was still large after the last snapshot, the index at which to take another one. Otherwise Infinity. */
   #backlogEnd = Infinity;
   #saving: Promise<void> | null = null;
+  /** The size of the log from which its gain during the snapshot in progress is counted. */
+  #gainFrom = 0;
+  /** The bytes that the snapshot in progress has written. */
+  #writtenBytes = 0;
 
   /** `begin` is called when a snapshot is due, and must call `snapshot`. */
   constructor(server: Compacted, machine: Replicated<never, unknown>, options: CompactionOptions, begin: () => void) {
@@ -49,6 +62,27 @@ export class Compaction {
 
   get #log(): ReplicatedLog {
     return this.#server.log;
+  }
+
+  /** The size that the log reaches between two snapshots. */
+  get #targetBytes(): number {
+    return Math.max(this.#options.maxRaftState, this.#snapshotBytes);
+  }
+
+  /** Whether the log has reached its bound, so that new entries must wait. Only a log that `growsWithState` has one. */
+  readonly isFull = (): boolean => {
+    const { maxRaftState, growsWithState } = this.#options;
+    if (!growsWithState || maxRaftState <= 0) return false;
+    if (this.#saving !== null && this.#gain() > MAX_GAIN * (maxRaftState + this.#writtenBytes)) return true;
+    // No snapshot can compact entries that are not applied yet. A rebuild applies nothing until the group has committed more.
+    const usualBytes = 2 * this.#targetBytes + maxRaftState;
+    if (this.#log.stateSize() <= usualBytes || this.#server.isRebuilding) return false;
+    const { appliedIndex, commitIndex } = this.#log.status();
+    return appliedIndex < commitIndex;
+  };
+
+  #gain(): number {
+    return this.#log.stateSize() - this.#gainFrom;
   }
 
   /** See `Rsm.snapshot`. */
@@ -69,24 +103,27 @@ export class Compaction {
     const index = this.#server.lastApplied;
     const machine = this.#machine;
     const chunks = machine.snapshot();
+    this.#gainFrom = Math.max(this.#log.stateSize(), this.#targetBytes);
+    this.#writtenBytes = 0;
+    const isBehind = (): boolean => this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
     const stream = machine.hasStableSnapshots
-      ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes)
+      ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isBehind)
       : joinChunks(chunks);
-    this.#snapshotBytes = 0;
     await this.#log.saveSnapshot(index, this.#counted(stream));
+    this.#snapshotBytes = this.#writtenBytes;
     this.#minLogBytes = this.#log.stateSize();
     if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.#log.status().lastIndex;
   }
 
   async *#counted(buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const buffer of buffers) {
-      this.#snapshotBytes += buffer.length;
+      this.#writtenBytes += buffer.length;
       yield buffer;
     }
   }
 
-  /** Notes that the state was restored from a snapshot of this size. */
-  onRestored(index: number, bytes: number): void {
+  /** Notes that the state is being restored from a snapshot of this size. */
+  onRestore(index: number, bytes: number): void {
     this.#snapshotBytes = bytes;
     if (this.#backlogEnd <= index) this.#backlogEnd = Infinity;
   }
@@ -94,6 +131,7 @@ export class Compaction {
   /** Notes that a snapshot has failed. It is retried only when the log has grown again. */
   onFailed(): void {
     this.#minLogBytes = this.#log.stateSize();
+    this.#snapshotBytes = this.#writtenBytes;
   }
 
   /** Call this after each applied entry. */

@@ -71,6 +71,12 @@ export class Proposer<C, R> {
     });
   }
 
+  /** Like `propose`, for the commands of clients, which also wait while the log is at its bound. Other entries overtake them. */
+  proposeCommands<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> {
+    const { gate } = this.#rsm;
+    return gate.isOpen ? this.propose(entry, onResults) : gate.hold(() => this.propose(entry, onResults));
+  }
+
   readonly replyTo = (results: Results): Reply => {
     if (results === null) return [Status.expired, this.#log.id];
     return [Status.ok, this.#log.id, firstResults(results, (answer) => answer)];

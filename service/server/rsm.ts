@@ -19,7 +19,7 @@ import {
   type Steps,
 } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { NotLeaderError } from "../../consensus/index.js";
+import { Gate, NotLeaderError } from "../../consensus/index.js";
 import type { ApplyMsg, BasicLog, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
@@ -44,6 +44,7 @@ export interface ServerOptions {
   readonly maxRaftState: number;
   /**
    * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the whole state.
+   * It also bounds the log: writes are slowed down if they would outrun a snapshot.
    */
   readonly growsWithState?: boolean;
   /** Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no limit. */
@@ -81,6 +82,8 @@ const DISK_ERRORS = ["DISK_FULL", "DISK_FAILED", "STORAGE_CLOSED"];
 export class Rsm<E, R> {
   /** The consensus log. The caller must register its service with the server's RPC layer. */
   readonly log: ReplicatedLog;
+  /** @internal Holds the writes of clients while this server leads and its log has reached its bound. */
+  readonly gate: Gate;
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
   readonly #rejections: TimeSlicer;
@@ -122,18 +125,19 @@ export class Rsm<E, R> {
     this.#slices = new ApplySlices(this.#runtime, () => this.log.status().killed);
     this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
     this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
+    const { isFull } = this.#compaction;
+    this.gate = new Gate(this.#runtime.clock, () => isFull() && this.log.getState().isLeader);
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
     this.#onFailure = options.onFailure;
     const { snapshot } = persister.load();
     if (snapshot !== null) {
       this.#lastApplied = snapshot.index;
-      this.#compaction.onRestored(snapshot.index, snapshot.data.length);
       this.#restoring = this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with") ?? null;
       // Avoid an unhandled rejection: the apply loop and pending reads await this promise and get its error.
       this.#restoring?.catch(() => {});
     }
     // The service itself also works with an engine that cannot change its members.
-    this.log = engine({ ...options, peers }) as ReplicatedLog;
+    this.log = engine({ ...options, peers, isFull }) as ReplicatedLog;
     this.#stopListening = this.log.onStateChange(() => this.#onStateChange());
     void this.#consume();
   }
@@ -326,7 +330,6 @@ export class Rsm<E, R> {
     await this.#restoring;
     this.#restoring = null;
     this.#lastApplied = last;
-    this.#compaction.onRestored(last, data.length);
     // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
     for (const [index] of this.#waiters) if (index <= last) this.#reject(index, true);
   }
@@ -336,6 +339,7 @@ export class Rsm<E, R> {
     const fail = (cause: unknown): never => {
       throw failed(`restore ${name}`, cause);
     };
+    this.#compaction.onRestore(index, data.length);
     try {
       const restoring = this.#machine.restore(new SnapshotChunks(data, this.#runtime), index);
       if (restoring instanceof Promise) return restoring.then(() => data.release(), fail);
@@ -418,6 +422,7 @@ export class Rsm<E, R> {
     this.#waiters.clear();
     this.#pendingBytes = 0;
     this.#wakeDrained();
+    this.gate.flush();
   }
 
   /** Stops the server for good. Applying entries after a failed apply or restore would make this replica diverge. */

@@ -104,7 +104,7 @@ export class ReplicatedService<C, R, Q, A> {
     const ticks = this.isBatching ? runtime : {};
     this.#batcher = new ProposalBatcher(
       ticks,
-      (entry, onResults) => proposer.propose(entry, onResults),
+      (entry, onResults) => proposer.proposeCommands(entry, onResults),
       proposer.replyTo,
     );
     const queryHandler = new QueryHandler<Q, A>({
