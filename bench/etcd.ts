@@ -16,6 +16,7 @@ import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 const WATCHERS = 1000;
 const WAITERS = 500;
 const PORT_CLIENTS = 64;
+const RANGE_CLIENTS = 4;
 /**
  * etcd revokes at most 1,000 leases a second, so its users let many keys share a lease. It is measured with and without
  * sharing.
@@ -33,6 +34,7 @@ const HELP = `npm run bench -- etcd [options]
   --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;
                          beside another version the default is calls
                          or port, alone: the Go client on both sides, against kvraft's etcd port
+  --tls                  mutual TLS on all connections, as with Kubernetes; only for the part port
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also lock and transaction
@@ -48,6 +50,7 @@ const { values: options } = parseArgs({
   options: {
     rival: { type: "string", default: "etcd" },
     parts: { type: "string" },
+    tls: { type: "boolean", default: false },
     scale: { type: "string", default: "1" },
     loads: { type: "string", default: "256,256x256,64,1" },
     mixes: { type: "string", default: "put,get" },
@@ -110,16 +113,23 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
       for (const mix of ["put", "get"] as const)
         await side.measure({ mix, clients: PORT_CLIENTS, connections: 3, spread: true }, seconds);
     }
-    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs for one"];
+    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs for one", "CPU ratio"];
+    const cellsFor = async (load: SideLoad): Promise<string[]> => {
+      const turns = await measure(sides, load);
+      const ratios = turns.map(([own, other]) => (other.nodeCpuMicros ?? NaN) / (own.nodeCpuMicros ?? NaN));
+      return [...cellsOf(turns, "nodeCpuMicros"), percentile(ratios, 0.5).toFixed(2)];
+    };
     for (const [who, connections, spread] of [
       ["one connection to the leader", 1, false],
       ["a connection each, to all nodes", PORT_CLIENTS, true],
     ] as const) {
       for (const mix of ["put", "get", "fan-out"] as const) {
-        const turns = await measure(sides, { mix, clients: PORT_CLIENTS, connections, spread });
-        yield [who, mix === "fan-out" ? "watch event" : mix, ...cellsOf(turns, "nodeCpuMicros")];
+        const cells = await cellsFor({ mix, clients: PORT_CLIENTS, connections, spread });
+        yield [who, mix === "fan-out" ? "watch event" : mix, ...cells];
       }
     }
+    const ranges = await cellsFor({ mix: "range", clients: RANGE_CLIENTS, connections: 1 });
+    yield [`${RANGE_CLIENTS} clients, one connection`, "range of 10,000 keys", ...ranges];
   },
   async *waiters(sides) {
     yield COLUMNS;
@@ -172,12 +182,15 @@ async function main(): Promise<void> {
   if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
   const isPort = options.parts === "port";
   if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
+  if (options.tls && !isPort) throw new Error("--tls needs --parts port");
   mkdirSync(dir, { recursive: true });
   const kvraft = await loadPackage("kvraft", ROOT);
   const version = rival === "etcd" ? undefined : await loadRival(rival);
-  await using own = isPort ? await etcdSide(dir, kvraft) : await kvraftSide(kvraft, dir, delayMs);
+  await using own = isPort ? await etcdSide(dir, kvraft, options.tls) : await kvraftSide(kvraft, dir, delayMs);
   await using other =
-    version === undefined || isPort ? await etcdSide(dir, version) : await kvraftSide(version, dir, delayMs);
+    version === undefined || isPort
+      ? await etcdSide(dir, version, options.tls)
+      : await kvraftSide(version, dir, delayMs);
   for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
   const describeHost = watchHost();

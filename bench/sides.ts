@@ -14,7 +14,8 @@ import type { Package } from "./package.js";
 import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 
 export interface SideLoad {
-  readonly mix: "put" | "get" | keyof typeof RECIPES | "fan-out" | "lock-queue";
+  /** A "range" reads all keys. Only the Go client has it. */
+  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "fan-out" | "lock-queue";
   /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
   readonly clients: number;
   /** The clients share this many connections to the leader. */
@@ -122,6 +123,7 @@ export async function kvraftSide({ name, script, connect }: Package, folder: str
       return { ...result, elections };
     },
     async measure({ mix, clients, connections: count }, seconds) {
+      if (mix === "range") throw new Error("only the part port measures ranges");
       if (mix === "fan-out") {
         await using watchers = await Watchers.open(first.clerk, clients, () => "fan-out");
         return await afterWarmUp((ms) => watchers.putFor(ms, ["fan-out"], 1, VALUE), seconds);
@@ -151,9 +153,9 @@ export async function kvraftSide({ name, script, connect }: Package, folder: str
 }
 
 /** Three nodes under the Go client of etcd/load.go: etcd itself, or the etcd ports of `kvraft`. */
-export async function etcdSide(folder: string, kvraft?: Package): Promise<Side> {
+export async function etcdSide(folder: string, kvraft?: Package, hasTls = false): Promise<Side> {
   const program = await compileGo("bench/etcd/load.go", folder, ["bench/etcd/coordination.go"]);
-  const etcd = await EtcdCluster.start(folder, program, kvraft?.script);
+  const etcd = await EtcdCluster.start(folder, program, kvraft?.script, hasTls);
   const shared = { clients: 256, connections: 1 };
   // Put random keys until nearly all of them exist.
   for (let puts = 0; puts < 4 * PLAN.keys;)

@@ -6,6 +6,7 @@ import { promisify } from "node:util";
 
 import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../tools/launcher/index.js";
 import { cpuMsOf } from "../nodes.js";
+import { authorityIn, type TlsFiles } from "./certificates.js";
 
 const run = promisify(execFile);
 /** Debian's golang-etcd-server-dev installs etcd's client and its dependencies here. */
@@ -62,29 +63,33 @@ export class EtcdCluster {
   readonly #load: ChildProcessByStdio<Writable, Readable, null>;
   readonly #lines: AsyncIterator<string>;
 
-  private constructor(cluster: LocalCluster, servers: readonly Child[], load: string, urls: readonly string[]) {
+  private constructor(cluster: LocalCluster, servers: readonly Child[], load: string, args: readonly string[]) {
     this.#cluster = cluster;
     this.#servers = servers;
     // The program ends when its input does, and thus with this process.
-    this.#load = spawn(load, [urls.join()], { stdio: ["pipe", "pipe", "inherit"] });
+    this.#load = spawn(load, args, { stdio: ["pipe", "pipe", "inherit"] });
     // If the program has ended, #nextLine reports that.
     this.#load.stdin.on("error", () => {});
     this.#lines = createInterface({ input: this.#load.stdout })[Symbol.asyncIterator]();
   }
 
-  /** Starts etcd, or kvraft if `script` is the script of its command. */
-  static async start(folder: string, load: string, script?: string): Promise<EtcdCluster> {
+  /** Starts etcd, or kvraft if `script` is the script of its command. With `hasTls`, all connections use mutual TLS. */
+  static async start(folder: string, load: string, script?: string, hasTls = false): Promise<EtcdCluster> {
     const cluster = new LocalCluster({ script: script ?? "", folder, nodes: await addresses(NODES) });
     const ports = await freePorts(NODES);
-    const urls = ports.map((port) => `http://${LOOPBACK}:${port}`);
+    const issue = hasTls ? authorityIn(cluster.directory) : undefined;
+    const urls = ports.map((port) => `${hasTls ? "https" : "http"}://${LOOPBACK}:${port}`);
     const servers = await Promise.all(
       cluster.ids.map(async (id, i) => {
-        if (script === undefined) return startEtcd(cluster, id, urls[i] as string);
-        cluster.configure(id, { etcdPort: ports[i] as number });
+        const tls = issue?.(String(id));
+        if (script === undefined) return startEtcd(cluster, id, urls[i] as string, tls);
+        cluster.configure(id, { etcdPort: ports[i] as number, ...(tls && { tls }) });
         return cluster.start(id);
       }),
     );
-    return new EtcdCluster(cluster, servers, load, urls);
+    const own = issue?.("load");
+    const files = own === undefined ? [] : [own.caFile, own.certFile, own.keyFile];
+    return new EtcdCluster(cluster, servers, load, [urls.join(), ...files]);
   }
 
   /** Runs one load. Its setup and cleanup do not count towards the CPU time. */
@@ -119,8 +124,8 @@ export class EtcdCluster {
 }
 
 /** Starts a member of etcd with the address and the data directory of the cluster's node `id`. */
-function startEtcd(cluster: LocalCluster, id: number, clientUrl: string): Child {
-  const peerUrlOf = (member: number): string => `http://${cluster.addressOf(member)}`;
+function startEtcd(cluster: LocalCluster, id: number, clientUrl: string, tls?: TlsFiles): Child {
+  const peerUrlOf = (member: number): string => `${tls ? "https" : "http"}://${cluster.addressOf(member)}`;
   return new Child("etcd", [
     `--name=n${id}`,
     `--data-dir=${cluster.dataOf(id)}`,
@@ -132,5 +137,11 @@ function startEtcd(cluster: LocalCluster, id: number, clientUrl: string): Child 
     "--initial-cluster-state=new",
     "--logger=zap",
     "--log-level=error",
+    ...(tls === undefined ? [] : [...tlsFlags("--", tls), ...tlsFlags("--peer-", tls)]),
   ]);
+}
+
+function tlsFlags(prefix: string, { caFile, certFile, keyFile }: TlsFiles): string[] {
+  const flags = [`trusted-ca-file=${caFile}`, `cert-file=${certFile}`, `key-file=${keyFile}`, "client-cert-auth"];
+  return flags.map((flag) => prefix + flag);
 }

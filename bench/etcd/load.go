@@ -1,12 +1,13 @@
 // The load on etcd, or on kvraft's etcd port, written in Go because a client in Node would be its bottleneck.
 //
-// Usage: load ENDPOINTS. The program reads one request in JSON from each line of its input. For each it prints "begin" and "end"
-// around the measured work, and then the figures in JSON. Like kvraft's client it talks to the leader by default, and it keeps its
-// connections and sessions from one request to the next.
+// Usage: load ENDPOINTS [CA CERTIFICATE KEY]. The program reads one request in JSON from each line of its input. For each it prints
+// "begin" and "end" around the measured work, and then the figures in JSON. Like kvraft's client it talks to the leader by default, and
+// it keeps its connections and sessions from one request to the next.
 package main
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/clientv3/concurrency"
 	"go.etcd.io/etcd/etcdserver/api/v3rpc/rpctypes"
+	"go.etcd.io/etcd/pkg/transport"
 )
 
 const (
@@ -63,12 +65,15 @@ func (c *connection) session(i int) *concurrency.Session {
 	return c.sessions[i]
 }
 
+// It is nil without TLS.
+var tlsConfig *tls.Config
+
 // A pool holds the open connections to each endpoint.
 type pool map[string][]*connection
 
 func (p pool) connect(endpoint string, count int) []*connection {
 	for len(p[endpoint]) < count {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, TLS: tlsConfig})
 		must(err)
 		p[endpoint] = append(p[endpoint], &connection{client, map[int]*concurrency.Session{}})
 	}
@@ -107,6 +112,11 @@ func operation(c *connection, part string, i int) func(context.Context) error {
 	case "get":
 		return func(ctx context.Context) error {
 			_, err := client.Get(ctx, key(random))
+			return err
+		}
+	case "range":
+		return func(ctx context.Context) error {
+			_, err := client.Get(ctx, "bench", clientv3.WithPrefix())
 			return err
 		}
 	case "lock":
@@ -214,8 +224,12 @@ func must(err error) {
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) != 2 {
-		log.Fatal("usage: load ENDPOINTS")
+	if len(os.Args) == 5 {
+		var err error
+		tlsConfig, err = transport.TLSInfo{TrustedCAFile: os.Args[2], CertFile: os.Args[3], KeyFile: os.Args[4]}.ClientConfig()
+		must(err)
+	} else if len(os.Args) != 2 {
+		log.Fatal("usage: load ENDPOINTS [CA CERTIFICATE KEY]")
 	}
 	endpoints := strings.Split(os.Args[1], ",")
 	open := pool{}
