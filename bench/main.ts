@@ -44,6 +44,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "start-up time of a command and of the demo, and memory of an idle node",
     programs: [new URL("./start.js", import.meta.url)],
   },
+  idle: {
+    about: "the CPU time that idle clients cost the nodes",
+    programs: [new URL("./idle.js", import.meta.url)],
+  },
   engines: {
     about: "messages and latency of Raft and Paxos, in virtual time",
     programs: [new URL("./engines.js", import.meta.url)],

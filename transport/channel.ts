@@ -15,6 +15,15 @@ const inMicrotask = (fn: () => void): void => void SETTLED.then(fn);
 
 /** The frame id of a ping and of its pong. An unsolicited pong has id 0. */
 const PING = 1;
+/**
+ * A client's idle connection asks to become dormant with this ping id, and the server agrees with the next one. Both sides then stop
+ * their keep-alive timers until either sends something. An older server echoes the id, so the pings go on.
+ */
+const ASK_DORMANT = 2;
+const GRANT_DORMANT = 3;
+/** A dormant client pings after this many intervals. An interval is at most a third of the server's idle timeout. */
+const DORMANT_PINGS = 20;
+const DORMANT_IDLE_TIMEOUTS = Math.ceil(DORMANT_PINGS / 3);
 const ROUND_TRIP_RISE = 1.05;
 
 /** The unlimited memory budget of channels whose buffers are not accounted for. */
@@ -24,6 +33,8 @@ const UNCOUNTED = new Memory(Infinity);
 export interface ChannelOwner {
   /** Whether the remote side must send its frames at a minimum rate. See slow-frames.ts. */
   readonly hasMinReadRate?: boolean;
+  /** Whether the connection is a client's, and has had no call in flight for a while. */
+  readonly isUnused?: boolean;
   /** Handles any frame but ping and pong. Throwing closes the channel. `body` is valid only during the call. */
   onFrame(kind: number, id: number, body: Buffer): void;
   /** Called once, when the channel can neither send nor receive any more. */
@@ -55,6 +66,9 @@ export class Channel {
   /** The total time for which this process was stalled while the channel was open. */
   #stalledMs = 0;
   #watch: TimerHandle | undefined;
+  #idleMs = Infinity;
+  #pingMs: number | null = null;
+  #isDormant = false;
   #pingedAtMs = 0;
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
@@ -110,6 +124,7 @@ export class Channel {
   }
 
   send(kind: number, id: number, head: Uint8Array | null, payload: Uint8Array | null): void {
+    if (this.#isDormant) this.#wake();
     this.#outbox.add(kind, id, head, payload);
     if (this.#outbox.isBlocked) this.#countQueue();
   }
@@ -122,6 +137,8 @@ export class Channel {
 
   /** Closes the channel if it receives nothing, or cannot send, for `idleMs`. Sends a ping every `pingMs` unless that is null. */
   watch(idleMs: number, pingMs: number | null): void {
+    this.#idleMs = idleMs;
+    this.#pingMs = pingMs;
     const intervalMs = pingMs ?? idleMs / 4;
     const dueMs = this.#clock.now() + intervalMs;
     this.#watch = this.#clock.setTimeout(() => {
@@ -159,11 +176,37 @@ export class Channel {
 
   #ping(nowMs: number): void {
     this.#pingedAtMs = nowMs;
-    this.send(FrameKind.ping, PING, null, null);
+    this.send(FrameKind.ping, this.#owner.isUnused === true ? ASK_DORMANT : PING, null, null);
+  }
+
+  #onPing(id: number): void {
+    const isServing = this.#watch !== undefined && this.#pingMs === null;
+    const isGranted = id === ASK_DORMANT && isServing && !this.#outbox.isBlocked;
+    this.send(FrameKind.pong, isGranted ? GRANT_DORMANT : id, null, null);
+    if (isGranted) this.#sleep(DORMANT_IDLE_TIMEOUTS * this.#idleMs);
+  }
+
+  #sleep(ms: number): void {
+    if (this.#isClosed) return;
+    this.#clock.clearTimeout(this.#watch as TimerHandle);
+    this.#isDormant = true;
+    this.#watch = this.#clock.setTimeout(() => this.#wake(), ms);
+  }
+
+  /** Resumes the keep-alive. The immediate ping shows within one interval whether the server has died meanwhile. */
+  #wake(): void {
+    this.#isDormant = false;
+    if (this.#isClosed) return;
+    this.#clock.clearTimeout(this.#watch as TimerHandle);
+    this.#received = false;
+    this.#receivedAtMs = this.#drainedAtMs = this.#clock.now();
+    this.watch(this.#idleMs, this.#pingMs);
+    if (this.#pingMs !== null) this.#ping(this.#receivedAtMs);
   }
 
   #onPong(id: number): void {
-    if (id !== PING || this.#pingedAtMs === 0) return;
+    if (id === 0 || this.#pingedAtMs === 0) return;
+    if (id === GRANT_DORMANT && this.#owner.isUnused === true) this.#sleep(DORMANT_PINGS * (this.#pingMs as number));
     const tookMs = this.#clock.now() - this.#pingedAtMs;
     this.#pingedAtMs = 0;
     this.roundTripMs = this.roundTripMs === 0 ? tookMs : Math.min(tookMs, this.roundTripMs * ROUND_TRIP_RISE);
@@ -202,6 +245,7 @@ export class Channel {
 
   readonly #onData = (chunk: Uint8Array): void => {
     if (this.#isClosed) return;
+    if (this.#isDormant) this.#wake();
     this.#received = true;
     this.missedPings = 0;
     try {
@@ -210,6 +254,7 @@ export class Channel {
       this.destroy(error as Error);
       return;
     }
+    if (this.#isDormant && this.#decoder.pendingBytes > 0) this.#wake();
     if (this.#decoder.unfinished !== this.#counted || this.#decoder.heldBytes !== this.#frame.bytes) this.#countFrame();
     if (this.#outbox.queuedBytes >= this.#pauseAtBytes && !this.#isPaused && !this.#isClosed) {
       this.#isPaused = true;
@@ -249,7 +294,7 @@ export class Channel {
   readonly #onFrame = (kind: number, id: number, body: Buffer): boolean => {
     // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
     if (this.#frame.bytes > 0) this.#countFrame();
-    if (kind === FrameKind.ping) this.send(FrameKind.pong, id, null, null);
+    if (kind === FrameKind.ping) this.#onPing(id);
     else if (kind === FrameKind.pong) this.#onPong(id);
     else this.#owner.onFrame(kind, id, body);
     return !this.#isClosed;

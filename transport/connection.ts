@@ -68,6 +68,7 @@ export class Connection implements DialOwner {
   #dial: Dial | null = null;
   #channel: Channel | null = null;
   #readyAtMs = 0;
+  #usedAtMs = 0;
   #backoffTimer: TimerHandle | undefined;
   /** Calls that wait for the connection. */
   #unsent: SentRequest[] = [];
@@ -111,6 +112,11 @@ export class Connection implements DialOwner {
 
   get inFlight(): number {
     return this.#unsent.length + this.#calls.size;
+  }
+
+  get isUnused(): boolean {
+    const { role, limits } = this.#target;
+    return role === "client" && this.inFlight === 0 && this.#clock.now() - this.#usedAtMs >= limits.idleMs;
   }
 
   /** Begins to connect, unless there is a connection, or an attempt is in progress or has just failed. */
@@ -172,7 +178,7 @@ export class Connection implements DialOwner {
     this.status = "ready";
     this.#channel = channel;
     channel.countIn(this.#target.memory);
-    this.#readyAtMs = this.#clock.now();
+    this.#readyAtMs = this.#usedAtMs = this.#clock.now();
     this.#maxRequestBytes = Math.min(welcome.maxFrameBytes, this.#target.limits.maxFrameBytes);
     this.#reported = "";
     const unsent = this.#takeUnsent();
@@ -246,7 +252,8 @@ export class Connection implements DialOwner {
     const id = this.#nextId;
     this.#nextId = (id + 1) >>> 0;
     const { rpcTimeoutMs } = this.#target.limits;
-    call.deadlineMs = this.#clock.now() + rpcTimeoutMs;
+    this.#usedAtMs = this.#clock.now();
+    call.deadlineMs = this.#usedAtMs + rpcTimeoutMs;
     this.#calls.set(id, call);
     this.#rpcTimer ??= this.#clock.setTimeout(this.#onRpcTimeout, rpcTimeoutMs);
     channel.send(FrameKind.request, id, call.route, call.payload);

@@ -44,7 +44,7 @@ export interface CalledNode {
 }
 
 /** Receives the events of one attempt: either `onLost` alone, or `onReady`, any number of frames, and then `onLost`. */
-export interface DialOwner {
+export interface DialOwner extends Pick<ChannelOwner, "isUnused"> {
   /** Called when the handshake has succeeded. */
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void;
   onFrame(kind: number, id: number, body: Buffer): void;
@@ -116,6 +116,10 @@ export class Dial implements ChannelOwner {
       const message = `${error.message} before the server identified itself; does its ca accept our certificate?`;
       this.#owner.onLost(new DisconnectedError(message, { cause: error }));
     } else this.#owner.onLost(error);
+  }
+
+  get isUnused(): boolean {
+    return this.#owner.isUnused === true;
   }
 
   #onConnect(): void {

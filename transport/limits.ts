@@ -51,7 +51,7 @@ export const transportLimits = {
   connectWaitMs: duration(100),
   /** A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16 s). */
   rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "<ms>", "", "patienceMs"),
-  /** The interval between keep-alive pings. */
+  /** The interval between keep-alive pings. A client's connection that has had no call for `idleMs` pings 20 times less often. */
   pingMs: duration(1000),
   /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
   idleMs: duration(5000),

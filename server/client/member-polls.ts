@@ -12,8 +12,9 @@ const MIN_INTERVAL_MS = 250;
 const CHANGING_MS = 15_000;
 
 /**
- * Follows the members with long polls. One poll is usually enough. During a change every node gets one, because the polled node may
- * be removed and switched off, and its successor may be replaced too before the client notices the silence.
+ * Follows the members with long polls. One poll is usually enough, and it stays with one node, so that the other connections of an
+ * idle client can become dormant. During a change every node gets one, because the polled node may be removed and switched off, and
+ * its successor may be replaced too before the client notices the silence.
  */
 export class MemberPolls {
   readonly #clock: Clock;
@@ -23,7 +24,8 @@ export class MemberPolls {
   /** The boot ids of the nodes whose release has no long poll for the members. */
   readonly #withoutPoll = new Set<string>();
   #links: readonly Link[] = [];
-  #turn = 0;
+  /** The link that was polled last outside a change. */
+  #polled: Link | undefined;
   #changingUntilMs = -Infinity;
   #isClosed = false;
 
@@ -45,9 +47,17 @@ export class MemberPolls {
     if (this.#clock.now() < this.#changingUntilMs) {
       for (const link of idle) this.#poll(link);
     } else if (idle.length > 0 && idle.length === able.length) {
-      // The nodes take turns, because one that is cut off from the others never hears of a change.
-      this.#poll(idle[this.#turn++ % idle.length] as Link);
+      this.#poll((this.#polled = this.#choose(idle)));
     }
+  }
+
+  /** Prefers a connection that is in use anyway. A node without a leader may be cut off and never hear of a change, so it is left. */
+  #choose(links: readonly Link[]): Link {
+    const hasLeader = (link: Link): boolean => link.list?.cluster?.hasLeader === true;
+    const inUse = links.find((link) => link.end.state().inFlight > 0 && hasLeader(link));
+    const at = links.indexOf(this.#polled as Link);
+    const stays = at >= 0 && hasLeader(links[at] as Link);
+    return inUse ?? (links[stays ? at : (at + 1) % links.length] as Link);
   }
 
   close(): void {

@@ -2,7 +2,7 @@ import type { Clock } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
 import type { Member, PollObserver } from "./members.js";
 
-/** A client polls the nodes in turn. One that has not polled this node for this long follows the members elsewhere, or not at all. */
+/** A client that has not polled this node for this long follows the members elsewhere, or not at all. */
 const IDLE_MS = 15_000;
 /** A client that was turned away tries again within its longest backoff of one second, and then needs a few round trips. */
 const RECONNECT_MS = 1500;

@@ -105,6 +105,26 @@ describe("the transport over simulated TCP", () => {
     expect(other).not.toBe(one);
   });
 
+  test("a dormant connection finds a cut link within a ping interval of its next call, and by itself in the end", async () => {
+    const cutWhileDormant = async (world: SimWorld, end: TcpEnd): Promise<void> => {
+      await world.sleep(7000);
+      world.cut();
+      await world.sleep(10_000);
+      expect(end.state()).toMatchObject({ status: "ready", missedPings: 0 });
+    };
+    await story(async (world, end) => {
+      await cutWhileDormant(world, end);
+      void end.call("Test.Echo", {});
+      await world.sleep(1001);
+      expect(end.state().missedPings).toBe(1);
+    });
+    await story(async (world, end) => {
+      await cutWhileDormant(world, end);
+      await world.sleep(15_000);
+      expect(end.state().error?.message).toMatch(/silent/);
+    });
+  });
+
   test("refuses a caller without the secret, and connects to a server that starts late", () =>
     simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
