@@ -120,10 +120,11 @@ export const PutForAt = { key: 1, value: 2, lease: 3, ttlMs: 4, queue: 5 } as co
 
 /** Writes that the leader proposes without a client request. `term` is that leader's term. */
 export type LeaderOp =
-  | readonly [kind: typeof OpKind.expire, term: number, leases: readonly Int64[]]
+  /** With `ifEmpty`, which needs cluster version 3, a lease that has keys stays. */
+  | readonly [kind: typeof OpKind.expire, term: number, leases: readonly Int64[], ifEmpty?: true]
   | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly Int64[]];
 
-export const ExpireAt = { term: 1, leases: 2 } as const;
+export const ExpireAt = { term: 1, leases: 2, ifEmpty: 3 } as const;
 export const CheckpointAt = { term: 1, clockMs: 2, renewed: 3 } as const;
 
 /** The reasons why the store refuses a write. A refused write changes nothing. */
@@ -281,7 +282,8 @@ const MAX_V1_TTL_MS = 2 ** 31 - 1;
 
 /** Returns the lowest cluster version in which every node accepts this write. */
 export function minClusterVersion(op: WriteOp | LeaderOp): number {
-  if (op[0] === OpKind.expire || op[0] === OpKind.checkpoint) return 2;
+  if (op[0] === OpKind.expire) return op[ExpireAt.ifEmpty] === true ? 3 : 2;
+  if (op[0] === OpKind.checkpoint) return 2;
   if (op[0] >= OpKind.increment || hasNewLeaseForm(op)) return 2;
   if (op[0] === OpKind.transaction)
     return op[TransactionAt.conditions].some(isRange) ||

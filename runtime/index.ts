@@ -1,7 +1,17 @@
 export { SnapshotBlob, type BlobFile } from "./snapshot-blob.js";
 export { BytePool, bytesIn, concatBytes, utf8Length } from "./bytes.js";
 export { DirectoryLockedError } from "./disk.js";
-export { charge, chargeBytes, mustPause, runSlice, runToEnd, SLICE_WORK, workDone, type Steps } from "./work.js";
+export {
+  charge,
+  chargeBytes,
+  mustPause,
+  runSlice,
+  runToEnd,
+  SLICE_WORK,
+  someInSteps,
+  workDone,
+  type Steps,
+} from "./work.js";
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
 export type { Listener, Socket, Sockets } from "./sockets.js";

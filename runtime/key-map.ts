@@ -16,6 +16,10 @@ export class KeyMap<V> {
   /** The long keys, sorted. */
   #long: LongKey[] | undefined;
 
+  constructor(entries?: Iterable<readonly [string, V]>) {
+    if (entries !== undefined) for (const [key, value] of entries) this.set(key, value);
+  }
+
   get size(): number {
     return this.#map.size;
   }

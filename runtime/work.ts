@@ -53,3 +53,12 @@ export function runToEnd<T>(steps: Steps<T>): T {
     if (next.done === true) return next.value;
   }
 }
+
+/** Like `Array.some`, with a chance to pause before each element. */
+export function* someInSteps<T>(elements: Iterable<T>, isMatch: (element: T) => boolean): Steps<boolean> {
+  for (const element of elements) {
+    if (mustPause()) yield;
+    if (isMatch(element)) return true;
+  }
+  return false;
+}

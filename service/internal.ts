@@ -16,7 +16,7 @@ export { DEFAULT_MAX_SESSIONS } from "./server/server.js";
 export { Sessions } from "./server/sessions.js";
 export { SnapshotChunks, joinChunks, splitChunks } from "./snapshot-chunks.js";
 export { splitSessions } from "./snapshot-sessions.js";
-export { NO_LIMITS } from "./state-machine.js";
+export { NO_LIMITS, stepsOfEntry } from "./state-machine.js";
 export { CLUSTER_VERSION, CLUSTER_VERSION_3, limitsUnder, versionTooLow, type ClusterView } from "./versions.js";
 export { NotLeaderReplyAt, OkReplyAt } from "./messages.js";
 export {

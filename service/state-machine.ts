@@ -137,3 +137,8 @@ export interface Replicated<E, R> {
   /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(chunks: SnapshotChunks, index: number): void | Promise<void>;
 }
+
+/** Applies an entry in steps, or in one if the state cannot pause. */
+export function* stepsOfEntry<E, R>(state: Replicated<E, R>, entry: E, position: LogPosition): Steps<R> {
+  return state.applyInSteps === undefined ? state.apply(entry, position) : yield* state.applyInSteps(entry, position);
+}

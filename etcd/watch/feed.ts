@@ -4,7 +4,7 @@
 // are missing, because the backlog was full or a snapshot has replaced the state, the backlog holds a gap instead. A gap, or a
 // revision that is too large to collect, makes the watches fall behind, so that they read the history or end as compacted.
 
-import type { WorkBudget } from "../../runtime/index.js";
+import { chargeBytes, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {
   Dispatcher,
   type ByteString,
@@ -112,13 +112,15 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   // ---- inside apply -------------------------------------------------------------------------------------------------------------
 
-  onChanges(changeset: Changeset): void {
+  *onChanges(changeset: Changeset): Steps {
     const { pasts, removals, revision } = changeset;
     this.#seen = revision;
     const { items } = this.#store.view;
     const changes: Change[] = [];
     let bytes = OBJECT_BYTES;
     for (const past of pasts.values()) {
+      chargeBytes(past.key.length);
+      if (mustPause()) yield;
       if (this.groups.firstCovered(past.key) !== past.key) continue;
       const after = items.get(past.key) ?? null;
       // A key that was created and deleted again has not changed.

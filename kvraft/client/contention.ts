@@ -5,7 +5,7 @@
 // advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused, the transaction just
 // retries.
 
-import { KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import { KeyMap, KeySet, KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
 import { LOCKS, RANGE, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
@@ -61,8 +61,8 @@ export function isContentionKey(key: string): boolean {
 /** The state that the transactions of one clerk share. */
 export class Contention {
   readonly store: ContentionStore;
-  readonly #recent = new Map<string, RecentKey>();
-  readonly #handovers = new Map<string, Handover>();
+  readonly #recent = new KeyMap<RecentKey>();
+  readonly #handovers = new KeyMap<Handover>();
 
   constructor(store: ContentionStore) {
     this.store = store;
@@ -153,7 +153,7 @@ export class Contender {
   #conditions: readonly (Condition | RangeCondition)[] = [];
   #written: readonly string[] = [];
   /** The keys that this transaction read and that other writers changed between two of its attempts. */
-  #changed: Set<string> | undefined;
+  #changed: KeySet | undefined;
 
   constructor(shared: Contention, order: TransactionOrder) {
     this.#shared = shared;
@@ -167,10 +167,10 @@ export class Contender {
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
     if (conditions.some(([key, field]) => this.#order.claim.followsWrite(key, field === RANGE))) return false;
     if (this.#conditions.length > 0) {
-      const before = new Map(this.#conditions.map(([key, , , operand]) => [key, operand]));
+      const before = new KeyMap(this.#conditions.map(([key, , , operand]) => [key, operand]));
       for (const [key, , , operand] of conditions) {
         const advance = Number(operand) - Number(before.get(key) ?? operand);
-        if (advance !== 0) (this.#changed ??= new Set()).add(key);
+        if (advance !== 0) (this.#changed ??= new KeySet()).add(key);
         this.#isFarBehind ||= advance >= FAR_BEHIND;
       }
     }
@@ -199,7 +199,8 @@ export class Contender {
     // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its locks.
     if (this.#order.onFailedAttempt()) this.#unlock();
     this.#want(this.#queued());
-    if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind) this.#want([...(this.#changed ?? [])]);
+    if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind)
+      this.#want([...(this.#changed?.values() ?? [])]);
     const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;
     if (mustLock) await this.#lockAll(options);
     // A backoff that grew with each loss would favour the transactions that have waited least.
@@ -236,7 +237,7 @@ export class Contender {
   #want(keys: readonly string[]): boolean {
     if (keys.length === 0 || !this.#mayQueue) return false;
     const { length } = this.#wanted;
-    this.#wanted = [...new Set([...this.#wanted, ...keys])].slice(0, MAX_QUEUES);
+    this.#wanted = [...new KeySet([...this.#wanted, ...keys]).values()].slice(0, MAX_QUEUES);
     return this.#wanted.length > length;
   }
 

@@ -1,4 +1,4 @@
-import { KvraftError } from "../../runtime/index.js";
+import { KeyMap, KvraftError } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import type { Entry } from "../entry.js";
 import { isInQueue } from "../commands.js";
@@ -40,7 +40,7 @@ async function* heads(
   for (;;) {
     const { entries, revision } = await store.entries(prefix, options);
     // The map keeps the order of the queue, because a new key has the highest creation revision.
-    const queue = new Map<string, Entry>();
+    const queue = new KeyMap<Entry>();
     const queued = entries.filter(({ key }) => isInQueue(prefix, key));
     for (const entry of queued.sort((a, b) => a.created - b.created)) queue.set(entry.key, entry);
     const first = firstOf(queue);
@@ -60,12 +60,12 @@ async function* heads(
   }
 }
 
-function update(queue: Map<string, Entry>, entry: Entry): void {
+function update(queue: KeyMap<Entry>, entry: Entry): void {
   if (queue.get(entry.key)?.created !== entry.created) queue.delete(entry.key);
   queue.set(entry.key, entry);
 }
 
-function firstOf(queue: ReadonlyMap<string, Entry>): Holder | null {
+function firstOf(queue: KeyMap<Entry>): Holder | null {
   const [first = null] = queue.values();
   return first && { token: first.created, value: String(first.value) };
 }

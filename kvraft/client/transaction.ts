@@ -1,4 +1,4 @@
-import { InvalidArgumentError, onAbort } from "../../runtime/index.js";
+import { InvalidArgumentError, KeyMap, onAbort } from "../../runtime/index.js";
 import {
   Field,
   KeyValueAt,
@@ -109,11 +109,11 @@ class Attempt implements Transaction {
   /** The revision that all reads see. Undefined until the first read returns. */
   #revision: number | undefined;
   /** For each key that was read, the condition under which it is unchanged. */
-  readonly #readSet = new Map<string, Condition>();
+  readonly #readSet = new KeyMap<Condition>();
   /** For each range that was listed, the condition under which it is unchanged. */
-  readonly #ranges = new Map<string, RangeCondition>();
+  readonly #ranges = new KeyMap<RangeCondition>();
   /** The buffered writes by key. The last write to a key wins. */
-  readonly #writes = new Map<string, SimpleOp>();
+  readonly #writes = new KeyMap<SimpleOp>();
   #isOver = false;
   /**
    * Whether a read could not see this attempt's revision. The body must then run again, even if it caught or wrapped the
@@ -173,7 +173,7 @@ class Attempt implements Transaction {
     const written = [...this.#writes.values()].filter(([, key]) => isInSpan(toByteString(key)));
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
     const stored = await this.#readRange(span, limit && limit + written.length + 1, keysOnly);
-    const byKey = new Map(stored.map((row) => [toByteString(row[KeyValueAt.key]), entryOf(row)]));
+    const byKey = new KeyMap(stored.map((row) => [toByteString(row[KeyValueAt.key]), entryOf(row)]));
     for (const op of written) {
       const bytes = toByteString(op[OpAt.key]);
       if (op[0] === OpKind.put)

@@ -8,6 +8,7 @@ import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.j
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { Deadlines } from "./deadlines.js";
+import { endOrphanLeases, type Writers } from "./orphan-leases.js";
 import type { Granted, Leases, LeaseListener } from "../store/leases.js";
 
 export interface LeaseExpiryOptions {
@@ -22,6 +23,10 @@ export interface LeaseExpiryOptions {
   readonly readBarrier: () => Promise<unknown>;
   /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
   readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
+  /** See `ReplicatedService.defersWhileApplying`. Within a transaction, a lease may be missing that its rollback brings back. */
+  readonly defersWhileApplying?: (resume: () => void) => boolean;
+  /** Undefined if the store has no users. */
+  readonly writers?: Writers | undefined;
 }
 
 /** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
@@ -56,7 +61,9 @@ export class LeaseExpiry implements LeaseListener {
   check(): void {
     const term = this.#options.leadingTerm();
     if (term !== (this.#expiry?.term ?? 0)) this.close();
-    if (term > 0 && this.#options.leases().size > 0) this.#expiry ??= new Expiry(this.#options, term);
+    if (term === 0) return;
+    if (this.#options.leases().size > 0) this.#expiry ??= new Expiry(this.#options, term);
+    else this.#options.defersWhileApplying?.(() => this.check());
   }
 
   /** A server may lead before it has restored the snapshot that it began with. The expiry begins only after that. */
@@ -121,6 +128,7 @@ class Expiry {
    */
   #start: { readonly atMs: number; readonly clockMs: number } | null = null;
   #isClosed = false;
+  readonly #closing = new AbortController();
   #timer: TimerHandle | undefined;
   #timerAt = Infinity;
   #batches = 0;
@@ -138,17 +146,30 @@ class Expiry {
     options.readBarrier().then(() => this.#begin(), rethrowBugs);
   }
 
-  async #begin(): Promise<void> {
-    const { clock } = this.#options;
+  #begin(): void {
+    const { clock, writers } = this.#options;
+    if (this.#defers(() => this.#begin())) return;
+    if (writers !== undefined) {
+      const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
+      void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
+    }
     const leases = this.#options.leases();
     const start = (this.#start = { atMs: clock.now(), clockMs: leases.clockMs });
-    for (const [i, lease] of leases.list().entries()) {
-      if (i % SLICE_LEASES === SLICE_LEASES - 1) await clock.sleep(0);
-      if (this.#isClosed) return;
-      if (lease.slot < 0 || this.deadlines.has(lease) || this.ending.has(lease.id)) continue;
-      this.deadlines.set(lease, start.atMs + leases.remainingMs(lease, start.clockMs));
-    }
-    this.#arm();
+    const all = leases.list();
+    const schedule = (from: number): void => {
+      if (this.#isClosed || this.#defers(() => schedule(from))) return;
+      for (const lease of all.slice(from, from + SLICE_LEASES)) {
+        if (lease.slot < 0 || this.deadlines.has(lease) || this.ending.has(lease.id)) continue;
+        this.deadlines.set(lease, start.atMs + leases.remainingMs(lease, start.clockMs));
+      }
+      if (from + SLICE_LEASES < all.length) clock.setTimeout(() => schedule(from + SLICE_LEASES), 0);
+      else this.#arm();
+    };
+    schedule(0);
+  }
+
+  #defers(resume: () => void): boolean {
+    return this.#options.defersWhileApplying?.(resume) === true;
   }
 
   /** Resets a lease's deadline to its full TTL from now. */
@@ -170,6 +191,7 @@ class Expiry {
 
   close(): void {
     this.#isClosed = true;
+    this.#closing.abort();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
   }
@@ -201,6 +223,7 @@ class Expiry {
   /** Arms the single timer, which only ever moves earlier. If it fires too early, it is armed again. */
   #arm(): void {
     const { clock } = this.#options;
+    if (this.#options.leases().size === 0 && this.#defers(() => this.#arm())) return;
     const now = clock.now();
     const at = Math.min(this.#batchAt, this.#checkpointAt(now));
     if (this.#isClosed || at >= this.#timerAt) return;
@@ -211,6 +234,7 @@ class Expiry {
 
   readonly #onTimer = (): void => {
     this.#timer = undefined;
+    if (this.#isClosed || this.#defers(this.#onTimer)) return;
     this.#timerAt = Infinity;
     const now = this.#options.clock.now();
     if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
@@ -219,7 +243,7 @@ class Expiry {
   };
 
   async #expire(nowMs: number): Promise<void> {
-    const { clock, clusterVersion, leases, propose } = this.#options;
+    const { clusterVersion, propose } = this.#options;
     const isBatched = clusterVersion() >= 2;
     const ids: Int64[] = [];
     for (
@@ -238,15 +262,20 @@ class Expiry {
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);
     const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, rethrowBugs)));
+    this.#endBatch(ids, isBatched && applied[0] === true);
+  }
+
+  #endBatch(ids: readonly Int64[], wasApplied: boolean): void {
+    const { clock, leases } = this.#options;
+    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied))) return;
     this.#batches--;
-    if (this.#isClosed) return;
     for (const id of ids) {
       this.ending.delete(id);
       const left = leases().get(id);
       if (left === undefined) continue;
       // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused because of
       // overload or a leadership transfer, and is retried.
-      if (isBatched && applied[0] === true) this.restart(left);
+      if (wasApplied) this.restart(left);
       else this.deadlines.set(left, clock.now() + RETRY_MS);
     }
     this.#arm();

@@ -23,6 +23,7 @@ import {
 } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
+import type { Writers } from "./orphan-leases.js";
 import type { KvStore } from "../store/kv-store.js";
 import { prefixEnd } from "../store/ordered-map.js";
 
@@ -38,6 +39,8 @@ export interface KvGuard extends Guard<WriteOp, Query> {
    * nodes, and callers that may write every key, are operators.
    */
   operator?(caller: Caller): string | null;
+  /** @internal With this, the leader ends the leases without keys whose owners may not write. */
+  readonly writers?: Writers;
 }
 
 /** The denial does not name the key, which the caller may have no right to see. */

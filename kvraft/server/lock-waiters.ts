@@ -3,7 +3,7 @@
 // The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have
 // the highest creation revision, so insertion order is queue order.
 
-import { getOrMake } from "../../runtime/index.js";
+import { getOrMake, KeyMap, KeySet } from "../../runtime/index.js";
 import { isInQueue, KeyValueAt, type RevisionRow } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { Subscriber } from "../store/fanout.js";
@@ -22,12 +22,12 @@ class QueueIndex implements Subscriber {
   readonly permits: number;
   next = 0;
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
-  readonly waiters = new Map<string, LockWaiter[]>();
+  readonly waiters = new KeyMap<LockWaiter[]>();
   /** The number of keys read to load this wait queue that have not been counted yet toward the work limit per event loop turn. */
   steps = 0;
   readonly #store: KvStore;
-  readonly #holding = new Set<string>();
-  readonly #waiting = new Set<string>();
+  readonly #holding = new KeySet();
+  readonly #waiting = new KeySet();
   /** An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted keys. */
   #head: Iterator<string> | undefined;
 
@@ -98,7 +98,7 @@ class QueueIndex implements Subscriber {
 /** The wait queues that have waiters on this server, or had some a moment ago. */
 export class QueueIndexes {
   readonly #store: KvStore;
-  readonly #indexes = new Map<string, QueueIndex>();
+  readonly #indexes = new KeyMap<QueueIndex>();
   /** Wait queue indexes without waiters, with the time at which they became idle, oldest first. */
   readonly #idle = new Map<QueueIndex, number>();
   #now = 0;

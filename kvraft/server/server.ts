@@ -144,6 +144,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
+      defersWhileApplying: (resume) => this.defersWhileApplying(resume),
+      writers: options.guard?.writers,
     };
     this.#host = new StoreHost(streams, this.hostLog);
     this.raft.onStateChange(() => this.#host.onStateChange());

@@ -1,7 +1,7 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
 // A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 
-import { TimeSlicer, turnsOf, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { SLICE_WORK, TimeSlicer, turnsOf, workDone, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import {
@@ -17,7 +17,7 @@ import type { ChangesResult, Compacted, LeaseTtlResult, ListResult, Query, Query
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
-import { list } from "../store/reads.js";
+import { list, skipNewerKeys } from "../store/reads.js";
 import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
@@ -25,9 +25,6 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
 
 /** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
 const IDLE_POLL_MS = 2000;
-
-/** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
-const PURGE_POLL_MS = 50;
 
 type ListQuery = Extract<Query, readonly [typeof QueryKind.list, ...unknown[]]>;
 
@@ -44,6 +41,8 @@ export class StoreHost {
   /** The store counts its own work, so each job here is a whole slice. */
   readonly #slicer: TimeSlicer;
   #indexing: Promise<void> | undefined;
+  /** The lists at earlier revisions that `prepare` has seen: the key at which each goes on, and whether that is near its first row. */
+  readonly #skipped = new WeakMap<ListQuery, { readonly from: string; readonly isReady: boolean }>();
 
   constructor(streams: StreamHub, log: HostLog) {
     const { store } = streams;
@@ -56,6 +55,7 @@ export class StoreHost {
     store.leases.listener = this.#expiry;
     this.#expiry.check();
     store.watchers.onFirst = () => this.#startIdleTimer();
+    streams.defersWhileApplying = log.defersWhileApplying;
     store.onRestore = () => streams.reset();
     store.onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
   }
@@ -83,7 +83,7 @@ export class StoreHost {
     if (typeof query === "string") return this.store.query(query);
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
-    const result = this.store.query(query);
+    const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
     const version = this.#log.clusterVersion();
     if (version < 2) return result;
     if (query[0] === QueryKind.list)
@@ -93,9 +93,10 @@ export class StoreHost {
   }
 
   /** Answers a list with a page of about `maxPageBytes` at most. */
-  listPage([, prefix, from, to, limit, keysOnly, at]: ListQuery, maxPageBytes: number): QueryResult {
+  listPage(query: ListQuery, maxPageBytes: number): QueryResult {
+    const [, prefix, from, to, limit, keysOnly, at] = this.#shortened(query);
     const page = list(this.store.view, [prefix, from, to], limit, keysOnly, at, maxPageBytes);
-    return withOrder(page as ListResult | Compacted, from, to);
+    return withOrder(page as ListResult | Compacted, query[ListQueryAt.from], to);
   }
 
   isHistorical(query: Query | StreamQuery): boolean {
@@ -104,10 +105,9 @@ export class StoreHost {
 
   /**
    * Returns a promise if the queries have to wait: a keep-alive for its log entry, a historical read for the history's index,
-   * or a list for tombstones to be purged.
+   * or a list for its next slice of skipping newer keys.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
-    if (queries.some((query) => this.store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
     let oldest = Infinity;
     const leases: Int64[] = [];
     for (const query of queries) {
@@ -117,7 +117,29 @@ export class StoreHost {
     }
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
     const isIndexed = oldest === Infinity || this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
-    return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
+    if (renewing !== null || oldest === Infinity) return renewing;
+    if (!isIndexed) return (this.#indexing ??= this.#indexHistory());
+    return this.#skipNewerKeys(queries) ? null : this.#clock.sleep(0);
+  }
+
+  /** Does one slice of `skipNewerKeys`, and returns whether all lists have reached their first rows. */
+  #skipNewerKeys(queries: readonly Query[]): boolean {
+    const maxWork = workDone() + SLICE_WORK;
+    for (const query of queries) {
+      if (typeof query === "string" || query[0] !== QueryKind.list || this.#skipped.get(query)?.isReady) continue;
+      if (workDone() >= maxWork) return false;
+      const [, prefix, from, to, , , at] = this.#shortened(query);
+      const next = skipNewerKeys(this.store.view, [prefix, from, to], at);
+      this.#skipped.set(query, { from: next ?? from, isReady: next === null });
+      if (next !== null) return false;
+    }
+    return true;
+  }
+
+  /** Returns a list without the keys that it has skipped. */
+  #shortened(query: ListQuery): ListQuery {
+    const from = this.#skipped.get(query)?.from;
+    return from === undefined ? query : (query.with(ListQueryAt.from, from) as unknown as ListQuery);
   }
 
   #timeToLive(id: Int64): LeaseTtlResult {
@@ -125,14 +147,21 @@ export class StoreHost {
     return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
   }
 
-  async #indexHistory(): Promise<void> {
-    do await this.#clock.sleep(0);
-    while (this.store.history.index(MAX_INDEXED_AT_ONCE));
-    this.#indexing = undefined;
+  #indexHistory(): Promise<void> {
+    return new Promise((resolve) => {
+      const index = (): void => {
+        if (this.#log.defersWhileApplying?.(index) === true) return;
+        if (this.store.history.index(MAX_INDEXED_AT_ONCE)) return void this.#clock.setTimeout(index, 0);
+        this.#indexing = undefined;
+        resolve();
+      };
+      this.#clock.setTimeout(index, 0);
+    });
   }
 
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   readonly #work = (): void => {
+    if (this.#log.defersWhileApplying?.(this.#work) === true) return;
     if (this.store.work()) this.#slicer.defer(this.#work);
   };
 

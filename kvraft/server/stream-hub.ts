@@ -78,6 +78,8 @@ interface Poll {
 
 export class StreamHub implements StreamHost {
   readonly store: KvStore;
+  /** See `ReplicatedService.defersWhileApplying`. */
+  defersWhileApplying: ((resume: () => void) => boolean) | undefined;
   readonly #totals: StreamTotals;
   readonly #runtime: Runtime;
   readonly #guard: KvGuard | undefined;
@@ -269,7 +271,7 @@ export class StreamHub implements StreamHost {
   }
 
   readonly #work = (): void => {
-    if (this.#isStopped) return;
+    if (this.#isStopped || this.defersWhileApplying?.(this.#work) === true) return;
     this.#detachClosed();
     for (const stream of this.#ready) {
       if (this.#slicer.isSpent) break;

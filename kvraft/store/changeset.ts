@@ -1,3 +1,4 @@
+import { chargeBytes, KeyMap, mustPause, type Steps } from "../../runtime/index.js";
 import { pastOf, type Past } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
 import type { Item } from "./items.js";
@@ -39,20 +40,20 @@ export function isRemoval(step: Step): step is Removal {
 export class Changeset {
   readonly revision: number;
   /** The state before this revision of each key that was changed individually, ordered by the key's last change. */
-  readonly pasts = new Map<string, Past>();
+  readonly pasts = new KeyMap<Past>();
   readonly removals: Removal[] = [];
 
-  constructor(revision: number, steps: readonly Step[]) {
+  constructor(revision: number) {
     this.revision = revision;
-    for (const step of steps) {
-      if (isRemoval(step)) {
-        this.removals.push(step);
-        continue;
-      }
-      const first = this.pasts.get(step.key) ?? this.#firstPast(step);
-      this.pasts.delete(step.key);
-      this.pasts.set(step.key, first);
-    }
+  }
+
+  /** Adds the next record of the undo log. */
+  add(step: Step): void {
+    if (isRemoval(step)) return void this.removals.push(step);
+    chargeBytes(step.key.length);
+    const first = this.pasts.get(step.key);
+    if (first !== undefined) this.pasts.delete(step.key);
+    this.pasts.set(step.key, first ?? this.#firstPast(step));
   }
 
   /** An upper bound on the number of changed keys. */
@@ -71,12 +72,13 @@ export class Changeset {
   }
 
   /** Returns the number of items that `removed` yields, with one search per bulk delete and individual change. */
-  countRemoved(): number {
+  *countRemoved(): Steps<number> {
     let count = this.size - this.pasts.size;
     for (const removal of this.removals) {
       for (const key of this.pasts.keys()) {
         const [item] = removal.from(key);
         if (item?.key === key) count--;
+        if (mustPause()) yield;
       }
     }
     return count;

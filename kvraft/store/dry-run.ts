@@ -5,26 +5,36 @@
 // difference, so if the dry run is refused, the transaction would be too. Only the store's total limits depend on the other keys,
 // so the dry run ignores those limits.
 
+import { charge, someInSteps, type Steps } from "../../runtime/index.js";
 import { DeleteRangeAt, leaseOfPut, OpKind, type TransactionOp } from "../commands.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
 
 /** Returns the steps of the dry run, or null if the transaction needs none or cannot have one. */
-export function dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): TransactionOp[] | null {
+export function* dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Steps<Iterable<TransactionOp | null> | null> {
   const isLarge = (op: TransactionOp): boolean =>
     op[0] === OpKind.deleteRange &&
     keys.items.countIn(...boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]])) >
       MAX_EAGER_DELETES;
   // A lease that is dedicated to one key ends when that key is deleted, which a dry run misses if the key is not named.
   const usesOwnLease = (op: TransactionOp): boolean => keys.leaseOf(leaseOfPut(op) ?? 0)?.isOwn === true;
-  if (!ops.some(isLarge) || ops.some(usesOwnLease)) return null;
+  return !(yield* someInSteps(ops, isLarge)) || (yield* someInSteps(ops, usesOwnLease)) ? null : dryOpsOf(ops);
+}
+
+/** Yields null after each deleteRange, so that the caller can pause even if it deletes no named key. */
+function* dryOpsOf(ops: readonly TransactionOp[]): Generator<TransactionOp | null> {
   const named = ops.flatMap(([kind, key]) => (kind === OpKind.deleteRange ? [] : key));
-  return ops.flatMap((op): TransactionOp[] => {
-    if (op[0] !== OpKind.deleteRange) return [op];
+  for (const op of ops) {
+    if (op[0] !== OpKind.deleteRange) {
+      yield op;
+      continue;
+    }
     const [from, to] = boundsOf([op[DeleteRangeAt.prefix], op[DeleteRangeAt.from], op[DeleteRangeAt.to]]);
-    return named.filter((key) => key >= from && (to === "" || key < to)).map((key) => [OpKind.delete, key]);
-  });
+    charge(named.length * (1 + (from.length >>> 8)));
+    for (const key of named) if (key >= from && (to === "" || key < to)) yield [OpKind.delete, key];
+    yield null;
+  }
 }
 
 export function withoutStoreLimits({ rules, limits }: WriteContext): WriteContext {

@@ -4,7 +4,7 @@
 // is in the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it,
 // so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
-import { ChunkedArray } from "../../runtime/index.js";
+import { charge, ChunkedArray, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { isVersion1Key, upgradedKey, utf16LengthOf } from "../keys.js";
 import { costOf, surchargeOf, type Item } from "./items.js";
 import { OrderedMap, prefixEnd } from "./ordered-map.js";
@@ -62,6 +62,8 @@ const MAX_SCAN = 128;
 const SCAN_PER_KEY = 8;
 /** A read by prefix scans the undo log until this many changes in a row do not match, and then considers the index by key. */
 const MAX_GAP = 8;
+/** Scanning this many records takes about as long as visiting one key. */
+const RECORDS_PER_WORK = 8;
 const MIN_WINDOW = 32_768;
 /** If one write compacts more changes than this, the index is dropped instead of updated. */
 const MAX_UNINDEXED = 4096;
@@ -88,6 +90,7 @@ export class History {
 
   /** Compacts the oldest changes beyond `maxBytes`. */
   add(past: Past, maxBytes: number): void {
+    charge(1);
     this.#changes.set(this.#changes.last + 1, past);
     this.#bytes += past.bytes;
     this.#maxBytes = maxBytes;
@@ -121,6 +124,7 @@ export class History {
 
   #fillTo(reserved: Reserved, position: number): void {
     for (const end = Math.min(position, reserved.last); reserved.next <= end; reserved.next++) {
+      charge(1);
       const item = reserved.items.next().value as Item;
       const past = pastOf(reserved.revision, item.key, item);
       this.#changes.set(reserved.next, past);
@@ -171,8 +175,10 @@ export class History {
   }
 
   /** Converts the keys to the form of cluster version 2. Records are replaced, because a snapshot may share them. */
-  upgrade(): void {
+  *upgrade(): Steps {
     for (let position = this.#changes.base + 1; position <= this.#changes.last; position++) {
+      if (mustPause()) yield;
+      charge(1);
       const old = this.#at(position);
       if (!isVersion1Key(old.key)) continue;
       const key = upgradedKey(old.key);
@@ -184,6 +190,7 @@ export class History {
   }
 
   #at(position: number): Past {
+    if (position % RECORDS_PER_WORK === 0) charge(1);
     const past = this.#changes.at(position);
     if (past !== undefined) return past;
     this.#fillTo(this.#reservationOf(position), position);
@@ -244,7 +251,7 @@ export class History {
   }
 
   /** Returns the key as it was before the change at `position`. */
-  #itemBefore(key: string, position: number, now: Lookup, texts?: Map<string, WholeText>): Item | null {
+  #itemBefore(key: string, position: number, now: Lookup, texts?: KeyMap<WholeText>): Item | null {
     let next = this.#nextChange(key, position);
     if (next === 0) return now(key) ?? null;
     const { before, appendedAt } = this.#at(next);
@@ -273,7 +280,7 @@ export class History {
       this.#fillFrom(position);
       const keys = (this.#changes.slice(position, this.#changes.last) as Past[]).map(({ key }) => key);
       this.steps += keys.length;
-      return yield* [...new Set(keys)].filter((key) => key >= from).sort();
+      return yield* [...new KeySet(keys).values()].filter((key) => key >= from).sort();
     }
     this.index();
     for (const { key } of this.#index.from(from)) {
@@ -285,7 +292,7 @@ export class History {
   /** Yields the changes from `revision` on to keys with this prefix, oldest first, each with the key's state after it. */
   *changesFrom(revision: number, prefix: string, now: Lookup): Generator<readonly [Past, after: Item | null]> {
     // Each run of appends is walked once, and not once for each of its changes.
-    const texts = new Map<string, WholeText>();
+    const texts = new KeyMap<WholeText>();
     for (const position of this.#positionsUnder(prefix, this.#positionOf(revision))) {
       const past = this.#at(position);
       const current = now(past.key);

@@ -4,6 +4,7 @@
 // becomes a list of tombstones: its items stay in the ordered map, every read skips them, and `purgeHidden` removes them block
 // by block. Counts subtract the tombstones, so no result depends on how many have been purged.
 
+import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
 import type { Item } from "./items.js";
 import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";
@@ -37,8 +38,11 @@ export class VisibleItems {
   }
 
   /** Whether any visible key in [from, to) was modified after `revision`. */
-  isModifiedAfter(revision: number, from: string, to: string): boolean {
-    for (const item of this.all.modifiedAfter(revision, from, to)) if (!this.isHidden(item)) return true;
+  *isModifiedAfter(revision: number, from: string, to: string): Steps<boolean> {
+    for (const items of this.all.modifiedAfter(revision, from, to)) {
+      if (items.some((item) => !this.isHidden(item))) return true;
+      if (mustPause()) yield;
+    }
     return false;
   }
 

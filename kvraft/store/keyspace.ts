@@ -6,6 +6,7 @@
 // collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
+import { charge, KeySet, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue } from "../commands.js";
@@ -13,9 +14,10 @@ import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
 import { ItemMap, type VisibleItems } from "./item-map.js";
 import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
-import { Leases, type Granted } from "./leases.js";
+import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import type { SortedList } from "./ordered-map.js";
+import type { WriteContext } from "./refusals.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import type { StoredValue } from "./stored-value.js";
 
@@ -41,7 +43,7 @@ export class Keyspace {
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];
   /** The keys that `upgrade` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
-  #version1Keys: Set<string> | null = new Set();
+  #version1Keys: KeySet | null = new KeySet();
   readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
 
   /** Whether the keys have the form and the order of cluster version 2. */
@@ -59,10 +61,15 @@ export class Keyspace {
    * in cluster version 1 it holds no leases.
    */
   upgrade(): void {
-    const keys = this.#version1Keys ?? [];
+    runToEnd(this.upgradeInSteps());
+  }
+
+  *upgradeInSteps(): Steps {
+    const keys = this.#version1Keys?.values() ?? [];
     this.#version1Keys = null;
     this.leases.encodeKey = toByteString;
     for (const key of keys) {
+      if (mustPause()) yield;
       const item = this.items.get(key);
       if (item === undefined) continue;
       // Adding the new key first keeps a lease that is dedicated to the old one from ending.
@@ -91,6 +98,14 @@ export class Keyspace {
     return true;
   }
 
+  /** Collects garbage until the store can grow by `bytes`, or none is left. `hasCapacity` then has nothing to collect. */
+  *makeRoom(bytes: number, { limits: { stateBytes, heapBytes = Infinity }, rules }: WriteContext): Steps {
+    while (this.bytesIn(rules) + bytes > stateBytes || this.heapBytes + bytes > heapBytes) {
+      if (!this.collect(1)) return;
+      if (mustPause()) yield;
+    }
+  }
+
   /** Returns a lease, unless it is dedicated to one key and that key is deleted. */
   leaseOf(id: Int64): Granted | undefined {
     const lease = this.leases.get(id);
@@ -100,6 +115,13 @@ export class Keyspace {
       this.leases.detachStored(id, key);
     }
     return undefined;
+  }
+
+  /** Whether a lease has a key that is not deleted. A large lease holds no deleted keys. */
+  hasKeys(id: Int64): boolean {
+    const lease = this.leases.get(id);
+    if (lease === undefined) return false;
+    return lease.keyCount > LARGE_LEASE_KEYS || lease.items.some(({ key }) => this.items.get(key)?.lease === id);
   }
 
   add(item: Item): void {
@@ -151,38 +173,43 @@ export class Keyspace {
   }
 
   /** Deletes a non-empty key range in O(blocks), and returns its items. `collect` frees them later. */
-  cut(from: string, to: string, clusterVersion: number): VisibleItems {
+  *cut(from: string, to: string, clusterVersion: number): Steps<VisibleItems> {
     const removed = this.items.cut(from, to);
     const chunks = removed.all.chunks();
     this.leases.detachRange(from, to);
-    this.#noteDeleted(removed);
-    this.#garbage = this.#garbage.concat(chunks);
+    yield* this.#noteDeleted(removed);
+    for (const chunk of chunks) this.#garbage.push(chunk);
     // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on that.
-    const isEager = clusterVersion < 2 && this.leases.size > 0;
-    if (isEager && chunks.some((chunk) => chunk.some(({ lease }) => lease !== 0))) this.collect(Infinity);
+    for (const chunk of clusterVersion < 2 && this.leases.size > 0 ? chunks : []) {
+      if (!this.hasGarbage) break;
+      charge(chunk.length >>> 2);
+      if (chunk.some(({ lease }) => lease !== 0)) yield* this.collectAll();
+      else if (mustPause()) yield;
+    }
     return removed;
   }
 
   /** Ends a lease with many keys, tombstones them in O(blocks), and returns them. `collect` frees them later. */
-  hide(id: Int64): VisibleItems {
+  *hide(id: Int64): Steps<VisibleItems> {
     const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
-    this.#noteDeleted(removed);
+    yield* this.#noteDeleted(removed);
     return removed;
   }
 
-  #noteDeleted(removed: VisibleItems): void {
+  *#noteDeleted(removed: VisibleItems): Steps {
     this.deletedVersion = Math.max(this.deletedVersion, removed.all.maxVersion);
     for (const root of QUEUE_ROOTS) {
       for (const item of removed.from(root)) {
         if (!item.key.startsWith(root)) break;
         this.queues.count(item.key, -1);
+        if (mustPause()) yield;
       }
     }
   }
 
   /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
-  rollBack(steps: readonly Step[], clusterVersion: number): void {
-    if (steps.some(isRemoval)) this.collect(Infinity);
+  *rollBack(steps: readonly Step[], clusterVersion: number): Steps {
+    if (steps.some(isRemoval)) yield* this.collectAll();
     // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1 revives only
     // the leases that ended before the rollback. That loses the lease, but all version 1 replicas must behave alike.
     const revivable = clusterVersion < 2 ? this.leases.ended() : null;
@@ -191,8 +218,12 @@ export class Keyspace {
       this.add(item);
     };
     for (const step of steps.toReversed()) {
+      if (mustPause()) yield;
       if (isRemoval(step)) {
-        for (const item of step.from()) restore(item);
+        for (const item of step.from()) {
+          restore(item);
+          if (mustPause()) yield;
+        }
         continue;
       }
       const item = this.items.get(step.key);
@@ -202,13 +233,14 @@ export class Keyspace {
   }
 
   /** Returns how many keys other than `key`, which exists, are in a wait queue. */
-  othersIn(queue: string, key: string): number {
+  *othersIn(queue: string, key: string): Steps<number> {
     let length = this.queues.lengthOf(queue);
     if (length === undefined) {
       length = 0;
       for (const item of this.items.from(queue)) {
         if (!item.key.startsWith(queue)) break;
         if (isInQueue(queue, item.key)) length++;
+        if (mustPause()) yield;
       }
     }
     return length - Number(isInQueue(queue, key));
@@ -216,6 +248,10 @@ export class Keyspace {
 
   get hasGarbage(): boolean {
     return this.#garbage.length > 0 || this.items.hasHidden;
+  }
+
+  *collectAll(): Steps {
+    while (this.collect(1)) if (mustPause()) yield;
   }
 
   /** Garbage-collects about `count` deleted items, in whole blocks. Returns whether more are left. */
@@ -253,6 +289,12 @@ export function growthOf(
   if (clusterVersion < 2) return growth;
   const other = item === undefined ? 0 : -valueSurcharge(item.value, item.bytes, item.lease);
   return growth + valueSurcharge(value, bytes, lease) + other;
+}
+
+/** Returns an upper bound of `growthOf` for a put or a grant, and for an append to a value of `oldBytes`. It reads no text. */
+export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): number {
+  const overhead = ITEM_BYTES + Surcharge.bytesValue + Surcharge.leasedKey + Surcharge.lease;
+  return overhead + key.length + (typeof value === "string" ? 3 * value.length : value.byteLength) + oldBytes;
 }
 
 function valueSurcharge(value: StoredValue, bytes: number, lease: Int64): number {

@@ -3,6 +3,7 @@
 // cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as
 // they enter, and their results as they leave.
 
+import { mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
 import {
   ChangesQueryAt,
@@ -24,18 +25,18 @@ import type { PublicItem } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, Leases } from "./leases.js";
 import type { LockQueues } from "./lock-queues.js";
-import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list, type StoreView } from "./reads.js";
+import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type StoreView } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
-import { publish, record } from "./revisions.js";
+import { record, rowsOf } from "./revisions.js";
 import { encodeChunks, headerOf, RestoredState } from "./store-snapshot.js";
 import { fromStored } from "./stored-value.js";
 import { Watchers } from "./watchers.js";
-import { Writer } from "./writer.js";
+import { Writer, type KeyWrite } from "./writer.js";
 
-/** Follows the changes of one replica. It is called inside `apply`, so it must be quick and must not throw. */
+/** Follows the changes of one replica. It is called inside `apply`, so it must not throw. */
 export interface StoreListener {
-  /** Called after each revision that has changed keys. The store holds the state after that revision. */
-  onChanges(changes: Changeset): void;
+  /** Called after each revision that has changed keys. The store holds the keys after that revision. */
+  onChanges(changes: Changeset): Steps;
   /** Called after a snapshot has replaced the state. */
   onReplaced(): void;
 }
@@ -60,6 +61,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   #keys = new Keyspace();
   #history = new History();
   #writer = this.#writerAt(0);
+  /** The last whole revision. The writer's is ahead of it while a command is paused. */
+  #revision = 0;
   readonly #savedHistoryBytes: number | (() => number);
   readonly #maxReplyBytes: number;
   #clusterVersion = 0;
@@ -135,9 +138,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#keys.collect(Infinity);
   }
 
-  /** @internal Whether the query is a list that might have to skip many tombstones, which are not purged yet. */
-  isSlowToList(query: Query): boolean {
-    return this.#keys.items.hasHidden && isSlowToList(this.view, query);
+  /** @internal */
+  collectAllInSteps(): Steps {
+    return this.#keys.collectAll();
   }
 
   minRules(op: WriteOp): number {
@@ -146,9 +149,14 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   onRules(clusterVersion: number): void {
     this.#clusterVersion = clusterVersion;
+    if (clusterVersion >= 2 && !this.#keys.isUpgraded) runToEnd(this.prepareRules(clusterVersion));
+  }
+
+  /** @internal */
+  *prepareRules(clusterVersion: number): Steps {
     if (clusterVersion < 2 || this.#keys.isUpgraded) return;
-    this.#keys.upgrade();
-    this.#history.upgrade();
+    yield* this.#keys.upgradeInSteps();
+    yield* this.#history.upgrade();
   }
 
   get #unknown(): 0 | 1 {
@@ -217,8 +225,27 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Applies one write or `LeaderOp`. See `WriteResult` for the meaning of the result. */
   apply(op: WriteOp, context: WriteContext): WriteResult {
+    if (!this.isQuick(op)) return runToEnd(this.applyInSteps(op, context));
     this.onRules(context.rules);
-    return this.#writer.apply(op, context);
+    return this.#writer.applyQuickly(op as KeyWrite, context);
+  }
+
+  /** @internal A subclass that overrides `apply` must see every command, so its commands do not pause. */
+  stepsOf(op: WriteOp, context: WriteContext): Steps<WriteResult> | undefined {
+    return this.isQuick(op) || this.apply !== KvStore.prototype.apply ? undefined : this.applyInSteps(op, context);
+  }
+
+  /** @internal */
+  isQuick(op: WriteOp): boolean {
+    return this.#writer.isQuick(op);
+  }
+
+  /** @internal Nothing else may read or change the store until the steps have ended. */
+  *applyInSteps(op: WriteOp, context: WriteContext): Steps<WriteResult> {
+    this.onRules(context.rules);
+    const result = yield* this.#writer.apply(op, context);
+    this.#revision = this.#writer.revision;
+    return result;
   }
 
   #writerAt(revision: number): Writer {
@@ -228,24 +255,36 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     });
   }
 
-  get #revision(): number {
-    return this.#writer.revision;
+  /** Hands a revision to the history and the watches, and empties `steps`. Returns the rest of that work, if any. */
+  #commit(steps: Step[], { limits: { historyBytes = 0 } }: WriteContext): Steps | undefined {
+    const first = steps[0] as Step;
+    if (steps.length > 1 || isRemoval(first) || this.fanout.size > 0 || this.listener !== undefined)
+      return this.#commitAll(steps.splice(0), historyBytes);
+    // Most writes change one key that is not watched.
+    this.#history.add(first, historyBytes);
+    steps.pop();
+    this.#endRevision();
+    return undefined;
   }
 
-  /** Hands a revision to the history and the watches, and empties `steps`. */
-  #commit(steps: Step[], { limits: { historyBytes = 0 } }: WriteContext): void {
-    const first = steps[0] as Step;
-    if (steps.length === 1 && !isRemoval(first) && this.fanout.size === 0 && this.listener === undefined) {
-      // Most writes change one key that is not watched.
-      this.#history.add(first, historyBytes);
-      steps.pop();
-    } else {
-      const changes = new Changeset(this.#revision, steps.splice(0));
-      // The snapshots of cluster version 1 depend on when the history is compacted.
-      record(changes, this.view, historyBytes, this.#clusterVersion >= 2 && this.onWork !== undefined);
-      publish(changes, this.fanout, this.view);
-      this.listener?.onChanges(changes);
+  *#commitAll(steps: readonly Step[], historyBytes: number): Steps {
+    const { fanout, view } = this;
+    const changes = new Changeset(this.#writer.revision);
+    for (const step of steps) {
+      changes.add(step);
+      if (mustPause()) yield;
     }
+    // The snapshots of cluster version 1 depend on when the history is compacted.
+    yield* record(changes, view, historyBytes, this.#clusterVersion >= 2 && this.onWork !== undefined);
+    const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);
+    if (this.listener !== undefined) yield* this.listener.onChanges(changes);
+    // No pause may come between these two, or a long poll that times out would skip the revision.
+    this.#endRevision();
+    if (rows !== undefined) fanout.publish(changes.revision, rows);
+  }
+
+  #endRevision(): void {
+    this.#revision = this.#writer.revision;
     // Without a server that calls `work`, the writes themselves collect the garbage.
     if (this.onWork === undefined) this.#keys.collect(1);
   }
@@ -302,6 +341,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#keys = restored.keyspace;
     this.#history = restored.history;
     this.#writer = this.#writerAt(restored.revision);
+    this.#revision = restored.revision;
     this.#clusterVersion = restored.clusterVersion;
     this.leases.listener = listener;
     listener?.onReplaced();

@@ -8,6 +8,7 @@
 // Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
 // checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
 
+import { charge, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { Granted, type Epoch } from "./granted.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString, toVersion1Key } from "../keys.js";
@@ -22,6 +23,9 @@ export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
 /** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
 export const LARGE_LEASE_KEYS = 2048;
+
+/** The work of adding or removing a lease, including its deadline on the leader. */
+const CHANGE_WORK = 4;
 
 /** Receives lease events. `onKept` reports a grant or a renewal, and `onEnded` an expiry or a revocation. */
 export interface LeaseListener {
@@ -54,6 +58,8 @@ export class Leases {
    */
   readonly #large = new Set<Granted>();
   #shared = 0;
+  /** The number of leases of each user. */
+  readonly #owners = new Map<string, number>();
   #fresh: Epoch = { startMs: Pending.fresh };
   #closing: Epoch[] = [{ startMs: Pending.closing }];
   #renewing: Epoch = { startMs: Pending.renewing };
@@ -70,6 +76,11 @@ export class Leases {
   /** The number of leases that are not tied to one key. */
   get sharedCount(): number {
     return this.#shared;
+  }
+
+  /** @internal The users that own a lease. */
+  get owners(): Iterable<string> {
+    return this.#owners.keys();
   }
 
   /** Whether the remaining time of any lease depends on the lease clock. */
@@ -185,7 +196,13 @@ export class Leases {
     this.#count(lease, -1);
   }
 
-  #count({ epoch, isOwn }: Granted, change: number): void {
+  #count({ epoch, isOwn, owner = "" }: Granted, change: number): void {
+    charge(CHANGE_WORK);
+    if (owner !== "") {
+      const count = (this.#owners.get(owner) ?? 0) + change;
+      if (count === 0) this.#owners.delete(owner);
+      else this.#owners.set(owner, count);
+    }
     if (!isOwn) this.#shared += change;
     if (epoch === this.#renewing) this.#renewingCount += change;
   }
@@ -214,7 +231,16 @@ export class Leases {
   }
 
   endTransaction(): void {
-    for (const [id, lease] of this.#held ?? []) this.listener?.onEnded(id, lease);
+    runToEnd(this.endTransactionInSteps());
+  }
+
+  /** @internal */
+  *endTransactionInSteps(): Steps {
+    for (const [id, lease] of this.#held ?? []) {
+      charge(1);
+      this.listener?.onEnded(id, lease);
+      if (mustPause()) yield;
+    }
     this.#held = null;
   }
 

@@ -1,3 +1,4 @@
+import { chargeBytes, KeyMap, KeySet } from "../../runtime/index.js";
 import { isInQueue, JOBS, LOCKS } from "../commands.js";
 
 /** The clerk keeps its wait queues below these prefixes. */
@@ -13,18 +14,19 @@ function isQueueKey(key: string): boolean {
  */
 export class LockQueues {
   /** The keys of each wait queue, by its prefix. Most queues have one key, which is stored without a Set. */
-  readonly #members = new Map<string, string | Set<string>>();
+  readonly #members = new KeyMap<string | KeySet>();
 
   /** Updates the index. `change` is 1 if the key was created, and -1 if it was deleted. */
   count(key: string, change: number): void {
     if (!isQueueKey(key)) return;
+    chargeBytes(key.length);
     const queue = key.slice(0, key.lastIndexOf("/") + 1);
     if (!isInQueue(queue, key)) return;
     const members = this.#members.get(queue);
     if (change < 0) {
       if (typeof members !== "object" || (members.delete(key) && members.size === 0)) this.#members.delete(queue);
     } else if (typeof members === "object") members.add(key);
-    else this.#members.set(queue, members === undefined ? key : new Set([members, key]));
+    else this.#members.set(queue, members === undefined ? key : new KeySet([members, key]));
   }
 
   /** Returns the number of keys in a queue, or undefined if this prefix is not counted. */
@@ -36,7 +38,7 @@ export class LockQueues {
 
   /** Returns the keys of a queue, in no particular order. */
   keysOf(queue: string): string[] {
-    const members = this.#members.get(queue) ?? [];
-    return typeof members === "string" ? [members] : [...members];
+    const members = this.#members.get(queue);
+    return typeof members === "string" ? [members] : [...(members?.values() ?? [])];
   }
 }

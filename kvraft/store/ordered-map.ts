@@ -2,9 +2,9 @@
 //
 // Items live in blocks of up to 128 adjacent keys, and a sorted array lists the blocks. An insert appends to its block, which is
 // sorted lazily on the next read. `SortedItems` is the read-only view, `SortedList` adds copy-on-write updates, and `OrderedMap`
-// adds the hash index. Ranges are half-open, and an empty upper bound means unbounded.
+// adds the hash index. Ranges are half-open, and an empty upper bound means unbounded. Every method charges the work meter.
 
-import { hashString } from "../../runtime/index.js";
+import { charge, chargeBytes, hashString, MAX_HASHED_LENGTH } from "../../runtime/index.js";
 
 export interface MapItem {
   readonly key: string;
@@ -36,6 +36,14 @@ const MAX_BLOCK = 128;
  * second, so the keys are spread over many small maps.
  */
 export const SHARDS = 256;
+/** The work of a binary search for a short key, and of changing a block. */
+const SEARCH_WORK = 2;
+const CHANGE_WORK = 2;
+
+/** Charges a pass over this many blocks that reads none of their items. */
+function chargeBlocks(count: number): void {
+  charge(count >>> 5);
+}
 
 /** Items in the order of their keys, compared as JavaScript compares strings. */
 export class SortedItems<T extends MapItem> {
@@ -58,7 +66,10 @@ export class SortedItems<T extends MapItem> {
     const smaller = lowerBound(key, sorted(blocks[at] as Block<T>));
     for (let i = smaller; at < blocks.length; at++, i = 0) {
       const items = sorted(blocks[at] as Block<T>);
-      for (; i < items.length; i++) yield items[i] as T;
+      for (; i < items.length; i++) {
+        charge(1);
+        yield items[i] as T;
+      }
     }
   }
 
@@ -67,19 +78,26 @@ export class SortedItems<T extends MapItem> {
     if (to !== "" && to <= from) return 0;
     const [first, start] = this.locate(from);
     const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
+    chargeBlocks(last - first);
     let count = end - start;
     for (let at = first; at < last; at++) count += (this.blocks[at] as Block<T>).items.length;
     return count;
   }
 
-  /** Yields the items in [from, to) that were modified after `time`. It costs one step for each block that has none. */
-  *modifiedAfter(time: number, from: string, to: string): Generator<T, void, undefined> {
+  /**
+   * Yields the items in [from, to) that were modified after `time`, as one list for each block that it has to read. It skips the
+   * blocks that are known to have none.
+   */
+  *modifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
+    const first = this.blockOf(from);
     const last = to === "" ? this.blocks.length - 1 : this.blockOf(to);
-    for (let at = this.blockOf(from); at <= last; at++) {
+    chargeBlocks(Math.max(0, last - first));
+    for (let at = first; at <= last; at++) {
       const block = this.blocks[at] as Block<T>;
       if (block.maxModified <= time) continue;
+      charge(block.items.length >>> 2);
       block.maxModified = block.items.reduce((max, { modified }) => Math.max(max, modified), 0);
-      yield* block.items.filter(({ key, modified }) => modified > time && key >= from && (to === "" || key < to));
+      yield block.items.filter(({ key, modified }) => modified > time && key >= from && (to === "" || key < to));
     }
   }
 
@@ -98,6 +116,7 @@ export class SortedItems<T extends MapItem> {
 
   /** The highest version of any item, found in O(blocks). */
   get maxVersion(): number {
+    chargeBlocks(this.blocks.length);
     return this.blocks.reduce((max, { maxVersion }) => Math.max(max, maxVersion), 0);
   }
 
@@ -108,6 +127,7 @@ export class SortedItems<T extends MapItem> {
 
   /** Returns the items block by block. Those of one block are in any order. */
   chunks(): (readonly T[])[] {
+    chargeBlocks(this.blocks.length);
     return this.blocks.map(({ items }) => items);
   }
 
@@ -125,6 +145,8 @@ export class SortedItems<T extends MapItem> {
   /** Returns the index of the block that holds the key, or would hold it. */
   protected blockOf(key: string): number {
     const { blocks } = this;
+    // Each comparison may read the whole key.
+    charge(SEARCH_WORK + (key.length >>> 6));
     let low = 0;
     for (let high = blocks.length; high - low > 1;) {
       const middle = (low + high) >>> 1;
@@ -241,6 +263,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     removed[0] = block("", (removed[0] as Block<T>).items.slice(start));
     const kept = [block(head.first, head.items.slice(0, start)), block(to, tail.items.slice(end))];
     const list = this.#ownList();
+    chargeBlocks(list.length);
     list.splice(first, removed.length, ...kept.filter(({ items }) => items.length > 0));
     if (list.length === 0) list.push(block("", []));
     this.count -= count;
@@ -270,6 +293,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
 
   #ownBlock(at: number): Block<T> {
     const block = this.blocks[at] as Block<T>;
+    charge(CHANGE_WORK);
     if (block.owner === this.#owner) return block;
     const { first, items, inOrder, maxVersion, maxModified } = block;
     return (this.#ownList()[at] = {
@@ -296,7 +320,10 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   }
 }
 
-/** A sorted list with a hash index for O(1) lookups. An item that a snapshot shares is copied before it is modified. */
+/**
+ * A sorted list with a hash index for O(1) lookups. The index leaves out the keys that are too long for V8 to hash. An item that a
+ * snapshot shares is copied before it is modified.
+ */
 export class OrderedMap<T extends MapItem> extends SortedList<T> {
   readonly #shards: (Map<string, T> | undefined)[] = new Array(SHARDS).fill(undefined);
   /** The logical time of the last snapshot. Items modified at or before it may be shared with a snapshot. */
@@ -305,13 +332,14 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
   #stale = 0;
 
   get(key: string): T | undefined {
-    const item = this.#shards[hashString(key) % SHARDS]?.get(key);
+    if (key.length > MAX_HASHED_LENGTH) return this.find(key);
+    const item = this.#shardOf(key)?.get(key);
     if (this.#stale === 0 || item === undefined) return item;
     return (this.blocks[this.blockOf(key)] as Block<T>).items.includes(item) ? item : undefined;
   }
 
   override add(item: T): void {
-    (this.#shards[hashString(item.key) % SHARDS] ??= new Map()).set(item.key, item);
+    if (item.key.length <= MAX_HASHED_LENGTH) (this.#shards[shardOf(item.key)] ??= new Map()).set(item.key, item);
     super.add(item);
   }
 
@@ -329,12 +357,12 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
   #writable(item: T): T {
     if (item.modified > this.#copiedAt) return item;
     const own = { ...item };
-    this.#shards[hashString(item.key) % SHARDS]?.set(item.key, own);
+    this.#shardOf(item.key)?.set(item.key, own);
     return own;
   }
 
   override delete(item: T): void {
-    this.#shards[hashString(item.key) % SHARDS]?.delete(item.key);
+    this.#shardOf(item.key)?.delete(item.key);
     super.delete(item);
   }
 
@@ -347,7 +375,8 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
 
   /** Takes an item that `cut` has returned out of the hash index. */
   purge(item: T): void {
-    const shard = this.#shards[hashString(item.key) % SHARDS];
+    charge(1);
+    const shard = this.#shardOf(item.key);
     if (shard?.get(item.key) === item) shard.delete(item.key);
     this.#stale--;
   }
@@ -357,6 +386,15 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
     this.#copiedAt = now;
     return this.freeze();
   }
+
+  #shardOf(key: string): Map<string, T> | undefined {
+    return key.length > MAX_HASHED_LENGTH ? undefined : this.#shards[shardOf(key)];
+  }
+}
+
+function shardOf(key: string): number {
+  chargeBytes(key.length);
+  return hashString(key) % SHARDS;
 }
 
 /** Returns the first string after all that begin with `prefix`, or "" if there is none. */

@@ -1,5 +1,5 @@
-import { utf8Length } from "../../runtime/index.js";
-import { KeyValueAt, ListQueryAt, QueryKind, type Query } from "../commands.js";
+import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
+import { KeyValueAt } from "../commands.js";
 import type { QueryResult, ChangeRow, ChangesResult, Compacted, RevisionRow, KeyValue, Span } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { History, Lookup } from "./history.js";
@@ -18,8 +18,6 @@ const PAGE_BYTES = 1 << 20;
 export const MAX_REVISION_CHANGES = 65_536;
 /** The default reply limit, which fits the largest transaction and stays within the default frame size. */
 export const DEFAULT_MAX_REPLY_BYTES = (16 << 20) + (512 << 10);
-/** A list skips this many deleted keys in a few milliseconds. */
-const MAX_SKIPPED_KEYS = 16_384;
 /** Upper bounds on the bytes that a row takes in a reply, excluding its key and value. */
 const PUT_ROW_BYTES = 40;
 const DELETE_ROW_BYTES = 6;
@@ -76,14 +74,20 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
   return isUnchanged ? (now ?? null) : view.history.itemAt(key, revision, () => now);
 }
 
-/** Whether this is a list whose range holds many keys of revoked leases that are not purged yet. */
-export function isSlowToList(view: StoreView, query: Query): boolean {
-  if (typeof query === "string" || query[0] !== QueryKind.list) return false;
-  return (
-    view.items.hiddenIn(
-      ...storedBounds(view, [query[ListQueryAt.prefix], query[ListQueryAt.from], query[ListQueryAt.to]]),
-    ) > MAX_SKIPPED_KEYS
-  );
+/**
+ * A page must have a row, or the client could not continue behind it. But a list at an earlier revision may first have to skip any
+ * number of newer keys. This skips them for one slice, and returns the key from which to go on, or null if it has reached the
+ * first row.
+ */
+export function skipNewerKeys(view: StoreView, span: Span, at: number): string | null {
+  if (at === 0 || at >= view.revision || at < view.history.oldest - 1) return null;
+  const before = workDone();
+  let skipped = 0;
+  for (const item of itemsAt(view, at, ...storedBounds(view, span))) {
+    if (typeof item !== "string") break;
+    if (++skipped > 1 && workDone() - before >= SLICE_WORK) return fromByteString(item);
+  }
+  return null;
 }
 
 function storedBounds({ encodeKey }: StoreView, [prefix, from, to]: Span): [from: string, to: string] {
@@ -105,10 +109,17 @@ export function list(
   const rows: KeyValue[] = [];
   let bytes = 0;
   const bounds = storedBounds(view, span);
+  const maxWork = workDone() + SLICE_WORK;
   for (const item of itemsAt(view, revision, ...bounds)) {
+    // Tombstones and newer keys take time, but fill no page.
+    const isLate = rows.length > 0 && workDone() >= maxWork;
+    if (typeof item === "string") {
+      if (isLate) return [revision, rows, true];
+      continue;
+    }
     const row = rowOf(item, view.unknown, keysOnly);
     const rowBytes = ITEM_BYTES + utf8Length(row[KeyValueAt.key]) + (keysOnly ? 0 : item.bytes);
-    const isFull = bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
+    const isFull = isLate || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     if (isFull && revision === view.revision && view.clusterVersion >= 2)
       return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
@@ -118,8 +129,11 @@ export function list(
   return [revision, rows, false];
 }
 
-/** Yields the keys of a range as they were at `revision`, by merging the present keys with those that have changed since. */
-function* itemsAt(view: StoreView, revision: number, from: string, to: string): Generator<Item> {
+/**
+ * Yields the items of a range as they were at `revision`, by merging the present keys with those that have changed since. For one
+ * that did not exist then, it yields the key.
+ */
+function* itemsAt(view: StoreView, revision: number, from: string, to: string): Generator<Item | string> {
   const present = view.items.from(from);
   const changed = revision < view.revision ? view.history.keysChangedAfter(revision, from) : undefined;
   let item = present.next().value ?? undefined;
@@ -128,8 +142,7 @@ function* itemsAt(view: StoreView, revision: number, from: string, to: string): 
     const key = item !== undefined && (other === undefined || item.key <= other) ? item.key : other;
     if (key === undefined || (to !== "" && key >= to)) return;
     const now = item?.key === key ? item : undefined;
-    const then = itemAt(view, key, now, revision);
-    if (then !== null) yield then;
+    yield itemAt(view, key, now, revision) ?? key;
     if (now !== undefined) item = present.next().value ?? undefined;
     if (other === key) other = changed?.next().value as string | undefined;
   }

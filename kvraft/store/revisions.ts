@@ -1,5 +1,6 @@
 // Records a committed revision in the history, and publishes it to the watches.
 
+import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Changeset } from "./changeset.js";
 import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
 import { fromByteString } from "../keys.js";
@@ -14,21 +15,33 @@ const MIN_CHANGE_BYTES = 100;
 
 /** The history records a bulk delete of more keys than this in slices. */
 const MAX_EAGER_RECORDS = 4096;
+const FILLED_AT_ONCE = 128;
 
 /**
  * Adds a revision to the history. If the revision is too large for the history or for a watch, all history is compacted. If
  * `mayDefer` is true, the caller must later call `History.fill`.
  */
-export function record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): void {
+export function* record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): Steps {
   const { pasts, revision, size, span } = changes;
   if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
   const removed = size - pasts.size;
   // The last condition makes counting cheaper than recording, and keeps the count above 0.
   const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && pasts.size * changes.removals.length < removed;
-  if (isDeferred) history.reserve(revision, changes.removed(), changes.countRemoved(), maxBytes);
-  else for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
-  // A key that was created and deleted again has not changed.
-  for (const past of pasts.values()) if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
+  if (isDeferred) {
+    // A read or a snapshot builds all deferred records at once, so only one revision's may wait.
+    while (history.fill(FILLED_AT_ONCE)) if (mustPause()) yield;
+    history.reserve(revision, changes.removed(), yield* changes.countRemoved(), maxBytes);
+  } else if (removed > 0) {
+    for (const item of changes.removed()) {
+      history.add(pastOf(revision, item.key, item), maxBytes);
+      if (mustPause()) yield;
+    }
+  }
+  for (const past of pasts.values()) {
+    // A key that was created and deleted again has not changed.
+    if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
+    if (mustPause()) yield;
+  }
 }
 
 /** Returns the result of a simple write, which names the store's revision after it. */
@@ -37,12 +50,12 @@ export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): W
   return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
 }
 
-/** Hands a revision to the watches of its keys. */
-export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): void {
-  if (fanout.size === 0) return;
+/** Returns the rows of a revision for `Fanout.publish`. */
+export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): Steps<Iterable<ChangeRow>> {
   // The store changes items in place, so these are copies. Their text is decoded only when it is dispatched.
   const changed: (Item | string)[] = [];
   for (const { before, key } of changes.pasts.values()) {
+    if (mustPause()) yield;
     const after = items.get(key);
     if (after === undefined) {
       if (before !== null) changed.push(key);
@@ -53,5 +66,5 @@ export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: 
     for (const { key } of changes.removed(removals)) yield [fromByteString(key)];
     for (const each of changed) yield typeof each === "string" ? [fromByteString(each)] : rowOf(each, unknown);
   }
-  fanout.publish(changes.revision, all());
+  return all();
 }

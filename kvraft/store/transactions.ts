@@ -1,5 +1,6 @@
 // Applies a transaction: evaluates its conditions, runs one branch, and rolls that branch back if the store refuses a step.
 
+import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
 import {
   GetAt,
   isRange,
@@ -24,74 +25,84 @@ export type TransactionWrite = Extract<WriteOp, { readonly 0: typeof OpKind.tran
 export interface TransactionTarget {
   readonly keys: Keyspace;
   readonly unknown: UnknownRevision;
-  write(op: SimpleOp, context: WriteContext): number | Refusal;
+  write(op: SimpleOp, context: WriteContext): Steps<number | Refusal>;
   revision(): number;
   /** Undoes all writes of this transaction. */
-  rollBack(): void;
+  rollBack(): Steps;
 }
 
-export function applyTransaction(
+export function* applyTransaction(
   [, conditions, then, otherwise]: TransactionWrite,
   context: WriteContext,
   store: TransactionTarget,
-): TransactionResult | Refusal {
-  const isTrue = conditions.every((condition) => isMet(condition, store));
+): Steps<TransactionResult | Refusal> {
+  const isTrue = yield* areMet(conditions, store);
   const ops = isTrue ? then : otherwise;
-  if (reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
-  const dryOps = context.rules < 2 ? null : dryRunOf(ops, store.keys);
-  const dryResult = dryOps && run(store, dryOps, withoutStoreLimits(context), isTrue, true);
-  return dryResult && typeof dryResult[0] === "number" ? dryResult : run(store, ops, context, isTrue, false);
+  if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
+  const dryOps = context.rules < 2 ? null : yield* dryRunOf(ops, store.keys);
+  const dryResult = dryOps && (yield* run(store, dryOps, withoutStoreLimits(context), isTrue, true));
+  return dryResult && typeof dryResult[0] === "number" ? dryResult : yield* run(store, ops, context, isTrue, false);
 }
 
-function isMet(condition: Condition | RangeCondition, { keys, unknown }: TransactionTarget): boolean {
-  const { items } = keys;
-  if (!isRange(condition)) return holds(condition, items.get(condition[0]), unknown);
+function* areMet(
+  conditions: readonly (Condition | RangeCondition)[],
+  { keys, unknown }: TransactionTarget,
+): Steps<boolean> {
+  for (const condition of conditions) {
+    if (mustPause()) yield;
+    const isMet = isRange(condition)
+      ? yield* isUnchanged(condition, keys)
+      : holds(condition, keys.items.get(condition[0]), unknown);
+    if (!isMet) return false;
+  }
+  return true;
+}
+
+function* isUnchanged(condition: RangeCondition, { floor, items }: Keyspace): Steps<boolean> {
   const [prefix, , count, revision] = condition;
-  if (revision < keys.floor) return false;
+  if (revision < floor) return false;
   const [from, to] = boundsOf([prefix, condition[RangeConditionAt.from], condition[RangeConditionAt.to]]);
-  return items.countIn(from, to) === count && !items.isModifiedAfter(revision, from, to);
+  return items.countIn(from, to) === count && !(yield* items.isModifiedAfter(revision, from, to));
 }
 
 /**
  * Whether a new lease has the id of an existing one or of another new one. A rollback revives leases by id, so an id must mean
  * one lease throughout the transaction, even if an earlier step ends that lease.
  */
-function reusesLease(ops: readonly TransactionOp[], keys: Keyspace): boolean {
+function* reusesLease(ops: readonly TransactionOp[], keys: Keyspace): Steps<boolean> {
   const ids = ops.filter((op) => ttlOfPut(op) !== undefined).map((op) => leaseOfPut(op) as number);
-  return ids.length > 0 && (new Set(ids).size < ids.length || ids.some((id) => keys.leaseOf(id) !== undefined));
+  if (ids.length === 0) return false;
+  return new Set(ids).size < ids.length || (yield* someInSteps(ids, (id) => keys.leaseOf(id) !== undefined));
 }
 
-function run(
+function* run(
   store: TransactionTarget,
-  ops: readonly TransactionOp[],
+  ops: Iterable<TransactionOp | null>,
   context: WriteContext,
   isTrue: boolean,
   isDry: boolean,
-): TransactionResult | Refusal {
+): Steps<TransactionResult | Refusal> {
   const { items, leases } = store.keys;
   leases.beginTransaction();
   const results: (number | KeyValue | null)[] = [];
   let readBytes = 0;
   let refusal: Refusal | undefined;
   for (const op of ops) {
-    if (op[0] === OpKind.get) readBytes += items.get(op[GetAt.key])?.bytes ?? 0;
-    const exceedsReadLimit = readBytes > MAX_READ_BYTES;
-    const result = exceedsReadLimit
-      ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const)
-      : step(store, op, context);
-    if (typeof result === "object" && result !== null && result.length === 3) {
-      refusal = result;
-      break;
+    if (mustPause()) yield;
+    if (op === null) continue;
+    if (op[0] === OpKind.get) {
+      const item = items.get(op[GetAt.key]);
+      readBytes += item?.bytes ?? 0;
+      if (readBytes > MAX_READ_BYTES) refusal = [Refused.readBytes, readBytes, MAX_READ_BYTES];
+      else results.push(item === undefined ? null : rowOf(item, store.unknown));
+    } else {
+      const result = yield* store.write(op, context);
+      if (typeof result === "number") results.push(result);
+      else refusal = result;
     }
-    results.push(result);
+    if (refusal !== undefined) break;
   }
-  if (refusal !== undefined || isDry) store.rollBack();
-  leases.endTransaction();
+  if (refusal !== undefined || isDry) yield* store.rollBack();
+  yield* leases.endTransactionInSteps();
   return refusal ?? [isTrue, store.revision(), results];
-}
-
-function step(store: TransactionTarget, op: TransactionOp, context: WriteContext): number | Refusal | KeyValue | null {
-  if (op[0] !== OpKind.get) return store.write(op, context);
-  const item = store.keys.items.get(op[GetAt.key]);
-  return item === undefined ? null : rowOf(item, store.unknown);
 }

@@ -3,8 +3,10 @@
 // A command records the previous state of each key that it changes. That undo log rolls back a refused transaction, and otherwise
 // becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the history, in which
 // servers may differ.
+//
+// A command runs in steps, between which the server may pause it. Only those that `isQuick` names skip that.
 
-import { utf8Length } from "../../runtime/index.js";
+import { chargeBytes, mustPause, runToEnd, utf8Length, type Steps } from "../../runtime/index.js";
 import {
   AppendAt,
   CheckpointAt,
@@ -27,7 +29,7 @@ import { applyEtcd, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
 import { copyOf, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
-import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
+import { MAX_EAGER_DELETES, maxGrowthOf, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
 import { boundsOf } from "./reads.js";
 import { heapRefusalOf, MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
@@ -37,13 +39,16 @@ import { appended, isStoredText, toStored, type StoredValue } from "./stored-val
 import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
+/** A write of one key, whose work its own size bounds if the store has no garbage. */
+export type KeyWrite = Exclude<SimpleOp, DeleteRange> | Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
+type DeleteRange = Extract<SimpleOp, { readonly 0: typeof OpKind.deleteRange }>;
 type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
 
 export interface WriterListener {
   /** Called when a bulk delete has left items for `Keyspace.collect`. */
   onGarbage(): void;
-  /** Called with the undo log of each revision, which the listener must empty. */
-  onRevision(steps: Step[], context: WriteContext): void;
+  /** Called with the undo log of each revision, which the listener must empty. It returns the rest of its work, if any. */
+  onRevision(steps: Step[], context: WriteContext): Steps | undefined;
 }
 
 export class Writer {
@@ -77,34 +82,56 @@ export class Writer {
     return this.#keys.leases;
   }
 
-  apply(op: WriteOp | LeaderOp, context: WriteContext): WriteResult {
-    const result = this.#apply(storedCommand(op, this.#keys.encodeKey), context);
-    this.#commit(context);
+  /** Whether a command needs no steps. A write to a store with garbage may have to collect it to find out whether it fits. */
+  isQuick(op: WriteOp | LeaderOp): op is KeyWrite {
+    const [kind] = op;
+    const isOfKey =
+      kind === OpKind.put ||
+      kind === OpKind.putIf ||
+      kind === OpKind.append ||
+      kind === OpKind.delete ||
+      kind === OpKind.increment;
+    return isOfKey && !this.#keys.hasGarbage;
+  }
+
+  applyQuickly(op: KeyWrite, context: WriteContext): WriteResult {
+    const result = this.#applyToKey(storedCommand(op, this.#keys.encodeKey) as KeyWrite, context);
+    const rest = this.#commit(context);
+    if (rest !== undefined) runToEnd(rest);
     return result;
   }
 
-  #apply(op: WriteOp | LeaderOp, context: WriteContext): WriteResult {
+  *apply(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
+    const result = yield* this.#apply(storedCommand(op, this.#keys.encodeKey), context);
+    const rest = this.#commit(context);
+    if (rest !== undefined) yield* rest;
+    return result;
+  }
+
+  *#apply(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
     const keys = this.#keys;
     const { leases } = keys;
     switch (op[0]) {
       case OpKind.transaction:
-        return this.#transact(op, context);
+        return yield* this.#transact(op, context);
       case OpKind.etcdTxn:
       case OpKind.compact:
       case OpKind.etcdGrant:
       case OpKind.etcdRevoke:
         // To etcd's clients an empty store is at revision 1, and revision 0 means "absent".
         this.#revision ||= 1;
-        return applyEtcd(op, context, this.#etcdTarget);
+        return yield* applyEtcd(op, context, this.#etcdTarget);
       case OpKind.grant:
-        return this.#grant(op[GrantAt.lease], op[GrantAt.ttlMs], op[GrantAt.owner], context);
+        return yield* this.#grant(op[GrantAt.lease], op[GrantAt.ttlMs], op[GrantAt.owner], context);
       case OpKind.revoke:
-        return this.#revoke(op[RevokeAt.lease], context);
+        return yield* this.#revoke(op[RevokeAt.lease], context);
       case OpKind.expire:
         // Ignore an expiry from an earlier term: Paxos can choose it after a later leader has renewed these leases.
-        for (const lease of op[ExpireAt.term] < leases.term ? [] : op[ExpireAt.leases]) {
-          this.#revoke(lease, context);
-          this.#commit(context);
+        for (const id of op[ExpireAt.term] < leases.term ? [] : op[ExpireAt.leases]) {
+          if (mustPause()) yield;
+          if (op[ExpireAt.ifEmpty] === true && keys.hasKeys(id)) continue;
+          yield* this.#revoke(id, context);
+          yield* this.#commit(context) ?? [];
         }
         return this.#revision;
       case OpKind.checkpoint:
@@ -114,29 +141,51 @@ export class Writer {
         const [, key, value, lease, ttlMs, queue] = op;
         // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL may.
         const isRenewed = queue !== undefined || context.rules < 2;
+        yield* keys.makeRoom(maxGrowthOf(key, value), context);
         const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
         if (typeof result !== "number") return result;
-        return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
+        return queue === undefined ? this.#revision : [this.#revision, yield* keys.othersIn(queue, key)];
       }
-      case OpKind.increment: {
-        const item = keys.items.get(op[IncrementAt.key]);
-        const sum = sumOf(item?.value, op[IncrementAt.by]);
-        if (typeof sum !== "number") return sum;
-        const result = this.#put(op[IncrementAt.key], item, String(sum), context, item?.lease);
-        return typeof result === "number" ? [this.#revision, sum] : result;
+      case OpKind.deleteRange: {
+        const count = (yield* this.#write(op, context)) as number;
+        return resultOf(op[0], count, this.#revision);
       }
-      default: {
-        const result = this.#write(op, context);
-        return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
-      }
+      default:
+        yield* this.#makeRoom(op, context);
+        return this.#applyToKey(op, context);
     }
   }
 
-  #write(op: SimpleOp, context: WriteContext): number | Refusal {
+  #applyToKey(op: KeyWrite, context: WriteContext): WriteResult {
+    if (op[0] !== OpKind.increment) {
+      const result = this.#writeKey(op, context);
+      return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
+    }
+    const item = this.#keys.items.get(op[IncrementAt.key]);
+    const sum = sumOf(item?.value, op[IncrementAt.by]);
+    if (typeof sum !== "number") return sum;
+    const result = this.#put(op[IncrementAt.key], item, String(sum), context, item?.lease);
+    return typeof result === "number" ? [this.#revision, sum] : result;
+  }
+
+  *#makeRoom(op: KeyWrite, context: WriteContext): Steps {
+    const keys = this.#keys;
+    if (op[0] === OpKind.delete || !keys.hasGarbage) return;
+    const oldBytes = op[0] === OpKind.append ? keys.items.get(op[AppendAt.key])?.bytes : 0;
+    const value = op[0] === OpKind.increment ? "" : op[PutAt.value];
+    yield* keys.makeRoom(maxGrowthOf(op[OpAt.key], value, oldBytes), context);
+  }
+
+  *#write(op: SimpleOp, context: WriteContext): Steps<number | Refusal> {
     if (op[0] === OpKind.deleteRange) {
       const [, ...span] = op;
-      return this.#deleteRange(span, context);
+      return yield* this.#deleteRange(span, context);
     }
+    if (this.#keys.hasGarbage) yield* this.#makeRoom(op, context);
+    return this.#writeKey(op, context);
+  }
+
+  #writeKey(op: Exclude<SimpleOp, DeleteRange>, context: WriteContext): number | Refusal {
     const item = this.#keys.items.get(op[OpAt.key]);
     switch (op[0]) {
       case OpKind.put:
@@ -159,7 +208,7 @@ export class Writer {
   }
 
   /** Applies a transaction atomically, in one revision. */
-  #transact(op: TransactionWrite, context: WriteContext): WriteResult {
+  #transact(op: TransactionWrite, context: WriteContext): Steps<WriteResult> {
     return applyTransaction(op, context, {
       keys: this.#keys,
       unknown: context.rules >= 2 ? 1 : 0,
@@ -170,22 +219,25 @@ export class Writer {
   }
 
   /** Returns a function that undoes the current command. Call this before the command's first write. */
-  #undo(context: WriteContext): () => void {
+  #undo(context: WriteContext): () => Steps {
     const { deletedVersion } = this.#keys;
     const revision = this.#revision;
-    return () => {
-      this.#keys.rollBack(this.#steps.splice(0), context.rules);
-      this.#keys.deletedVersion = deletedVersion;
-      this.#revision = revision;
-    };
+    return () => this.#rollBack(deletedVersion, revision, context);
   }
 
-  #grant(id: Int64, ttlMs: number, owner: string | undefined, context: WriteContext): number | Refusal {
+  *#rollBack(deletedVersion: number, revision: number, context: WriteContext): Steps {
+    yield* this.#keys.rollBack(this.#steps.splice(0), context.rules);
+    this.#keys.deletedVersion = deletedVersion;
+    this.#revision = revision;
+  }
+
+  *#grant(id: Int64, ttlMs: number, owner: string | undefined, context: WriteContext): Steps<number | Refusal> {
     const keys = this.#keys;
     const { leases } = keys;
-    // A lease without keys takes memory too, and any client may request one, so it counts against the limit.
+    // A lease without keys takes memory too, so it counts against the limit.
     const wanted = (): number =>
       keys.bytesIn(context.rules) + (context.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
+    yield* keys.makeRoom(wanted() - keys.bytesIn(context.rules), context);
     if (!keys.hasCapacity(wanted, context.limits.stateBytes))
       return [Refused.stateBytes, wanted(), context.limits.stateBytes];
     const refusal = heapRefusalOf(keys, Surcharge.lease, context);
@@ -193,31 +245,39 @@ export class Writer {
     return keys.leaseOf(id) === undefined && leases.grant(id, ttlMs, false, true, owner) ? 1 : 0;
   }
 
-  #deleteRange(span: Span, context: WriteContext): number {
+  *#deleteRange(span: Span, context: WriteContext): Steps<number> {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
-    if (size > MAX_EAGER_DELETES) this.#deleteLazily(this.#keys.cut(from, to, context.rules));
+    if (size > MAX_EAGER_DELETES) this.#deleteLazily(yield* this.#keys.cut(from, to, context.rules));
     else if (size > 0) {
-      const items = this.#keys.items.from(from);
-      this.#deleteAll(
-        Array.from({ length: size }, () => items.next().value as Item),
-        context,
-      );
+      // The map must not change during an iteration.
+      const items: Item[] = [];
+      for (const item of this.#keys.items.from(from)) {
+        if (items.push(item) === size) break;
+        if (mustPause()) yield;
+      }
+      for (const item of items) {
+        this.#delete(item, this.#next(), context);
+        if (mustPause()) yield;
+      }
     }
     return size;
   }
 
-  #revoke(lease: Int64, context: WriteContext): number {
-    const keyCount = this.#keys.leaseOf(lease)?.keyCount;
+  *#revoke(id: Int64, context: WriteContext): Steps<number> {
+    const keyCount = this.#keys.leaseOf(id)?.keyCount;
     if (keyCount === undefined) return 0;
     if (keyCount > LARGE_LEASE_KEYS && context.rules >= 2) {
-      this.#deleteLazily(this.#keys.hide(lease));
+      this.#deleteLazily(yield* this.#keys.hide(id));
       return 1;
     }
-    // Some of the lease's keys may already be deleted and awaiting garbage collection.
-    const found = (this.leases.take(lease) as Granted).items.map(({ key }) => this.#keys.items.get(key));
-    const items = found.filter((item): item is Item => item?.lease === lease);
-    if (items.length > 0) this.#deleteAll(items, context);
+    const lease = this.leases.take(id) as Granted;
+    for (const { key } of lease.list?.from() ?? lease.items) {
+      // Some of the lease's keys may already be deleted and awaiting garbage collection.
+      const item = this.#keys.items.get(key);
+      if (item?.lease === id) this.#delete(item, this.#next(), context);
+      if (mustPause()) yield;
+    }
     return 1;
   }
 
@@ -225,11 +285,6 @@ export class Writer {
     this.#next();
     this.#steps.push(removalOf(removed));
     this.#listener.onGarbage();
-  }
-
-  #deleteAll(items: readonly Item[], context: WriteContext): void {
-    const revision = this.#next();
-    for (const item of items) this.#delete(item, revision, context);
   }
 
   #delete(item: Item, revision: number, context: WriteContext): void {
@@ -272,6 +327,7 @@ export class Writer {
     context: WriteContext,
     lease: Int64 = 0,
   ): number | Refusal {
+    chargeBytes(value.length);
     const bytes = sizeOf(value);
     const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, context);
     if (refusal !== null) return refusal;
@@ -290,6 +346,7 @@ export class Writer {
   #append(item: Item, text: string, context: WriteContext): number | Refusal {
     const { key, lease, value } = item;
     if (!isStoredText(value)) return [Refused.notText, 0, 0];
+    chargeBytes(text.length);
     const bytes = item.bytes + utf8Length(text);
     // Check the size before concatenating, because V8 throws if the string gets too long.
     if (bytes > MAX_VALUE_BYTES)
@@ -320,7 +377,7 @@ export class Writer {
   }
 
   /** Ends the present revision, if anything has changed. */
-  #commit(context: WriteContext): void {
-    if (this.#steps.length > 0) this.#listener.onRevision(this.#steps, context);
+  #commit(context: WriteContext): Steps | undefined {
+    return this.#steps.length > 0 ? this.#listener.onRevision(this.#steps, context) : undefined;
   }
 }

@@ -1,6 +1,6 @@
 import type { KVServer } from "../../kvraft/internal.js";
 import { runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
-import type { LogPosition, MakeLog, Replicated } from "../../service/internal.js";
+import { stepsOfEntry, type LogPosition, type MakeLog, type Replicated } from "../../service/internal.js";
 import { fieldsOf, withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage, StorageWrite } from "../../storage/index.js";
 
@@ -115,7 +115,7 @@ export class GroupWatch implements GroupWatcher {
   *#timedApply<E, R>(inner: Replicated<E, R>, entry: E, position: LogPosition): Steps<R> {
     const startedAt = this.#clock.now();
     this.#onCommitted(position.index, startedAt);
-    const result = inner.applyInSteps ? yield* inner.applyInSteps(entry, position) : inner.apply(entry, position);
+    const result = yield* stepsOfEntry(inner, entry, position);
     this.#observer.applied(this.#clock.now() - startedAt);
     return result;
   }

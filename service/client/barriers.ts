@@ -1,5 +1,6 @@
 // Ordering barriers on keys and key prefixes, for key-order.ts. Two operations meet at a barrier only if their keys overlap.
 
+import { KeyMap } from "../../runtime/index.js";
 import { SequenceQueue } from "./sequence-queue.js";
 
 /** An operation that holds barriers or waits at one. */
@@ -50,7 +51,7 @@ export class Barrier extends SequenceQueue<Link> {
 
 /** The ordering barriers that pending operations hold, by key. */
 class Table {
-  readonly barriers = new Map<string, Barrier>();
+  readonly barriers = new KeyMap<Barrier>();
 
   open(name: string): Barrier {
     let barrier = this.barriers.get(name);

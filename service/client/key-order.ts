@@ -5,7 +5,7 @@
 // a call holds the barriers that later calls must wait at. Every wait is for a lower sequence number, so there is no deadlock.
 // A call waits only for calls whose keys or prefixes overlap its own, so in a sharded store it never waits for another group.
 
-import { Queue } from "../../runtime/index.js";
+import { KeyMap, KeySet, Queue } from "../../runtime/index.js";
 import { Barriers, unhold, waitAt, type Barrier, type Holder, type Link } from "./barriers.js";
 import type { Call, Claim, Span } from "./call.js";
 
@@ -89,8 +89,8 @@ export class KeyOrder {
     this.#claims.add(sequence);
     const ticket = new Ticket(sequence, undefined, onBlocking);
     /** For each claimed key, whether it is claimed for writing. */
-    const keys = new Map<string, boolean>();
-    let prefixes: Set<string> | undefined;
+    const keys = new KeyMap<boolean>();
+    let prefixes: KeySet | undefined;
     const claim = {
       sequence: sequence as number | undefined,
       add: (key: string, isWrite: boolean): void => {
@@ -102,7 +102,7 @@ export class KeyOrder {
       },
       addPrefix: (prefix: string): void => {
         if (claim.sequence === undefined || prefixes?.has(prefix) === true) return;
-        (prefixes ??= new Set()).add(prefix);
+        (prefixes ??= new KeySet()).add(prefix);
         ticket.untilOver = this.#commands.hold(ticket, prefix, true, ticket.untilOver);
       },
       isFirst: (key: string): boolean => this.#commands.find(key, false, claim.sequence ?? Infinity) === undefined,

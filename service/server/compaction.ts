@@ -29,6 +29,7 @@ interface CompactionOptions {
 /** The server whose log is compacted. */
 interface Compacted {
   readonly log: ReplicatedLog;
+  readonly applying: Promise<void> | null;
   readonly lastApplied: number;
   readonly isRestoring: boolean;
   readonly isRebuilding: boolean;
@@ -90,6 +91,7 @@ export class Compaction {
     const index = this.#server.lastApplied;
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
+    while (this.#server.applying !== null) await this.#server.applying;
     // The last snapshot already covers everything applied, so a new one is not needed. One follows each rebuild, too.
     if (index <= this.#log.status().lastIncludedIndex || this.#server.isRestoring) return;
     this.#saving ??= this.#save().finally(() => (this.#saving = null));

@@ -4,9 +4,10 @@
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved` then stays
 // in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
 
+import { type Steps } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite } from "../../kvraft/internal.js";
-import type { RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
+import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { STORE_KEY } from "../map.js";
 import {
@@ -30,6 +31,7 @@ import { isRefusal, Usage } from "./usage.js";
 export const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
 
 export class GroupStore extends KvStore {
+  declare readonly apply: (op: WriteOp | ShardCommand, context: WriteContext) => WriteResult;
   enrollment: Enrollment | null = null;
   /** Called after a change of the slots or the enrollment, while it is still being applied. A log entry changes at most one slot. */
   onSlots: ((changed?: Slot, old?: Slot) => void) | undefined;
@@ -65,10 +67,9 @@ export class GroupStore extends KvStore {
     return id;
   }
 
+  /** Whether the plain store has keys, or leases that are not dedicated to one. */
   get hasPlainData(): boolean {
-    // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between replicas.
-    if (this.size === 0) this.collectAll();
-    return this.size > 0 || this.leases.size > 0;
+    return this.size > 0 || this.leases.sharedCount > 0;
   }
 
   /** Returns a shard's store if the group serves it at exactly this epoch. */
@@ -90,19 +91,24 @@ export class GroupStore extends KvStore {
     return needsVersion3(op as ShardCommand) ? CLUSTER_VERSION_3 : super.minRules(op as WriteOp);
   }
 
-  override apply(op: WriteOp | ShardCommand, context: WriteContext): WriteResult {
-    if (op[0] < ShardKind.routed) return this.isSharded ? [Refused.sharded, 0, 0] : super.apply(op as WriteOp, context);
-    // The base class declares only the results of plain writes.
-    if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as WriteResult;
-    return this.#applyAdmin(op as AdminCommand, context) as WriteResult;
+  override isQuick(op: WriteOp): boolean {
+    return super.isQuick(op) && !this.isSharded;
   }
 
-  #applyRouted([, shard, epoch, op]: Routed<WriteOp>, context: WriteContext): WriteResult | Outcome {
+  override applyInSteps(op: WriteOp | ShardCommand, context: WriteContext): Steps<WriteResult> {
+    if (op[0] < ShardKind.routed && !this.isSharded) return super.applyInSteps(op as WriteOp, context);
+    // The base class declares only the results of plain writes.
+    if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
+    return this.#applyAdmin(op as AdminCommand, context) as Steps<WriteResult>;
+  }
+
+  *#applyRouted([, shard, epoch, op]: Routed<WriteOp>, context: WriteContext): Steps<WriteResult | Outcome> {
     const store = this.serving(shard, epoch);
     if (store === undefined) return this.absenceOf(shard);
+    // The map is small, and a node reads it at any time, so its commands do not pause.
     if (shard === MAP_SHARD) return store.apply(op, { rules: context.rules, limits: MAP_LIMITS });
     if (!this.#belongs(op, shard)) return Outcome.misplaced;
-    const result = this.usage.apply(store, op, context);
+    const result = yield* this.usage.apply(store, op, context);
     if (!isRefusal(result)) this.onWrite?.(store, op, context);
     return result;
   }
@@ -114,10 +120,11 @@ export class GroupStore extends KvStore {
     return [...read, ...write].every((each) => this.isInShard(each, shard));
   }
 
-  #applyAdmin(op: AdminCommand, context: WriteContext): InstallResult {
-    if (op[0] === ShardKind.createMap) return this.#createMap();
+  *#applyAdmin(op: AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
+    if (op[0] < ShardKind.routed) return [Refused.sharded, 0, 0];
+    if (op[0] === ShardKind.createMap) return yield* this.#createMap();
     if (op[0] === ShardKind.enroll)
-      return this.#enroll({
+      return yield* this.#enroll({
         member: op[EnrollAt.member],
         count: op[EnrollAt.count],
         mapAddress: op[EnrollAt.mapAddress],
@@ -129,7 +136,7 @@ export class GroupStore extends KvStore {
       case ShardKind.freeze:
         return this.#freeze(shard, epoch);
       case ShardKind.install:
-        return this.#install(op, context);
+        return yield* this.#install(op, context);
       case ShardKind.activate:
         return this.#activate(shard, epoch);
       case ShardKind.resume:
@@ -145,9 +152,15 @@ export class GroupStore extends KvStore {
     );
   }
 
-  #createMap(): Outcome {
+  *#isInUse(): Steps<boolean> {
+    // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between replicas.
+    if (this.size === 0) yield* this.collectAllInSteps();
+    return this.size > 0 || this.leases.size > 0;
+  }
+
+  *#createMap(): Steps<Outcome> {
     if (this.#slots.has(MAP_SHARD)) return Outcome.done;
-    if (this.enrollment !== null || this.hasPlainData) return Outcome.inUse;
+    if (this.enrollment !== null || (yield* this.#isInUse())) return Outcome.inUse;
     // The map, and through it every shard, begins above the plain store's revisions, so that no fencing token goes back.
     const store = this.#newStore();
     void store.restore(emptySnapshot(highestNumberOf(this)));
@@ -155,10 +168,10 @@ export class GroupStore extends KvStore {
     return Outcome.done;
   }
 
-  #enroll(enrollment: Enrollment): Outcome {
+  *#enroll(enrollment: Enrollment): Steps<Outcome> {
     if (this.enrollment !== null) return this.#isMember(enrollment.member) ? Outcome.done : Outcome.inUse;
     const [store] = enrollment.member;
-    if (this.hasPlainData || (this.mapOf ?? store) !== store) return Outcome.inUse;
+    if ((yield* this.#isInUse()) || (this.mapOf ?? store) !== store) return Outcome.inUse;
     this.enrollment = enrollment;
     this.onSlots?.();
     return Outcome.done;
@@ -173,7 +186,7 @@ export class GroupStore extends KvStore {
     return Outcome.done;
   }
 
-  #install(op: Install, context: WriteContext): InstallResult {
+  *#install(op: Install, context: WriteContext): Steps<InstallResult> {
     const [, , shard, epoch, attempt, source, offset, bytes, isLast, checksum, isLive = false] = op;
     const slot = this.#slots.get(shard);
     // A mover of release 0.2.0 would point the clients to a shard that it has not activated.
@@ -192,9 +205,9 @@ export class GroupStore extends KvStore {
     if (offset !== arrival.received) return arrival.received;
     let restored: RestoredState | null = null;
     try {
-      arrival.add(bytes, checksum);
+      yield* arrival.addInSteps(bytes, checksum);
       if (!isLast) return arrival.received;
-      restored = arrival.finish();
+      restored = yield* arrival.finish();
     } catch {
       // Decoding is deterministic, so every replica discards these parts. Throwing would stop them all.
     }

@@ -1,7 +1,7 @@
 // One server of a key/value group that can hold shards. The replicated part is `GroupStore`. This file adds what only the leader
 // needs: a `StoreHost` for each shard that is serving, the exports of moving shards, and the denial of calls that were not routed.
 
-import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
+import { checkOptions, KvraftError, SLICE_WORK, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { CLUSTER_VERSION_3, limitsUnder, NO_LIMITS, type Denial } from "../../service/internal.js";
 import {
@@ -251,7 +251,9 @@ export class ShardServer extends KVServerBase {
     // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.
     if (queries.some(isPlain)) return Promise.resolve();
     const waits: Promise<unknown>[] = [];
+    const maxWork = workDone() + SLICE_WORK;
     for (const query of queries as readonly ShardQuery[]) {
+      if (workDone() >= maxWork) return Promise.all([...waits, this.#options.runtime.clock.sleep(0)]);
       if (query[0] !== ShardKind.routed || typeof query[RoutedAt.inner] === "string") continue;
       const wait = this.#hostedAt(query)?.host.prepare([query[RoutedAt.inner] as Query]) ?? null;
       if (wait !== null) waits.push(wait);

@@ -3,7 +3,16 @@
 // Parts are addressed by offset, so they fit any limit on log entries, whatever the size of a value. A running CRC-32 is computed as
 // each chunk is encoded, and every part carries it to the target's log.
 
-import { concatBytes, decode, encodeBriefly, InvariantError, Queue } from "../../runtime/index.js";
+import {
+  concatBytes,
+  decode,
+  encodeBriefly,
+  InvariantError,
+  mustPause,
+  Queue,
+  runToEnd,
+  type Steps,
+} from "../../runtime/index.js";
 import { extendChecksum, NO_LIMITS } from "../../service/internal.js";
 import { KvStore, rebasedSnapshot, RestoredState, type WriteContext, type WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
@@ -145,6 +154,10 @@ export class Arrival {
 
   /** Appends a part. @throws any error if the stream up to here does not have this checksum, or is not a shard. */
   add(bytes: Uint8Array, checksum?: number): void {
+    runToEnd(this.addInSteps(bytes, checksum));
+  }
+
+  *addInSteps(bytes: Uint8Array, checksum?: number): Steps {
     this.#checksum = extendChecksum(this.#checksum, bytes);
     if (checksum !== undefined && checksum !== this.#checksum) throw new InvariantError("the part fails its checksum");
     // Copy the bytes: they are a view of a larger buffer, which they would otherwise keep alive.
@@ -157,36 +170,44 @@ export class Arrival {
       if (this.#chunkBytes < 0) {
         this.#chunkBytes = this.#take(LENGTH_BYTES).reduce((sum, byte) => sum * 256 + byte, 0);
       } else {
-        this.#addChunk(this.#take(this.#chunkBytes));
+        yield* this.#addChunk(this.#take(this.#chunkBytes));
         this.#chunkBytes = -1;
       }
     }
   }
 
   /** Returns the state after the last part, or null if the stream is truncated or no snapshot of a shard. */
-  finish(): RestoredState | null {
+  *finish(): Steps<RestoredState | null> {
     const restored = this.#restored;
     if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || restored.clusterVersion < SHARDS_VERSION) return null;
-    if (this.#replica === undefined) while (restored.finish());
+    if (this.#replica === undefined) yield* this.#finishSnapshot();
     // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each one that its
     // owner renews gets its whole TTL again, and the others keep what the lease clock has left them.
     restored.keyspace.leases.term = 0;
     return restored;
   }
 
-  #addChunk(chunk: Uint8Array): void {
+  *#finishSnapshot(): Steps {
+    while (this.#restored.finish()) if (mustPause()) yield;
+  }
+
+  *#addChunk(chunk: Uint8Array): Steps {
+    if (mustPause()) yield;
     const restored = this.#restored;
-    if (this.#replica !== undefined) return this.#replay(this.#replica, decode(chunk) as Changes);
+    if (this.#replica !== undefined) return yield* this.#replay(this.#replica, decode(chunk) as Changes);
     if (chunk.length > 0) return restored.add(chunk);
-    while (restored.finish());
+    yield* this.#finishSnapshot();
     this.#replica = new KvStore();
     this.#replica.adopt(restored);
   }
 
-  #replay(replica: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): void {
+  *#replay(replica: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): Steps {
     // The owner has accepted these writes, so no limit may refuse them here.
     const context = { rules, limits: { ...NO_LIMITS, historyBytes } };
-    for (const op of ops) replica.apply(op, context);
+    for (const op of ops) {
+      if (mustPause()) yield;
+      yield* replica.applyInSteps(op, context);
+    }
     if (replica.revision !== revision || replica.size !== keys)
       throw new InvariantError("the changes do not lead to the owner's state");
     this.#restored.revision = revision;

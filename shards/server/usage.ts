@@ -4,6 +4,7 @@
 // here are upper bounds. A write that fits under them would also fit under the exact totals. Before a write is refused, all garbage
 // is collected, which makes the refusal the same on every replica. The history is not part of any result, and may differ.
 
+import { type Steps } from "../../runtime/index.js";
 import { Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";
 import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 
@@ -48,13 +49,14 @@ export class Usage implements Counts {
   }
 
   /** Applies a write to one store, within what the other stores leave of the group's limits. */
-  apply(store: KvStore, op: WriteOp, context: WriteContext): WriteResult {
+  *apply(store: KvStore, op: WriteOp, context: WriteContext): Steps<WriteResult> {
     const counts = this.#counted.get(store) as Counts;
-    let result = this.#applyWithin(store, counts, op, context);
+    const share = this.#shareOf(counts, context);
+    let result = store.isQuick(op) ? store.apply(op, share) : yield* store.applyInSteps(op, share);
     if (isRefusal(result, Refused.stateBytes)) {
-      for (const each of this.#counted.keys()) each.collectAll();
+      for (const each of this.#counted.keys()) yield* each.collectAllInSteps();
       this.refresh();
-      result = this.#applyWithin(store, counts, op, context);
+      result = yield* store.applyInSteps(op, this.#shareOf(counts, context));
     }
     this.#recount(store, counts);
     this.trimHistory(context.limits.historyBytes ?? 0);
@@ -85,12 +87,13 @@ export class Usage implements Counts {
     return longest as Share;
   }
 
-  #applyWithin(store: KvStore, own: Counts, op: WriteOp, { rules, limits }: WriteContext): WriteResult {
+  /** Returns the context with the limits that the other stores leave to one. */
+  #shareOf(own: Counts, { rules, limits }: WriteContext): WriteContext {
     const stateBytes = limits.stateBytes - (this.bytes - own.bytes);
     const heapBytes = (limits.heapBytes ?? Infinity) - (this.heapBytes - own.heapBytes);
     const keys = limits.keys - (this.keys - own.keys);
     const { valueBytes, historyBytes = 0 } = limits;
-    return store.apply(op, { rules, limits: { valueBytes, stateBytes, keys, historyBytes, heapBytes } });
+    return { rules, limits: { valueBytes, stateBytes, keys, historyBytes, heapBytes } };
   }
 
   #recount(

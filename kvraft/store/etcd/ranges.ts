@@ -4,6 +4,7 @@
 // slices (reads.ts), and `apply` to refuse a transaction that would block the thread (writes.ts). The work must therefore
 // depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it has collected.
 
+import { mustPause } from "../../../runtime/index.js";
 import {
   branchesOf,
   CompareResult,
@@ -131,6 +132,8 @@ export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], 
   for (const item of itemsIn(keys, key, rangeEnd)) {
     if (item !== null && passes(item, step) && rows.push(etcdRowOf(item, keysOnly && !needsSort)) === wanted) break;
     if (++work % LUMP === 0) yield LUMP;
+    // The tombstones between two keys take time, but must not count, because replicas differ in them.
+    else if (mustPause()) yield 0;
   }
   if (work > 1) yield work % LUMP;
   const more = limit > 0 && rows.length > limit;

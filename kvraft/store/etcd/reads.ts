@@ -3,7 +3,7 @@
 // A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between slices, so it
 // sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
 
-import { type WorkBudget } from "../../../runtime/index.js";
+import { KeyMap, type WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
 import type {
   Branches,
@@ -142,7 +142,7 @@ interface Changed {
 
 /** Returns the keys in [from, to) as they were at `revision`. The result knows no other range. */
 function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, to: ByteString): Work<Keys> {
-  const byKey = new Map<ByteString, Changed>();
+  const byKey = new KeyMap<Changed>();
   const sorted = new SortedList<Changed>();
   let count = keys.countIn(from, to);
   for (let i = 0; i < changes.length; i++) {

@@ -2,8 +2,9 @@
 //
 // A transaction first evaluates all comparisons, including nested ones, on the state before its first step. It then checks the
 // chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have a budget of keys and
-// bytes, so that no command blocks the thread or fills the sessions.
+// bytes, so that no command holds up the log for long or fills the sessions.
 
+import { KeyMap, mustPause, someInSteps, type Steps } from "../../../runtime/index.js";
 import { Refused, type Refusal } from "../../commands.js";
 import {
   branchesOf,
@@ -24,7 +25,7 @@ import {
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
 import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
 import { sizeOf, type Item } from "../items.js";
-import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
+import { MAX_EAGER_DELETES, maxGrowthOf, type Keyspace } from "../keyspace.js";
 import type { WriteContext } from "../refusals.js";
 import { fromStored, type StoredValue } from "../stored-value.js";
 import { boundsOfRange, choosePath, etcdRowOf, readRange, type Keys, type Work } from "./ranges.js";
@@ -35,11 +36,11 @@ export interface EtcdTarget {
   readonly keys: Keyspace;
   revision(): number;
   put(key: string, item: Item | undefined, value: StoredValue, lease: Int64, context: WriteContext): number | Refusal;
-  deleteRange(from: string, to: string, context: WriteContext): number;
-  grant(lease: Int64, ttlMs: number, owner: string, context: WriteContext): number | Refusal;
-  revoke(lease: Int64, context: WriteContext): number;
+  deleteRange(from: string, to: string, context: WriteContext): Steps<number>;
+  grant(lease: Int64, ttlMs: number, owner: string, context: WriteContext): Steps<number | Refusal>;
+  revoke(lease: Int64, context: WriteContext): Steps<number>;
   /** Returns a function that undoes all writes of the current command. */
-  undo(context: WriteContext): () => void;
+  undo(context: WriteContext): () => Steps;
 }
 
 /** An upper bound on the bytes of a row in a result, without its key and value. */
@@ -48,11 +49,15 @@ const ROW_BYTES = 48;
 const WRITE_WORK = 4;
 const DELETE_WORK = 8;
 
-export function applyEtcd(op: EtcdOp, context: WriteContext, store: EtcdTarget): number | EtcdTxnResult | Failed {
+export function* applyEtcd(
+  op: EtcdOp,
+  context: WriteContext,
+  store: EtcdTarget,
+): Steps<number | EtcdTxnResult | Failed> {
   const { keys } = store;
   switch (op[0]) {
     case EtcdKind.etcdTxn:
-      return new Txn(store, context).apply(branchesOf(op));
+      return yield* new Txn(store, context).apply(branchesOf(op));
     case EtcdKind.compact:
       if (op[CompactAt.revision] <= keys.compacted) return { failure: Failure.compacted };
       if (op[CompactAt.revision] > store.revision()) return { failure: Failure.futureRevision };
@@ -60,11 +65,11 @@ export function applyEtcd(op: EtcdOp, context: WriteContext, store: EtcdTarget):
       return store.revision();
     case EtcdKind.etcdGrant:
       if (keys.leaseOf(op[EtcdGrantAt.lease]) !== undefined) return { failure: Failure.leaseExists };
-      return store.grant(op[EtcdGrantAt.lease], op[EtcdGrantAt.ttlMs], op[EtcdGrantAt.owner], context) === 1
+      return (yield* store.grant(op[EtcdGrantAt.lease], op[EtcdGrantAt.ttlMs], op[EtcdGrantAt.owner], context)) === 1
         ? store.revision()
         : { failure: Failure.noSpace };
     case EtcdKind.etcdRevoke:
-      return store.revoke(op[EtcdRevokeAt.lease], context) === 1
+      return (yield* store.revoke(op[EtcdRevokeAt.lease], context)) === 1
         ? store.revision()
         : { failure: Failure.leaseNotFound };
   }
@@ -103,23 +108,27 @@ class Txn {
     this.#context = context;
   }
 
-  apply(txn: Branches): EtcdTxnResult | Failed {
+  *apply(txn: Branches): Steps<EtcdTxnResult | Failed> {
     const undo = this.#store.undo(this.#context);
     this.#keys.leases.beginTransaction();
+    let result: EtcdTxnResult | Failed;
     try {
-      this.#spend(choosePath(this.#keys.items, txn, this.#path));
+      yield* this.#spend(choosePath(this.#keys.items, txn, this.#path));
       const steps = flatten(txn, this.#path.toReversed(), []);
-      for (const step of steps) if (step[0] === StepKind.put) this.#checkPut(step);
+      for (const step of steps) {
+        if (step[0] === StepKind.put) this.#checkPut(step);
+        if (mustPause()) yield;
+      }
       for (const step of steps) if (step[0] === StepKind.range) this.#checkRange(step);
-      if (steps.length > 1) this.#checkAfterLargeDelete(steps);
-      return this.#run(txn, this.#path.reverse());
+      if (steps.length > 1) yield* this.#checkAfterLargeDelete(steps);
+      result = yield* this.#run(txn, this.#path.reverse());
     } catch (error) {
       if (!(error instanceof Abort)) throw error;
-      undo();
-      return { failure: error.failure };
-    } finally {
-      this.#keys.leases.endTransaction();
+      yield* undo();
+      result = { failure: error.failure };
     }
+    yield* this.#keys.leases.endTransactionInSteps();
+    return result;
   }
 
   #checkPut([, key, value, lease, flags]: PutStep): void {
@@ -139,25 +148,20 @@ class Txn {
    * Undoing deletes costs a step per key, so no step should fail after many keys are deleted. This dry run refuses such a step
    * beforehand. It charges each read for the keys that earlier steps leave untouched, and for all that they put into its range.
    */
-  #checkAfterLargeDelete(steps: readonly SimpleStep[]): void {
+  *#checkAfterLargeDelete(steps: readonly SimpleStep[]): Steps {
     const { items } = this.#keys;
-    const isLarge = (): boolean => {
-      let count = 0;
-      const sizeOfDelete = ([, key, end]: DeleteStep): number => this.#count(items.countIn(...boundsOfRange(key, end)));
-      return steps.some(
-        (step) =>
-          step[0] === StepKind.delete &&
-          step[DeleteStepAt.rangeEnd] !== "" &&
-          (count += sizeOfDelete(step)) > MAX_EAGER_DELETES,
-      );
-    };
-    if (!isLarge()) return;
+    let count = 0;
+    const sizeOfDelete = ([, key, end]: DeleteStep): number => this.#count(items.countIn(...boundsOfRange(key, end)));
+    const makesLarge = (step: SimpleStep): boolean =>
+      step[0] === StepKind.delete &&
+      step[DeleteStepAt.rangeEnd] !== "" &&
+      (count += sizeOfDelete(step)) > MAX_EAGER_DELETES;
+    if (!(yield* someInSteps(steps, makesLarge))) return;
     const work = this.#work;
     const bytes = this.#bytes;
     const untouched = new UntouchedKeys(items, () => this.#charge(WRITE_WORK, 0));
-    const written = new Map<string, Written>();
-    const read = (step: RangeStep): void => {
-      this.#rows(step, untouched);
+    const written = new KeyMap<Written>();
+    const chargeWritten = (step: RangeStep): void => {
       this.#charge(written.size / 16, 0);
       for (const [key, { bytes: valueBytes }] of written) {
         if (isInRange(key, step[RangeStepAt.key], step[RangeStepAt.rangeEnd]))
@@ -165,18 +169,25 @@ class Txn {
       }
     };
     for (const step of steps) {
+      if (mustPause()) yield;
       if (step[0] === StepKind.put) {
         written.set(step[PutStepAt.key], this.#dryPut(step, untouched, written));
         untouched.touch(...boundsOfRange(step[PutStepAt.key], ""));
       } else if (step[0] === StepKind.delete) {
         const bounds = boundsOfRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]);
-        if (step[DeleteStepAt.prevKv]) read(rangeOf(step));
+        if (step[DeleteStepAt.prevKv]) {
+          yield* this.#rows(rangeOf(step), untouched);
+          chargeWritten(rangeOf(step));
+        }
         this.#chargeDelete(untouched, bounds);
         untouched.touch(...bounds);
         this.#charge(written.size / 16, 0);
         for (const key of written.keys())
           if (isInRange(key, step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd])) written.delete(key);
-      } else if (step[RangeStepAt.revision] === 0) read(step);
+      } else if (step[RangeStepAt.revision] === 0) {
+        yield* this.#rows(step, untouched);
+        chargeWritten(step);
+      }
     }
     // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work.
     this.#work = work - MAX_TXN_WORK;
@@ -184,7 +195,7 @@ class Txn {
   }
 
   /** Checks and charges a put as `#put` would after the earlier steps, and returns what it would write. */
-  #dryPut([, key, value, lease, flags]: PutStep, untouched: UntouchedKeys, written: Map<string, Written>): Written {
+  #dryPut([, key, value, lease, flags]: PutStep, untouched: UntouchedKeys, written: KeyMap<Written>): Written {
     const stateOf = (other: string): Written | undefined => written.get(other) ?? untouched.get(other);
     const old = stateOf(key);
     if (old === undefined && (flags & ~PutFlag.prevKv) !== 0) abort(Failure.keyNotFound);
@@ -200,17 +211,22 @@ class Txn {
     return { bytes: keepsValue ? oldBytes : sizeOf(value), lease: keepsLease ? (old as Written).lease : lease };
   }
 
-  #run([, success, failure]: Branches, path: boolean[]): EtcdTxnResult {
+  *#run([, success, failure]: Branches, path: boolean[]): Steps<EtcdTxnResult> {
     const succeeded = path.pop() as boolean;
-    const results = (succeeded ? success : failure).map((step): StepResult => {
-      if (step[0] === StepKind.txn) return this.#run(branchesOf(step), path);
-      if (step[0] === StepKind.put) return this.#put(step);
-      if (step[0] === StepKind.delete) return this.#delete(step);
-      return step[RangeStepAt.revision] > 0
-        ? [this.#store.revision(), null, false, 0]
-        : [this.#store.revision(), ...this.#rows(step)];
-    });
-    return [this.#store.revision(), succeeded, results];
+    const results: StepResult[] = [];
+    for (const step of succeeded ? success : failure) {
+      if (mustPause()) yield;
+      if (step[0] === StepKind.put) {
+        if (this.#keys.hasGarbage)
+          yield* this.#keys.makeRoom(maxGrowthOf(step[PutStepAt.key], step[PutStepAt.value]), this.#context);
+        results.push(this.#put(step));
+      } else if (step[0] === StepKind.txn) results.push(yield* this.#run(branchesOf(step), path));
+      else if (step[0] === StepKind.delete) results.push(yield* this.#delete(step));
+      else if (step[RangeStepAt.revision] > 0) results.push([this.#store.revision(), null, false, 0]);
+      else results.push([this.#store.revision(), ...(yield* this.#rows(step))]);
+    }
+    // A session caches the results, and an array that has grown has spare capacity.
+    return [this.#store.revision(), succeeded, results.slice()];
   }
 
   #put(step: PutStep): StepResult {
@@ -229,11 +245,11 @@ class Txn {
     return [this.#store.revision(), previous && plainRowOf(previous)];
   }
 
-  #delete(step: DeleteStep): StepResult {
-    const previous = step[DeleteStepAt.prevKv] ? this.#rows(rangeOf(step))[0] : [];
+  *#delete(step: DeleteStep): Steps<StepResult> {
+    const previous = step[DeleteStepAt.prevKv] ? (yield* this.#rows(rangeOf(step)))[0] : [];
     const bounds = boundsOfRange(step[DeleteStepAt.key], step[DeleteStepAt.rangeEnd]);
     this.#chargeDelete(this.#keys.items, bounds);
-    const deleted = this.#store.deleteRange(...bounds, this.#context);
+    const deleted = yield* this.#store.deleteRange(...bounds, this.#context);
     return [this.#store.revision(), deleted, previous];
   }
 
@@ -241,8 +257,8 @@ class Txn {
     this.#charge(DELETE_WORK * Math.min(this.#count(keys.countIn(...bounds)), MAX_EAGER_DELETES), 0);
   }
 
-  #rows(step: RangeStep, keys: Keys = this.#keys.items): [rows: EtcdRow[], more: boolean, count: number] {
-    const [rows, more, count] = this.#spend(readRange(keys, step));
+  *#rows(step: RangeStep, keys: Keys = this.#keys.items): Steps<[rows: EtcdRow[], more: boolean, count: number]> {
+    const [rows, more, count] = yield* this.#spend(readRange(keys, step));
     for (const [key, value] of rows) this.#charge(0, bytesOfRow(key, value));
     return [rows.map(plainRowOf), more, count];
   }
@@ -253,10 +269,11 @@ class Txn {
     return keys;
   }
 
-  #spend<T>(work: Work<T>): T {
+  *#spend<T>(work: Work<T>): Steps<T> {
     for (let next = work.next(); ; next = work.next()) {
       if (next.done === true) return next.value;
       this.#charge(next.value, 0);
+      if (mustPause()) yield;
     }
   }
 

@@ -1,6 +1,15 @@
-import { concatBytes } from "../../../runtime/index.js";
+import { assert, concatBytes, runToEnd, type Steps } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";
-import { BatchAt, batchesIn, joinChunks, NO_LIMITS, type Replicated, type Results } from "../../../service/internal.js";
+import {
+  BatchAt,
+  batchesIn,
+  joinChunks,
+  NO_LIMITS,
+  stepsOfEntry,
+  type LogPosition,
+  type Replicated,
+  type Results,
+} from "../../../service/internal.js";
 import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
@@ -89,8 +98,9 @@ export class KvMachine extends Machine {
     if (!this.isRetired) super.start();
   }
 
-  protected override run(process: Process): void {
+  protected override run(booted: Process): void {
     const { plan, program, runtime } = this.#context;
+    const process = { ...booted, applySlice: plan.applySlice };
     this.process = process;
     this.#isStruck = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
@@ -365,19 +375,28 @@ export class KvMachine extends Machine {
     let taking: Taking | null = null;
     const entryMs = plan.processor?.entryMs ?? 0;
     const { snapshotPartMs = 0 } = plan.kv;
+    let isApplying = false;
+    const onApplied = (entry: KvEntry, { index, term }: LogPosition, answers: Results): void => {
+      if (entryMs > 0) this.#work(entryMs, entry);
+      if (this.boot !== boot) return;
+      runtime.note(index);
+      hub.emit("applied", { server, index, term, entry, answers });
+      if (index % HASH_EVERY === 0) hub.emit("stateHash", { server, index, hash: hashBytes(this.stateBytes()) });
+    };
+    function* applyInSteps(entry: KvEntry, place: LogPosition): Steps<Results> {
+      taking?.beforeChange();
+      isApplying = true;
+      const answers = yield* stepsOfEntry(state, entry, place);
+      isApplying = false;
+      ({ index } = place);
+      onApplied(entry, place, answers);
+      return answers;
+    }
     return {
-      apply: (entry, place) => {
-        taking?.beforeChange();
-        const answers = state.apply(entry, place);
-        if (entryMs > 0) this.#work(entryMs, entry);
-        if (this.boot !== boot) return answers;
-        ({ index } = place);
-        runtime.note(index);
-        hub.emit("applied", { server, index, term: place.term, entry, answers });
-        if (index % HASH_EVERY === 0) hub.emit("stateHash", { server, index, hash: hashBytes(this.stateBytes()) });
-        return answers;
-      },
+      apply: (entry, place) => runToEnd(applyInSteps(entry, place)),
+      applyInSteps,
       snapshot: () => {
+        assert(!isApplying, "a snapshot began while an entry was half applied");
         const at = index;
         const begun = new Taking(state, processor, (bytes, isWhole) => {
           if (taking === begun) taking = null;

@@ -3,6 +3,7 @@ import { chance, pick, shuffled } from "./random.js";
 import { generateFaults } from "./faults.js";
 import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
 import { generateMembers, LEAST_POOL } from "./members.js";
+import { withPauses } from "./pauses.js";
 import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./plan.js";
 import { isScaleScenario, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
@@ -29,7 +30,7 @@ const ETCD_STREAM = "etcd load 30";
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
   const revised = generateRevisions(forkRandom(root, "revisions"), generateScenarios(root, seed, scenario));
-  const plan = withUpgrades(root, revised);
+  const plan = withPauses(withUpgrades(root, revised));
   if (name === "raft") return plan;
   const { limits, raft } = plan;
   if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };

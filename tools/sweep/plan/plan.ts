@@ -189,6 +189,8 @@ const plan = allOf(
     members: membersPlan,
     /** The CPU speed. Default: computation takes no time. */
     processor,
+    /** If set, the apply loop pauses after this little work, for this long. */
+    applySlice: allOf({ work: integer(1), pauseMs: ms }),
     /** If set, the store is sharded. The plan's own servers are group 0, which holds the shard map. */
     shards: shardsPlan(group),
   },

@@ -3,6 +3,7 @@ import { firstConfig, joinGroups, leaveGroups, moveShard } from "../../../shards
 import { generateFaults, type Fault } from "../plan/faults.js";
 import { generateCore, generateDisk, generateNetwork, generateRaft, generateStorage } from "../plan/generate.js";
 import { generateClient, MARK, MIXES, withRevisedKinds, type ClientPlan, type Operation } from "../plan/load.js";
+import { withPauses } from "../plan/pauses.js";
 import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
 import { chance, pick, shuffled } from "../plan/random.js";
 import { faultContextOf } from "../plan/scenarios.js";
@@ -100,7 +101,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
   const movers = forkRandom(root, "movers");
   const changes = generateChanges(forkRandom(root, "changes"), setting, count, members, first);
   const clients = generateLoad(forkRandom(root, "load"), setting, folders);
-  return {
+  return withPauses({
     seed,
     ...(engine !== "raft" && { engine }),
     ...groupOf(0),
@@ -123,7 +124,7 @@ export function generateShardedPlan(seed: number, engine: EngineName = "raft"): 
       inDoubtMs: pick(shape, [0, 0, 300, 2000]),
       ...generateDisasters(forkRandom(root, "disasters"), others, chaosMs),
     },
-  };
+  });
 }
 
 function generateGroup(random: Random, setting: Setting, holdsShards: boolean): GroupPlan {

@@ -53,6 +53,8 @@ class Ledger {
   /** The history that the first replica had of each frozen shard, by shard and epoch. */
   readonly histories = new Map<string, number>();
   lastApplied = 0;
+  /** The commands of the next entry that a replica has executed. */
+  commands = 0;
   isOff = false;
 }
 
@@ -83,14 +85,21 @@ export class ShardOracle {
     for (const shard of this.models.keys()) this.#checkOwner(shard);
   }
 
-  /** Follows one command that a replica of the map's group has executed, if it is the first replica to do so. */
-  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { index, rules }: ApplyContext): void {
-    if (index > this.#ledger(0).lastApplied) this.#decisions.onCommand(store, op, rules);
+  /** Whether a replica is the first to execute the `count`th command of an entry. Replicas may overtake each other within one. */
+  isFirst(group: number, index: number, count: number): boolean {
+    const ledger = this.#ledger(group);
+    if (index <= ledger.lastApplied || count <= ledger.commands) return false;
+    ledger.commands = count;
+    return true;
   }
 
-  /** Follows one command that a replica has executed, if it is the first replica to do so. */
+  /** Follows one command of the map's group, when the first replica has executed it. */
+  onMapWrite(store: GroupStore, op: WriteOp | ShardCommand, { rules }: ApplyContext): void {
+    this.#decisions.onCommand(store, op, rules);
+  }
+
+  /** Follows one command, when the first replica has executed it. */
   onCommand(group: number, store: GroupStore, op: ShardCommand, context: ApplyContext, result: unknown): void {
-    if (context.index <= this.#ledger(group).lastApplied) return;
     this.#executed.add(op);
     if (op[0] === ShardKind.routed && op[RoutedAt.shard] !== MAP_SHARD)
       this.#onWrite(group, store, op, context, result);
@@ -117,6 +126,7 @@ export class ShardOracle {
     const ledger = this.#ledger(group);
     if (index > ledger.lastApplied) {
       ledger.lastApplied = index;
+      ledger.commands = 0;
       ledger.summaries.set(index, summarize(store));
       this.#markRetries(ledger, entry, results);
       this.#executed.clear();

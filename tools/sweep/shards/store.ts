@@ -4,10 +4,10 @@
 import { forkRandom, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
-import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
-import { NO_LIMITS, type ApplyContext } from "../../../service/internal.js";
+import type { KVServer, KVServerOptions, WriteContext, WriteOp } from "../../../kvraft/internal.js";
+import { NO_LIMITS, stepsOfEntry, type ApplyContext } from "../../../service/internal.js";
 import { GroupLeftError, isShardCall, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
-import type { ShardOptions, ShardServer } from "../../../shards/internal.js";
+import type { ShardCommand, ShardOptions, ShardServer } from "../../../shards/internal.js";
 import type { Link, SimRuntime } from "../../../sim/internal.js";
 import { engineOf } from "../cluster/engine.js";
 import type { KvMachine } from "../cluster/machine.js";
@@ -229,6 +229,8 @@ export class ShardedStore {
       if (server === undefined) restoredAt = index;
       else if (machine.boot === boot) oracle.onRestored(group, number, server.group, index);
     };
+    /** The commands of the present entry that this server has executed. */
+    let commands = 0;
     const started = (server = startShardServer({
       ...options,
       ...(isHeld && { maxClusterVersion: 2 }),
@@ -238,8 +240,10 @@ export class ShardedStore {
         (options.watch as NonNullable<KVServerOptions["watch"]>)({
           hasStableSnapshots: state.hasStableSnapshots ?? false,
           snapshot: () => state.snapshot(),
-          apply: (entry, place) => {
-            const results = state.apply(entry, place);
+          apply: (entry, place) => state.apply(entry, place),
+          *applyInSteps(entry, place) {
+            commands = 0;
+            const results = yield* stepsOfEntry(state, entry, place);
             if (machine.boot === boot) oracle.onEntry(group, number, started.group, place.index, entry, results);
             return results;
           },
@@ -251,10 +255,9 @@ export class ShardedStore {
     }));
     if (restoredAt !== undefined) onRestored(restoredAt);
     const store = started.group;
-    const apply = store.apply.bind(store);
-    store.apply = (op, context) => {
-      const result = apply(op, context);
-      if (machine.boot !== boot) return result;
+    store.stepsOf = function* (op: WriteOp | ShardCommand, context: WriteContext) {
+      const result = yield* store.applyInSteps(op, context);
+      if (machine.boot !== boot || !oracle.isFirst(group, (context as ApplyContext).index, ++commands)) return result;
       if (group === 0) oracle.onMapWrite(store, op, context as ApplyContext);
       if (isShardCall(op)) oracle.onCommand(group, store, op, context as ApplyContext, result);
       return result;

@@ -1,0 +1,69 @@
+// Ends the leases of users that were removed, or may no longer write, as soon as those leases have no keys.
+//
+// Such a lease can never get a key again, but would take space until its TTL ends, which may be in 100 years. One that has keys
+// keeps its TTL, because its holder may still rely on a lock. Users and leases are in different logs, so this is a reconciler in
+// the store's leader, which also finds what an earlier leader has missed and what has arrived with a shard.
+
+import { KvraftError, type Clock } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { OpKind, type LeaderOp } from "../commands.js";
+import type { Granted, Leases } from "../store/leases.js";
+
+/** The users that may write at least one key. */
+export interface Writers {
+  /** Answers from this node's replica of the users, which may be stale. */
+  has(user: string): boolean;
+  /** Returns the names with a linearizable read. @throws KvraftError */
+  read(): Promise<ReadonlySet<string>>;
+}
+
+export interface OrphanOptions {
+  readonly clock: Clock;
+  readonly leases: () => Leases;
+  readonly clusterVersion: () => number;
+  readonly propose: (op: LeaderOp) => Promise<unknown>;
+  readonly writers: Writers;
+  readonly term: number;
+  /** The most leases that one entry may name. */
+  readonly maxIds: number;
+}
+
+const INTERVAL_MS = 500;
+/** A search visits this many leases at a time, and then pauses, so that it takes a small share of the thread. */
+const SLICE_LEASES = 4096;
+const SLICE_PAUSE_MS = 10;
+
+/** Runs until `signal` is aborted. */
+export async function endOrphanLeases(options: OrphanOptions, signal: AbortSignal): Promise<void> {
+  const { clock, leases, writers } = options;
+  while (!signal.aborted) {
+    try {
+      await clock.sleep(INTERVAL_MS, signal);
+      const suspects = new Set([...leases().owners].filter((owner) => !writers.has(owner)));
+      const all = suspects.size === 0 ? [] : leases().list();
+      for (let at = 0; at < all.length; at += SLICE_LEASES) {
+        const isSuspect = ({ owner = "" }: Granted): boolean => suspects.has(owner);
+        await endIfEmpty(options, all.slice(at, at + SLICE_LEASES).filter(isSuspect));
+        await clock.sleep(SLICE_PAUSE_MS, signal);
+      }
+    } catch (error) {
+      // The next round tries again after lost leadership, overload or a timeout.
+      if (!signal.aborted && !(error instanceof KvraftError)) throw error;
+    }
+  }
+}
+
+async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]): Promise<void> {
+  const { clusterVersion, maxIds, propose, term, writers } = options;
+  const isEmpty = ({ keyCount, slot }: Granted): boolean => slot >= 0 && keyCount === 0;
+  if (!suspects.some(isEmpty)) return;
+  // A lease of a new user can arrive here before the user does.
+  const current = await writers.read();
+  const orphans = suspects.filter(({ owner = "" }) => !current.has(owner));
+  for (let at = 0; at < orphans.length; at += maxIds) {
+    const ids = orphans.slice(at, at + maxIds).flatMap((lease) => (isEmpty(lease) ? lease.id : []));
+    if (ids.length === 0) continue;
+    // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted too.
+    await propose(clusterVersion() < CLUSTER_VERSION_3 ? [OpKind.expire, term, ids] : [OpKind.expire, term, ids, true]);
+  }
+}

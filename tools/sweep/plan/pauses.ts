@@ -1,0 +1,15 @@
+import { forkRandom, SeededRandom } from "../../../runtime/index.js";
+import type { Plan } from "./plan.js";
+import { chance, pick } from "./random.js";
+
+const SHARE = 1 / 8;
+/** The random stream of this name selects no seed that tests or failed-seeds.txt rely on. */
+const STREAM = "pauses 92787";
+
+/** In some plans the servers pause within nearly every entry, as they do in a large one. Plans that measure speed keep theirs. */
+export function withPauses(plan: Plan): Plan {
+  const random = forkRandom(new SeededRandom(plan.seed), STREAM);
+  const isMeasured = (plan.processor ?? plan.limits.lagMs ?? plan.limits.leastBytesPerMs) !== undefined;
+  if (!chance(random, SHARE) || isMeasured) return plan;
+  return { ...plan, applySlice: { work: pick(random, [1, 8, 30]), pauseMs: pick(random, [0, 0.05, 0.3]) } };
+}
