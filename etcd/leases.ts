@@ -20,6 +20,7 @@ const SLICE = 4096;
 export function leaseService(replica: Replica): LeaseService {
   return {
     async leaseGrant(request, { rights }) {
+      rights.checkGrant();
       if (request.ttl > MAX_TTL) throw etcdError("leaseTtlTooLarge");
       const ttl = Math.min(Math.max(request.ttl, MIN_TTL), MAX_TTL_MS / 1000);
       for (;;) {

@@ -79,6 +79,10 @@ export class CallerRights implements Rights {
     this.#deny(`${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`);
   }
 
+  checkGrant(): void {
+    if (this.#authenticated !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
+  }
+
   checkLease(right: Right, id: Int64, _call: Call, attaching: readonly ByteString[] = []): Promise<void> | undefined {
     if (id === 0 || this.#host.users === null) return undefined;
     if (this.#hasAllKeys(right)) {

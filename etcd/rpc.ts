@@ -30,6 +30,8 @@ export interface Rights {
     call: Call,
     attaching?: readonly ByteString[],
   ): Promise<void> | undefined;
+  /** @throws EtcdError if the caller may write no key, and so may not store a lease either. */
+  checkGrant(): void;
   /** Runs a command that needs the operator role, through the node's audit log and its queue of such commands. */
   operate<T>(what: string, act: () => Promise<T>): Promise<T>;
 }

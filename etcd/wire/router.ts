@@ -22,7 +22,7 @@ function deny(): never {
 }
 
 /** The rights of a caller of `authenticate`. */
-const NO_RIGHTS: Rights = { user: "(unauthenticated)", check: deny, checkLease: deny, operate: deny };
+const NO_RIGHTS: Rights = { user: "(unauthenticated)", check: deny, checkGrant: deny, checkLease: deny, operate: deny };
 
 export class Router {
   isClosing = false;

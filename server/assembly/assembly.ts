@@ -122,7 +122,7 @@ export class Assembly implements NodeParts {
     this.users = config.secret === undefined && config.tls === undefined ? null : users;
     this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
     this.system = new System(this, users);
-    this.access = new Access(users, this.runtime.clock, this.logger);
+    this.access = new Access(users, this.runtime.clock, this.logger, () => node.users());
     const { listed: groups, access, runtime } = this;
     this.backups = new NodeBackups({
       config,

@@ -1,9 +1,9 @@
-import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
+import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { errorOf, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
 import { quote, RateLimitedLogger, type Logger } from "../../transport/index.js";
-import type { UserStore } from "./users.js";
+import type { UserRecord, UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
 export class BusyError extends errorOf("BUSY") {}
@@ -21,7 +21,8 @@ export class Access {
   /** Checks each request to a key/value group against the caller's key prefixes. */
   readonly guard: KvGuard = {
     canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
-    command: (caller, op) => this.#denial(caller, op, touchedByWrite),
+    command: (caller, op) =>
+      op[0] === OpKind.grant ? this.#grantDenial(caller) : this.#denial(caller, op, touchedByWrite),
     question: (caller, query) => this.#denial(caller, query, touchedByQuery),
     writablePrefix: (name, key) =>
       name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
@@ -30,8 +31,13 @@ export class Access {
       this.logDenial(caller, "manage shards");
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
+    writers: {
+      has: (name) => mayWrite(this.#users.find(name)),
+      read: async () => new Set((await this.#readUsers()).filter(mayWrite).map(({ name }) => name)),
+    },
   };
   readonly #users: UserStore;
+  readonly #readUsers: () => Promise<readonly UserRecord[]>;
   readonly #clock: Clock;
   readonly #logger: Logger;
   /** Denials are logged at a limited rate, because any client can cause them. */
@@ -41,7 +47,14 @@ export class Access {
   #cooldownUntilMs = 0;
   #waiting = 0;
 
-  constructor(users: UserStore, clock: Clock, logger: Logger) {
+  /** `readUsers` is a linearizable read. By default it reads `users`, which is right only without other nodes. */
+  constructor(
+    users: UserStore,
+    clock: Clock,
+    logger: Logger,
+    readUsers = (): Promise<readonly UserRecord[]> => Promise.resolve(users.list()),
+  ) {
+    this.#readUsers = readUsers;
     this.#users = users;
     this.#clock = clock;
     this.#logger = logger;
@@ -123,6 +136,13 @@ export class Access {
     return end;
   }
 
+  /** A lease takes space in the store, and is of no use to a user that cannot attach a key to it. */
+  #grantDenial(caller: Caller): string | null {
+    if (!isUser(caller) || mayWrite(this.#users.find(caller.name))) return null;
+    this.logDenial(caller, "open a lease");
+    return `${nameOf(caller)} may not open a lease, because it may write no key; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
+  }
+
   #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
     if (!isUser(caller)) return null;
     const user = this.#users.find(caller.name);
@@ -147,6 +167,10 @@ export class Access {
 /** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
 function isUser({ role, name }: Caller): boolean {
   return role !== "node" && name !== "";
+}
+
+function mayWrite(user: UserRecord | undefined): boolean {
+  return user !== undefined && user.write.length > 0;
 }
 
 function nameOf({ name }: Caller): string {

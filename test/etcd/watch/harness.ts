@@ -101,6 +101,10 @@ export class Node {
   readonly server = {
     store: this.store,
     isRestoring: false,
+    get isReadable() {
+      return !this.isRestoring;
+    },
+    defersWhileApplying: () => false,
     lastApplied: 0,
     versions: { cluster: 2 },
     raft: { getState: () => ({ term: 1 }) },

@@ -33,7 +33,13 @@ export const etcdStory = (tell: (scene: EtcdScene) => Promise<void>, historyByte
     for (const each of replicas.values()) each.close();
   }, historyBytes);
 
-const ALL_RIGHTS: Rights = { user: "", check: () => {}, checkLease: () => undefined, operate: (_what, act) => act() };
+const ALL_RIGHTS: Rights = {
+  user: "",
+  check: () => {},
+  checkGrant: () => {},
+  checkLease: () => undefined,
+  operate: (_what, act) => act(),
+};
 
 /** Returns the call of a client that has every right. */
 export function callOf(changes: Partial<Call> = {}): Call {

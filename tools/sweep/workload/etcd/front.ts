@@ -36,7 +36,13 @@ export const CALL: Call = {
   holder: "",
   memory: UNLIMITED_MEMORY,
   credentials: { token: undefined, certificate: undefined, address: "" },
-  rights: { user: "", check: () => {}, checkLease: () => undefined, operate: (_what, act) => act() },
+  rights: {
+    user: "",
+    check: () => {},
+    checkGrant: () => {},
+    checkLease: () => undefined,
+    operate: (_what, act) => act(),
+  },
   requiresLeader: false,
   get signal() {
     return new AbortController().signal;
