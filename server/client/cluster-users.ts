@@ -3,7 +3,7 @@ import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
-import { spreadUser, type UsersClient } from "../shards/store-users.js";
+import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "../shards/store-users.js";
 import { isUserCommand, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
 
 /** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
@@ -35,6 +35,7 @@ interface Cluster {
 const DEFAULT_TIMEOUT_MS = 5000;
 const USER_SETTINGS = ["role", "read", "write", "newSecret"];
 const POLL_INTERVAL_MS = 10;
+const CATCH_UP_INTERVAL_MS = 100;
 /** A change waits at most this long for all nodes to apply it. A slower node applies it after the call has returned. */
 const PROPAGATION_TIMEOUT_MS = 1000;
 
@@ -71,7 +72,7 @@ export class ClusterUsers {
   async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
     checkOptions("users.set", settings, USER_SETTINGS);
     const timeoutMs = timeoutOf("users.set", options);
-    const { runtime, secret: own, clientOf } = this.#cluster;
+    const { runtime, secret: own } = this.#cluster;
     const { users, status } = await this.read(timeoutMs);
     const known = users.find((user) => user.name === name);
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
@@ -87,12 +88,11 @@ export class ClusterUsers {
     }
     const change = { name, record, timeoutMs, needsAll: false };
     // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call generates another.
-    if (clientOf && generated !== null) await spreadUser({ ...change, needsAll: true }, [status], clientOf);
+    if (generated !== null) await this.#spread({ ...change, needsAll: true }, [status]);
     const statuses = await this.apply(command, timeoutMs);
     // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An operator who
     // has replaced its own secret can no longer connect.
-    if (clientOf && (generated === null || parseUserSecret(own)?.name !== name))
-      await spreadUser(change, statuses, clientOf);
+    if (generated === null || parseUserSecret(own)?.name !== name) await this.#spread(change, statuses);
     return generated?.secret ?? null;
   }
 
@@ -106,10 +106,22 @@ export class ClusterUsers {
     } catch (error) {
       // An earlier call may have missed another cluster of the store.
       const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
-      if (isUnknown && clientOf && (await spreadUser(change, await statuses(), clientOf))) return;
+      if (isUnknown && clientOf && (await this.#spread(change, await statuses()))) return;
       throw error;
     }
-    if (clientOf) await spreadUser(change, changed, clientOf);
+    await this.#spread(change, changed);
+  }
+
+  /**
+   * Applies a change to the other clusters of a sharded store, and returns whether one was changed. After a restart, a replica shows
+   * its shard map only once it has caught up, so this waits for that. If none does, the map's leader spreads the change later.
+   */
+  async #spread(change: UserChange, known: readonly NodeStatus[]): Promise<boolean> {
+    const { clientOf, runtime, statuses } = this.#cluster;
+    if (clientOf === undefined) return false;
+    const limits = { intervalMs: CATCH_UP_INTERVAL_MS, timeoutMs: change.timeoutMs };
+    await poll(runtime.clock, limits, async () => showsAllMaps(known) || showsAllMaps((known = await statuses())));
+    return spreadUser(change, known, clientOf);
   }
 
   /** @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their statuses. */

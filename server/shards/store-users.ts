@@ -23,6 +23,13 @@ export interface UserChange {
   readonly needsAll: boolean;
 }
 
+/** Whether these statuses tell for each key/value group if it holds a shard map. */
+export function showsAllMaps(statuses: readonly NodeStatus[]): boolean {
+  const entries = statuses.flatMap(({ groups }) => Object.entries(groups)).filter(([, { store }]) => store);
+  const known = entries.filter(([, { isCaughtUp, sharding }]) => isCaughtUp !== false || sharding?.hasMap);
+  return entries.every(([name]) => known.some(([other]) => other === name));
+}
+
 /**
  * Applies a change to the other clusters of the sharded stores whose maps are in the cluster with these statuses. If there is no
  * map, it sends no request. `clientOf` returns a new client of one of that cluster's groups. Returns whether a cluster was changed.

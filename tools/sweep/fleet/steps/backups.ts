@@ -81,7 +81,8 @@ export const restore: Step = {
     const taken = store.backup !== null && chance(random, 0.7) ? store.backup : await takeBackup(context, store);
     await programs.served(store);
     const known = store.home.addresses;
-    const kept = chance(random, 0.7) ? pool.machineOf(pick(random, store.home.members)) : undefined;
+    // A client may not have reached a new learner yet, and follows no restore to an address that it has not verified.
+    const kept = chance(random, 0.7) ? pool.machineOf(pick(random, store.home.voters)) : undefined;
     for (const member of store.sites.flatMap(({ members }) => members)) {
       pool.stop(member, chance(random, 0.5));
       pool.retire(member);
