@@ -1,9 +1,9 @@
 // Admission control for expensive etcd calls.
 //
 // The store bounds the work of one transaction, but the node's client batches many into one log entry, which `apply` runs in one
-// step. So a node keeps only about one transaction's maximum of estimated work in flight. Cheap calls never wait.
+// step. So a node keeps only about one transaction's maximum of estimated work in flight, and users take turns. Cheap
+// calls never wait.
 
-import { Queue } from "../runtime/index.js";
 import {
   boundsOfRange,
   MAX_TXN_RESULT_BYTES,
@@ -15,41 +15,6 @@ import {
   TxnStepAt,
 } from "../kvraft/internal.js";
 import type { Branches, ByteString, EtcdStep, KvStore } from "../kvraft/internal.js";
-
-/** A weighted semaphore that admits in FIFO order. A weight above the capacity is admitted alone. */
-export class Semaphore {
-  readonly #capacity: number;
-  readonly #waiting = new Queue<{ readonly weight: number; readonly admit: () => void }>();
-  #held = 0;
-
-  constructor(capacity: number) {
-    this.#capacity = capacity;
-  }
-
-  tryAcquire(weight: number): boolean {
-    if (this.#waiting.length > 0 || !this.#fits(weight)) return false;
-    this.#held += weight;
-    return true;
-  }
-
-  /** Waits in the queue. Call this only after `tryAcquire` has failed. */
-  wait(weight: number): Promise<void> {
-    return new Promise((admit) => this.#waiting.push({ weight, admit }));
-  }
-
-  release(weight: number): void {
-    this.#held -= weight;
-    for (let next = this.#waiting.at(0); next !== undefined && this.#fits(next.weight); next = this.#waiting.at(0)) {
-      this.#waiting.shift();
-      this.#held += next.weight;
-      next.admit();
-    }
-  }
-
-  #fits(weight: number): boolean {
-    return this.#held === 0 || this.#held + weight <= this.#capacity;
-  }
-}
 
 /** A command with less estimated work than this costs about as much as receiving it, and bypasses admission control. */
 export const CHEAP_WORK = 256;

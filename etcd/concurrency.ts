@@ -96,8 +96,9 @@ export function concurrencyService(replica: Replica, watchService: WatchService)
 
     async leader({ name }, call) {
       const { header, kvs } = await kv.range({ ...RANGE, ...queueOf(name), serializable: false }, call);
-      if (kvs?.[0] === undefined) throw failure("election: no leader");
-      return { header, kv: kvs[0] };
+      const [leader] = kvs ?? [];
+      if (leader === undefined) throw failure("election: no leader");
+      return { header, kv: leader };
     },
 
     observe: (out, call) => observer(queues, out, call),
@@ -199,7 +200,7 @@ class Queues {
       requestRange: { ...RANGE, ...range, keysOnly: true },
     }));
     const { header, responses = [] } = await this.#kv.txn({ compare: [], success, failure: [] }, call);
-    const [own, predecessor] = responses.map(({ responseRange }) => responseRange?.kvs?.[0]);
+    const [own, predecessor] = responses.map(({ responseRange }) => responseRange?.kvs?.at(0));
     return [header, own, predecessor];
   }
 
@@ -222,7 +223,7 @@ class Queues {
     let lastModified = 0;
     for (let serializable = false; ; serializable = true) {
       const { header, kvs } = await this.#kv.range({ ...RANGE, ...queue, serializable }, call);
-      let leader = kvs?.[0];
+      let [leader] = kvs ?? [];
       if (leader !== undefined && leader.modRevision !== lastModified) yield { header, kv: leader };
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
       for (let revision = header.revision as number, isCurrent = true; isCurrent;) {

@@ -1,7 +1,7 @@
 // The front end of a node: it composes the services on one `Replica`, bounds their calls in flight, and opens the port.
 
 import { Shares, type Runtime } from "../runtime/index.js";
-import type { KVServer, StoreClient } from "../kvraft/internal.js";
+import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
 import type { Logger, Memory, TransportTls } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
@@ -111,6 +111,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     tls,
     services,
     memory,
+    replacedBytes: replacedBytesOf(server.store),
     clock: runtime.clock,
     logger,
     onCall,
@@ -156,6 +157,21 @@ export function bounded<T extends Record<string, Unary<never, unknown>>>(methods
       return response;
     };
   return Object.fromEntries(Object.entries(methods).map(([name, method]) => [name, wrap(method)])) as T;
+}
+
+/** Returns a count of the bytes that a store has overwritten or deleted. A snapshot from the leader replaces all of them. */
+function replacedBytesOf(store: KvStore): () => number {
+  const counted = new WeakMap<object, number>();
+  let total = 0;
+  let lastBytes = 0;
+  return () => {
+    const { items } = store.view;
+    const known = counted.get(items);
+    total += known === undefined ? lastBytes : items.replacedBytes - known;
+    counted.set(items, items.replacedBytes);
+    lastBytes = store.bytes;
+    return total;
+  };
 }
 
 /** Returns a function that computes its result again only when the source has changed. */

@@ -4,19 +4,12 @@
 // reads the range afterwards from its own history. By then the write has happened, so no error may say "compacted", which tells the
 // client that nothing was applied. A revision that is already missing here must therefore fail in `apply`, if its branch is chosen.
 
-import {
-  BranchesAt,
-  EtcdTxnResultAt,
-  isFailed,
-  OpKind,
-  RangeStepAt,
-  readTxn,
-  StepKind,
-  TxnStepAt,
-} from "../kvraft/internal.js";
+import { BranchesAt, EtcdTxnResultAt, OpKind, RangeStepAt, StepKind, TxnStepAt } from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
+import type { OldRanges } from "./kv-responses.js";
 import type { Replica } from "./replica.js";
+import type { Call } from "./rpc.js";
 
 export function atRevision(step: RangeStep, revision: number): RangeStep {
   return step.with(RangeStepAt.revision, revision) as unknown as RangeStep;
@@ -27,35 +20,38 @@ export async function writeWithOldRanges(
   replica: Replica,
   txn: Branches,
   oldRanges: readonly RangeStep[],
-): Promise<[result: EtcdTxnResult, oldRanges: Map<RangeStep, RangeResult>]> {
-  const result = await submit(replica, txn, oldRanges);
+  call: Call,
+): Promise<[result: EtcdTxnResult, oldRanges: OldRanges]> {
+  const result = await submit(replica, txn, oldRanges, call);
   const steps = chosenRanges(txn[BranchesAt.success], txn[BranchesAt.failure], result).filter(
     (step) => step[RangeStepAt.revision] > 0,
   );
   if (steps.length === 0) return [result, new Map()];
-  do await replica.catchUp();
-  while (!replica.server.isReadable);
+  await replica.catchUp();
   // The mark frees nothing, and a compaction that has followed the transaction does not apply to it.
-  const slices = readTxn({ ...replica.store.view, compacted: -1 }, [[], steps, []]);
-  let next = slices.next();
-  for (; next.done !== true; next = slices.next()) await replica.pause();
-  if (isFailed(next.value)) {
+  const read = await replica.read([[], steps, []], call, true).catch((error: unknown) => {
+    if (!isEtcdError(error, "compacted")) throw error;
     const what = `the transaction was applied at revision ${result[EtcdTxnResultAt.revision]}, but its ranges at earlier revisions have left the history`;
     throw new EtcdError(Status.unknown, `kvraft: ${what}; do not repeat it, and read such ranges before writing`);
-  }
-  const results = next.value[EtcdTxnResultAt.results] as readonly RangeResult[];
+  });
+  const results = read[EtcdTxnResultAt.results] as readonly RangeResult[];
   return [result, new Map(steps.map((step, i) => [step, results[i] as RangeResult]))];
 }
 
 /** Submits the transaction with a future revision in place of each that only this replica lacks, which makes its branch fail. */
-async function submit(replica: Replica, txn: Branches, oldRanges: readonly RangeStep[]): Promise<EtcdTxnResult> {
+async function submit(
+  replica: Replica,
+  txn: Branches,
+  oldRanges: readonly RangeStep[],
+  { holder }: Call,
+): Promise<EtcdTxnResult> {
   const { compacted, history } = replica.store.view;
   const missing = new Set(
     oldRanges.filter(
       (step) => step[RangeStepAt.revision] >= compacted && step[RangeStepAt.revision] < history.oldest - 1,
     ),
   );
-  if (missing.size === 0) return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...txn]);
+  if (missing.size === 0) return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...txn], holder);
   const replaced = (step: EtcdStep): EtcdStep => {
     if (step[0] === StepKind.txn)
       return [
@@ -67,12 +63,15 @@ async function submit(replica: Replica, txn: Branches, oldRanges: readonly Range
     return step[0] === StepKind.range && missing.has(step) ? atRevision(step, Number.MAX_SAFE_INTEGER) : step;
   };
   try {
-    return await replica.write<EtcdTxnResult>([
-      OpKind.etcdTxn,
-      txn[BranchesAt.compares],
-      txn[BranchesAt.success].map(replaced),
-      txn[BranchesAt.failure].map(replaced),
-    ]);
+    return await replica.write<EtcdTxnResult>(
+      [
+        OpKind.etcdTxn,
+        txn[BranchesAt.compares],
+        txn[BranchesAt.success].map(replaced),
+        txn[BranchesAt.failure].map(replaced),
+      ],
+      holder,
+    );
   } catch (error) {
     const isFuture = isEtcdError(error, "futureRevision");
     throw isFuture && oldRanges.every((step) => step[RangeStepAt.revision] <= replica.store.revision)

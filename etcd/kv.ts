@@ -1,9 +1,10 @@
 // etcd's KV service. A call is validated (kv-requests.ts), checked against the caller's rights, and then run: through the log if
-// any of its branches writes, and otherwise on this node's replica.
+// any of its branches writes, and otherwise on this node's replica. The memory of its response is reserved first (kv-memory.ts).
 
 import { getOrMake } from "../runtime/index.js";
 import {
   DeleteStepAt,
+  EtcdTxnResultAt,
   OpKind,
   PutFlag,
   PutStepAt,
@@ -17,26 +18,25 @@ import type { ByteString, DeleteResult, DeleteStep, EtcdTxnResult, Int64, PutRes
 import type { PutStep, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import { atRevision, writeWithOldRanges } from "./kv-history.js";
+import { bytesOfReads, bytesOfResult, bytesOfWrites, MIN_CHANGE_BYTES } from "./kv-memory.js";
 import { deleteStepOf, ParsedTxn, putStepOf, rangeStepOf } from "./kv-requests.js";
-import { putResponseOf, ResponseBuilder } from "./kv-responses.js";
+import { deleteResponseOf, putResponseOf, rangeResponseOf, txnResponseOf, type OldRanges } from "./kv-responses.js";
 import type { Replica } from "./replica.js";
 import type { Call, KvService, Rights } from "./rpc.js";
 
 /** The ranges of one transaction may together return this many keys, or as many as the store has if that is more. */
 const MAX_TXN_ROWS = 500_000;
-/** The history counts at least this many bytes for a deleted key. */
-const MIN_CHANGE_BYTES = 100;
 
 export function kvService(replica: Replica): KvService {
   const compacted = (): number => replica.store.view.compacted;
   return {
-    async range(request, { rights }) {
+    async range(request, call) {
       const step = rangeStepOf(request);
-      rights.check("read", step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
+      call.rights.check("read", step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
       await (request.serializable ? replica.catchUp() : replica.linearize());
-      const [revision, , results] = await replica.read([[], [step], []]);
-      const builder = new ResponseBuilder();
-      return builder.finish(replica, builder.range(replica.header(revision), results[0] as RangeResult));
+      if (step[RangeStepAt.rangeEnd] !== "") await call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
+      const [revision, , results] = await replica.read([[], [step], []], call);
+      return rangeResponseOf(replica.header(revision), results[0] as RangeResult);
     },
 
     async put(request, call) {
@@ -45,7 +45,7 @@ export function kvService(replica: Replica): KvService {
       if (step[PutStepAt.lease] !== 0)
         await call.rights.checkLease("write", step[PutStepAt.lease], call, [step[PutStepAt.key]]);
       try {
-        const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
+        const [revision, , results] = await writeStep(replica, step, request.prevKv, call);
         return putResponseOf(replica.header(revision), results[0] as PutResult);
       } catch (error) {
         if (step[PutStepAt.lease] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
@@ -56,12 +56,11 @@ export function kvService(replica: Replica): KvService {
       }
     },
 
-    async deleteRange(request, { rights }) {
+    async deleteRange(request, call) {
       const step = deleteStepOf(request);
-      checkWrite(rights, step);
-      const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
-      const builder = new ResponseBuilder();
-      return builder.finish(replica, builder.deleteRange(replica.header(revision), results[0] as DeleteResult));
+      checkWrite(call.rights, step);
+      const [revision, , results] = await writeStep(replica, step, request.prevKv, call);
+      return deleteResponseOf(replica.header(revision), results[0] as DeleteResult);
     },
 
     async txn(request, call) {
@@ -71,9 +70,8 @@ export function kvService(replica: Replica): KvService {
       for (const [, key, rangeEnd] of txn.ranges) rights.check("read", key, rangeEnd);
       for (const step of txn.writes) checkWrite(rights, step);
       if (txn.writes.some(hasLease)) await checkLeases(call, txn.writes.filter(hasLease));
-      const [result, oldRanges] = await (txn.writes.length === 0 ? read(replica, txn) : write(replica, txn));
-      const builder = new ResponseBuilder(oldRanges);
-      return builder.finish(replica, builder.txn(replica.header(result[0]), txn.branches, result));
+      const [result, oldRanges] = await (txn.writes.length === 0 ? read : write)(replica, txn, call);
+      return txnResponseOf(replica.header(result[0]), txn.branches, result, oldRanges);
     },
 
     async compact(request, { rights }) {
@@ -106,24 +104,49 @@ function checkLeases(call: Call, puts: readonly PutStep[]): Promise<unknown> {
   return Promise.all([...keysByLease].map(async ([id, keys]) => await call.rights.checkLease("write", id, call, keys)));
 }
 
-type Outcome = readonly [result: EtcdTxnResult, oldRanges?: ReadonlyMap<RangeStep, RangeResult>];
+type Outcome = readonly [result: EtcdTxnResult, oldRanges?: OldRanges];
 
-async function read(replica: Replica, txn: ParsedTxn): Promise<Outcome> {
+async function read(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {
   await (txn.isSerializable ? replica.catchUp() : replica.linearize());
-  if (txn.ranges.length > 1) await checkRowCount(replica, txn.ranges);
-  return [await replica.read(txn.branches)];
+  if (txn.ranges.length > 1) await checkRowCount(replica, txn.ranges, call);
+  await call.memory.reserveResponse(bytesOfReads(replica.store, txn.ranges));
+  return [await replica.read(txn.branches, call)];
 }
 
-async function write(replica: Replica, { branches, ranges }: ParsedTxn): Promise<Outcome> {
+async function write(replica: Replica, { branches, ranges, writes }: ParsedTxn, call: Call): Promise<Outcome> {
   const oldRanges = ranges.filter((step) => step[RangeStepAt.revision] > 0);
-  if (oldRanges.length === 0) return [await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...branches])];
-  await replica.linearize();
-  await checkRowCount(replica, oldRanges);
-  return await writeWithOldRanges(replica, branches, oldRanges);
+  if (oldRanges.length > 0) {
+    await replica.linearize();
+    await checkRowCount(replica, oldRanges, call);
+  }
+  const localBytes = bytesOfReads(replica.store, oldRanges);
+  const logged = [...writes, ...ranges.filter((step) => step[RangeStepAt.revision] === 0)];
+  await call.memory.reserveResponse(localBytes + bytesOfWrites(replica.store, logged));
+  const outcome: Outcome =
+    oldRanges.length === 0
+      ? [await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...branches], call.holder)]
+      : await writeWithOldRanges(replica, branches, oldRanges, call);
+  settle(call, outcome[0], localBytes);
+  return outcome;
+}
+
+/** Runs a single put or delete. Only one that returns the previous keys has a response of any size. */
+function writeStep(replica: Replica, step: PutStep | DeleteStep, prevKv: boolean, call: Call): Promise<EtcdTxnResult> {
+  const submit = (): Promise<EtcdTxnResult> => replica.write([OpKind.etcdTxn, [], [step], []], call.holder);
+  if (!prevKv) return submit();
+  const reserved = call.memory.reserveResponse(bytesOfWrites(replica.store, [step]));
+  return (reserved?.then(submit) ?? submit()).then((result) => settle(call, result));
+}
+
+/** Corrects the reservation for a write's result, which is an estimate, and returns the result. */
+function settle({ memory }: Call, result: EtcdTxnResult, localBytes = 0): EtcdTxnResult {
+  if (memory.correctResponse(localBytes + bytesOfResult(result))) return result;
+  const what = `the write was applied at revision ${result[EtcdTxnResultAt.revision]}, but the node has no memory for the keys that it returns`;
+  throw new EtcdError(Status.unknown, `kvraft: ${what}; do not repeat it, and read large values outside of a write`);
 }
 
 /** Refuses local reads whose result could exhaust the heap: a small request can name the whole store thousands of times. */
-async function checkRowCount(replica: Replica, ranges: readonly RangeStep[]): Promise<void> {
+async function checkRowCount(replica: Replica, ranges: readonly RangeStep[], call: Call): Promise<void> {
   const { store } = replica;
   const large = ranges.filter(
     (step) => step[RangeStepAt.rangeEnd] !== "" && (step[RangeStepAt.flags] & RangeFlag.countOnly) === 0,
@@ -137,7 +160,7 @@ async function checkRowCount(replica: Replica, ranges: readonly RangeStep[]): Pr
   const counting = large
     .map((step) => (isReadable(step[RangeStepAt.revision]) ? step : atRevision(step, 0)))
     .map((step) => step.with(RangeStepAt.flags, RangeFlag.countOnly) as unknown as RangeStep);
-  const [, , results] = await replica.read([[], counting, []]);
+  const [, , results] = await replica.read([[], counting, []], call);
   const rows = rowsOf((i) => (results[i] as RangeResult)[RangeResultAt.count]);
   if (rows <= maxRows) return;
   const what = `the ranges of this transaction hold ${rows} keys (limit: ${maxRows})`;

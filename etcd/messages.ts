@@ -28,6 +28,14 @@ export interface KeyValue {
   readonly lease?: Int64;
 }
 
+/** A list whose elements are made on demand, so that it takes little memory however long it is. */
+export interface LazyKeyValues extends Iterable<KeyValue> {
+  readonly length: number;
+  at(index: number): KeyValue;
+  /** Returns the size of an element's value, counting text as UTF-8. */
+  valueBytesAt(index: number): number;
+}
+
 // ---- KV -------------------------------------------------------------------------------------------------------------------------
 
 export interface RangeRequest {
@@ -47,7 +55,7 @@ export interface RangeRequest {
 }
 
 export interface RangeResponse extends Response {
-  readonly kvs?: readonly KeyValue[];
+  readonly kvs?: readonly KeyValue[] | LazyKeyValues;
   readonly more?: boolean;
   readonly count?: number;
 }

@@ -5,7 +5,7 @@
 // a follower, dissertation §6.4); all reads of one round trip share that query. The leader may answer a write before this replica
 // has applied it, so other reads wait for the highest revision that this node has answered.
 
-import { KvraftError, TimeSlicer, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { FairSlicer, KvraftError, Shares, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
   branchesOf,
   isFailed,
@@ -19,9 +19,10 @@ import {
   StepKind,
 } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
-import { CHEAP_WORK, estimateWork, Semaphore } from "./admission.js";
+import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
+import type { Call } from "./rpc.js";
 
 export interface ReplicaOptions {
   readonly server: KVServer;
@@ -37,7 +38,7 @@ export const REQUEST_TIMEOUT_MS = 7000;
 const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as const;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
-/** Maximum reads in progress that take several slices. Each holds its rows so far, and perhaps a copy of the history. */
+/** Maximum reads in progress that take several slices. Each may hold the keys that it sorts, and a copy of the history. */
 const MAX_LARGE_READS = 4;
 
 /** A read that waits for this replica. */
@@ -70,11 +71,11 @@ export class Replica {
   #waiters: Waiter[] = [];
   #timer: TimerHandle | undefined;
   /** The large reads that wait for their next slice. They take turns, so that together they block the thread for one slice. */
-  readonly #paused: TimeSlicer;
+  readonly #paused: FairSlicer;
   /** The work of the reads that have started since the last pause for that reason, and the reads that wait to start. */
-  readonly #starting: TimeSlicer;
-  readonly #largeReads = new Semaphore(MAX_LARGE_READS);
-  readonly #writeWork = new Semaphore(MAX_TXN_WORK);
+  readonly #starting: FairSlicer;
+  readonly #largeReads = new Shares(MAX_LARGE_READS);
+  readonly #writeWork = new Shares(MAX_TXN_WORK);
   #isClosed = false;
 
   constructor(options: ReplicaOptions) {
@@ -82,8 +83,8 @@ export class Replica {
     this.server = options.server;
     this.store = options.server.store;
     this.runtime = options.runtime;
-    this.#paused = new TimeSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
-    this.#starting = new TimeSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
+    this.#paused = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
+    this.#starting = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
     this.server.onApplied = () => this.#wake();
   }
 
@@ -98,9 +99,10 @@ export class Replica {
   }
 
   /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
-  async write<T extends number | EtcdTxnResult>(op: EtcdOp): Promise<T> {
+  async write<T extends number | EtcdTxnResult>(op: EtcdOp, holder = ""): Promise<T> {
     const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, branchesOf(op)) : 0;
-    const submitted = work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work);
+    const submitted =
+      work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work, holder);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
     // The store has become sharded between the leader's check of the command and its log entry. The result of a transaction
@@ -113,16 +115,16 @@ export class Replica {
   }
 
   /** Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the wait. */
-  async #submitCostly(op: EtcdOp, work: number): ReturnType<StoreClient["submit"]> {
+  async #submitCostly(op: EtcdOp, work: number, holder: string): ReturnType<StoreClient["submit"]> {
     const { clock } = this.runtime;
     const deadlineMs = clock.now() + REQUEST_TIMEOUT_MS;
-    if (!this.#writeWork.tryAcquire(work)) await this.#writeWork.wait(work);
+    await this.#writeWork.take(holder, work);
     try {
       const timeoutMs = Math.floor(deadlineMs - clock.now());
       if (timeoutMs <= 0) throw etcdError("timeout");
       return await this.#options.client.submit(op, { ...CALL_OPTIONS, timeoutMs });
     } finally {
-      this.#writeWork.release(work);
+      this.#writeWork.change(holder, -work);
     }
   }
 
@@ -162,48 +164,57 @@ export class Replica {
     await this.#until(() => this.store.revision >= revision);
   }
 
-  /** Runs a read-only transaction at one revision of this replica, in slices if it is large. @throws EtcdError */
-  async read(txn: Branches): Promise<EtcdTxnResult> {
+  /**
+   * Runs a read-only transaction at one revision of this replica, in slices if it is large. With `ignoresCompaction` it reads whatever
+   * the history still has. @throws EtcdError
+   */
+  async read(txn: Branches, call?: Pick<Call, "holder" | "signal">, ignoresCompaction = false): Promise<EtcdTxnResult> {
+    const holder = call?.holder ?? "";
+    const start = (): StartedRead | undefined => this.#start(txn, ignoresCompaction);
     let hasSlot = false;
     try {
       for (;;) {
         while (!this.server.isReadable) await this.#until(() => true);
         const isOverBudget = this.#starting.isSpent && !isPointRead(txn);
-        let read = isOverBudget ? await this.#startLater(txn) : this.#start(txn);
+        let read = isOverBudget ? await this.#startLater(holder, start) : start();
         if (read === undefined) continue;
-        if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryAcquire(1))) {
+        if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryTake(holder, 1))) {
           // The read starts over, so that it holds no memory while it waits.
           read = undefined;
-          await this.#largeReads.wait(1);
+          await this.#largeReads.take(holder, 1);
           hasSlot = true;
           continue;
         }
         for (let { next } = read; ; next = read.slices.next()) {
-          if (next.done !== true) await this.pause();
-          else if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
-          else return next.value;
+          if (next.done === true) {
+            if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
+            return next.value;
+          }
+          await this.pause(holder);
+          call?.signal.throwIfAborted();
         }
       }
     } finally {
-      if (hasSlot) this.#largeReads.release(1);
+      if (hasSlot) this.#largeReads.change(holder, -1);
     }
   }
 
   /** Runs the first slice of a read. Returns undefined while the store is not readable. */
-  #start(txn: Branches): StartedRead | undefined {
+  #start(txn: Branches, ignoresCompaction: boolean): StartedRead | undefined {
     if (!this.server.isReadable) return undefined;
-    const slices = readTxn(this.store.view, txn, isPointRead(txn) ? undefined : this.#starting);
+    const view = ignoresCompaction ? { ...this.store.view, compacted: -1 } : this.store.view;
+    const slices = readTxn(view, txn, isPointRead(txn) ? undefined : this.#starting);
     return { slices, next: slices.next() };
   }
 
   /** Starts a read in a later turn. All reads behind one barrier resume together, and would otherwise add up their first slices. */
-  #startLater(txn: Branches): Promise<StartedRead | undefined> {
-    return new Promise((resolve) => this.#starting.defer(() => resolve(this.#start(txn))));
+  #startLater(holder: string, start: () => StartedRead | undefined): Promise<StartedRead | undefined> {
+    return new Promise((resolve) => this.#starting.deferFor(holder, () => resolve(start())));
   }
 
-  /** Yields to the event loop. One caller continues per turn, however many are waiting. */
-  pause(): Promise<void> {
-    return this.#paused.pause();
+  /** Yields to the event loop. One caller continues per turn, however many are waiting, and users take turns. */
+  pause(holder = ""): Promise<void> {
+    return this.#paused.pauseFor(holder);
   }
 
   /** Fails the waiting reads. The caller closes the client. */

@@ -39,16 +39,22 @@ export interface Rights {
 /** The heap that a service takes for a call, beyond its request. The port gives it back when the call ends. */
 export interface CallMemory {
   /**
-   * Sets the size of the response. Call it before building a large one, and again once its size is known. Returns a promise if it
-   * has to wait for room, which rejects if the call ends first.
+   * Sets the size of the response. Call it before building one of more than a kilobyte. Returns a promise if it has to wait for
+   * room, which rejects if the call ends first.
    */
   reserveResponse(bytes: number): Promise<void> | undefined;
+  /** Replaces that estimate with the size of a response that exists. Returns false if that is far beyond what the heap has left. */
+  correctResponse(bytes: number): boolean;
   /** Counts the requests that a stream has received and not answered. Returns false if it should pause until it has none. */
   changeBacklog(by: number): boolean;
 }
 
 /** The memory of a call that has not come through a port, as in a simulation. */
-export const UNLIMITED_MEMORY: CallMemory = { reserveResponse: () => undefined, changeBacklog: () => true };
+export const UNLIMITED_MEMORY: CallMemory = {
+  reserveResponse: () => undefined,
+  correctResponse: () => true,
+  changeBacklog: () => true,
+};
 
 /** One call or stream of a client. */
 export interface Call {

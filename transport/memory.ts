@@ -83,11 +83,16 @@ export class Reservation {
   /** Resizes the reservation. Returns false, and changes nothing, if there is no room. It can always shrink. */
   tryResize(bytes: number): boolean {
     const by = this.#chargeOf(bytes) - this.bytes;
-    if (by === 0) return true;
     if (by > 0 && !this.#shares.fits(this.#holder, by)) return false;
-    this.bytes += by;
-    this.#shares.change(this.#holder, by);
+    this.resize(bytes);
     return true;
+  }
+
+  /** Resizes the reservation, whether there is room or not. */
+  resize(bytes: number): void {
+    const by = this.#chargeOf(bytes) - this.bytes;
+    this.bytes += by;
+    if (by !== 0) this.#shares.change(this.#holder, by);
   }
 
   /** Waits for `bytes` after `tryResize` has failed. It holds nothing meanwhile, so that waiting calls cannot deadlock. */
@@ -107,7 +112,7 @@ export class Reservation {
   release(): void {
     this.#endWait?.();
     this.#endWait = undefined;
-    this.tryResize(0);
+    this.resize(0);
   }
 
   /** A size above three quarters of the limit counts as that much: it must fit some time, but not beside another such one. */

@@ -3,6 +3,9 @@
 import { Reservation, type Memory } from "../../transport/index.js";
 import type { CallMemory } from "../rpc.js";
 
+/** Responses that turn out larger than their estimates may together reach this multiple of the limit. */
+const MAX_OVERDRAFT = 2;
+
 export class ReservedMemory implements CallMemory {
   readonly #memory: Memory;
   readonly #holder: string;
@@ -51,6 +54,14 @@ export class ReservedMemory implements CallMemory {
       this.#reject = reject;
       this.#response.wait(bytes, resolve);
     });
+  }
+
+  correctResponse(bytes: number): boolean {
+    const { total, limit } = this.#memory.responses;
+    if (this.#response.tryResize(bytes)) return true;
+    if (total >= MAX_OVERDRAFT * limit) return false;
+    this.#response.resize(bytes);
+    return true;
   }
 
   changeBacklog(by: number): boolean {

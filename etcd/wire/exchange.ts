@@ -18,6 +18,7 @@ import type { Link } from "./links.js";
 import type { Method, MethodName } from "./methods.js";
 import { Outbox, type OutboxOwner } from "./outbox.js";
 import type { Protocol } from "./protocols.js";
+import type { SlowResponses } from "./slow-responses.js";
 
 /** Reports a finished call or stream with its gRPC status. A method that is not implemented has the name "unknown". */
 export type OnCall = (method: MethodName | "unknown", status: number, durationMs: number) => void;
@@ -34,6 +35,7 @@ export interface Host {
   readonly onCall: OnCall | undefined;
   /** The calls that count against `limits.maxCalls`. */
   readonly calls: Shares;
+  readonly slowResponses: SlowResponses<Exchange>;
 }
 
 /** An admitted call. The limits have room for it and its `bytes`. */
@@ -245,7 +247,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isHandlerRunning = false;
     if (this.#isClosed) return this.#release();
     if (response === undefined) return this.end(error ?? new Error("the handler returned no response"));
-    this.send(response);
+    if (!this.send(response) && !this.#isClosed) this.#host.slowResponses.add(this);
     this.end();
   }
 
@@ -409,6 +411,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.#isClosed = true;
     this.#conclude(CANCELLED);
     this.#outbox.discard();
+    this.#host.slowResponses.delete(this);
     this.#pauseBody(false);
     this.#charge();
     this.#admitted.onClose(this);

@@ -20,6 +20,7 @@ import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
 import { readPreface } from "./preface.js";
 import { Router } from "./router.js";
 import { makeWireSlicer } from "./slices.js";
+import { SlowResponses } from "./slow-responses.js";
 
 export interface ListenOptions {
   readonly host: string;
@@ -34,6 +35,8 @@ export interface ListenOptions {
   readonly leaderLossMs?: number | undefined;
   /** The node's memory budget. Its `onFull` must have been set already, and is still called. */
   readonly memory: Memory;
+  /** Returns the bytes that the store has overwritten or deleted so far. See slow-responses.ts. */
+  readonly replacedBytes?: (() => number) | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly onCall?: OnCall | undefined;
@@ -86,7 +89,7 @@ class Listener implements WireServer {
   #closing: Promise<void> | undefined;
 
   constructor(options: ListenOptions) {
-    const { services, clock, memory, onCall, tls, names = [] } = options;
+    const { services, clock, memory, onCall, tls, names = [], replacedBytes = () => 0 } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
     const fitting = Math.min(memory.maxBytes / 4 / CONNECTION_BYTES, memory.calls.limit / CONNECTION_HEAP_BYTES);
     limits.maxConnections = Math.min(limits.maxConnections, Math.ceil(fitting));
@@ -97,7 +100,8 @@ class Listener implements WireServer {
     const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
     const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
-    this.#host = { services, clock, logger, limits, budget, onCall, calls, ...slicers };
+    const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
+    this.#host = { services, clock, logger, limits, budget, onCall, calls, slowResponses, ...slicers };
     this.#connections = new Connections(this.#host);
     this.#router = new Router(this.#host, this.#connections, options.hasLeader, [options.host, ...names]);
     this.#http2 = createHttp2Server({
@@ -217,6 +221,7 @@ class Listener implements WireServer {
     const isLeaderLost = nowMs - (this.#leaderlessSinceMs ?? Infinity) >= leaderLossMs;
     for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
     this.#connections.limitReplies();
+    for (const call of this.#host.slowResponses.excess()) call.evict("its client reads slowly while the keys change");
     if (budget.isExceeded) budget.shed();
   };
 

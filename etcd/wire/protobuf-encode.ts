@@ -1,11 +1,12 @@
 // Encodes a message as a gRPC frame: a zero byte, a 32-bit length, and the protobuf.
 //
 // A small message is written in one pass into a shared scratch buffer, and its lengths are patched in afterwards. A large one is
-// sent while it is being encoded, so a first pass computes its lengths. Both passes run in slices, and leave the scratch buffer empty
-// between them. protobufjs's writer can do neither, as it keeps a whole message in memory.
+// sent while it is being encoded, so a first pass adds up its lengths, without writing. Both passes run in slices, and leave the
+// scratch buffer empty between them. protobufjs's writer can do neither, as it keeps a whole message in memory.
 
-import type { Int64 } from "../../kvraft/internal.js";
+import type { Int64, Value } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
+import type { KeyValue, LazyKeyValues } from "../messages.js";
 import { isDefault, Kind, NO_ITEMS, TYPES, type Field, type Message, type Type } from "./schema.js";
 import { ELEMENT_WORK, isLarge, SLICE_WORK, type Slices } from "./slices.js";
 
@@ -14,8 +15,11 @@ export const FRAME_HEADER_BYTES = 5;
 const MAX_RESPONSE_BYTES = 2 ** 31 - 1;
 /** A tag and a varint take at most this many bytes. */
 const MAX_FIELD_HEAD_BYTES = 12;
+const MAX_VARINT_BYTES = 10;
 /** A loop copies a string of up to this length faster than a call into Node does. */
 const SHORT_STRING = 32;
+/** The work of computing the size of a key whose value is not read. */
+const MEASURE_WORK = 16;
 const NO_BYTES = Buffer.alloc(0);
 
 const SCRATCH = Buffer.allocUnsafeSlow(2 * SLICE_WORK);
@@ -91,11 +95,17 @@ function writeField({ tag, kind, type }: Field, value: unknown): void {
   if (type !== undefined) writeNested(type, value as Message);
   else if (kind === Kind.bool) out[at++] = 1;
   else if (kind < Kind.key) writeInteger(value as Int64);
-  else if (typeof value === "string") writeString(value, kind === Kind.key);
-  else {
-    writeVarint((value as Uint8Array).length);
-    writeBytes(value as Uint8Array);
-  }
+  else writeValue(value as Value, bytesOf(kind, value as Value));
+}
+
+function bytesOf(kind: Kind, value: Value): number {
+  return typeof value === "string" && kind !== Kind.key ? Buffer.byteLength(value) : value.length;
+}
+
+function writeValue(value: Value, length: number): void {
+  if (typeof value === "string") return writeString(value, length);
+  writeVarint(length);
+  writeBytes(value);
 }
 
 /** Leaves one byte for the length, and moves the message if the length needs more. */
@@ -113,8 +123,8 @@ function writeNested(type: Type, message: Message): void {
   at += length;
 }
 
-function writeString(text: string, isLatin1: boolean): void {
-  const length = isLatin1 ? text.length : Buffer.byteLength(text);
+/** Writes a string of `length` bytes: in Latin-1 if that is its length, and otherwise in UTF-8. */
+function writeString(text: string, length: number): void {
   writeVarint(length);
   reserve(length);
   if (length !== text.length) at += out.write(text, at, length, "utf8");
@@ -150,6 +160,70 @@ function varintBytes(value: number): number {
   return bytes;
 }
 
+// ---- sizes ------------------------------------------------------------------------------------------------------------------------
+
+function integerBytes(value: Int64): number {
+  if (value < 0) return MAX_VARINT_BYTES;
+  return typeof value === "number" ? varintBytes(value) : Math.ceil(value.toString(2).length / 7);
+}
+
+/** Returns the size of a length and its bytes. */
+const delimitedBytes = (length: number): number => varintBytes(length) + length;
+
+function fieldBytes({ tag, kind, type }: Field, value: unknown): number {
+  if (type !== undefined) return varintBytes(tag) + delimitedBytes(messageBytes(type, value as Message));
+  if (kind >= Kind.key) return varintBytes(tag) + delimitedBytes(bytesOf(kind, value as Value));
+  return varintBytes(tag) + (kind === Kind.bool ? 1 : integerBytes(value as Int64));
+}
+
+function messageBytes(type: Type, message: Message): number {
+  let bytes = 0;
+  for (const field of type.fields) for (const item of itemsOf(field, message)) bytes += fieldBytes(field, item);
+  return bytes;
+}
+
+// ---- the keys of a large range ----------------------------------------------------------------------------------------------------
+
+// These two functions know the fields of `KeyValue`, because going by the schema takes three times as long. Each tag has one byte.
+const [KEY_TAG, CREATED_TAG, MODIFIED_TAG, VERSION_TAG, VALUE_TAG, LEASE_TAG] = TYPES.KeyValue.fields.map(
+  ({ tag }) => tag,
+) as [number, number, number, number, number, number];
+
+function keyValueBytes({ key, createRevision, modRevision, version, lease }: KeyValue, valueBytes: number): number {
+  return (
+    (key === "" ? 0 : 1 + delimitedBytes(key.length)) +
+    (createRevision ? 1 + varintBytes(createRevision) : 0) +
+    (modRevision ? 1 + varintBytes(modRevision) : 0) +
+    (version ? 1 + varintBytes(version) : 0) +
+    (valueBytes === 0 ? 0 : 1 + delimitedBytes(valueBytes)) +
+    (lease ? 1 + integerBytes(lease) : 0)
+  );
+}
+
+function writeKeyValue(tag: number, keyValue: KeyValue, valueBytes: number): void {
+  const { key, createRevision, modRevision, version, value, lease } = keyValue;
+  const length = keyValueBytes(keyValue, valueBytes);
+  reserve(MAX_FIELD_HEAD_BYTES + length);
+  writeVarint(tag);
+  writeVarint(length);
+  if (key !== "") writeTaggedValue(KEY_TAG, key, key.length);
+  if (createRevision) writeTaggedInteger(CREATED_TAG, createRevision);
+  if (modRevision) writeTaggedInteger(MODIFIED_TAG, modRevision);
+  if (version) writeTaggedInteger(VERSION_TAG, version);
+  if (valueBytes > 0) writeTaggedValue(VALUE_TAG, value as Value, valueBytes);
+  if (lease) writeTaggedInteger(LEASE_TAG, lease);
+}
+
+function writeTaggedValue(tag: number, value: Value, length: number): void {
+  out[at++] = tag;
+  writeValue(value, length);
+}
+
+function writeTaggedInteger(tag: number, value: Int64): void {
+  out[at++] = tag;
+  writeInteger(value);
+}
+
 // ---- large messages ---------------------------------------------------------------------------------------------------------------
 
 interface Progress {
@@ -166,6 +240,7 @@ function* sliceFrame(type: Type, message: Message): Slices {
     const text = `kvraft: the response has ${length} bytes, more than gRPC can carry; read it in pages with a limit`;
     throw new EtcdError(Status.resourceExhausted, text);
   }
+  reset();
   writeFrameHeader(length);
   at = FRAME_HEADER_BYTES;
   yield* writeSlices(type, message, progress);
@@ -177,24 +252,41 @@ function itemsOf(field: Field, message: Message): readonly unknown[] {
   return isDefault(value) ? NO_ITEMS : field.isRepeated ? (value as unknown[]) : [value];
 }
 
-/** Returns the encoded size of a message. It measures the small parts by writing and discarding them. */
+/** Returns the value of a field if it is a lazy list. */
+function lazyListOf(field: Field, message: Message): LazyKeyValues | undefined {
+  const value = message[field.property];
+  return field.isRepeated && !Array.isArray(value) ? (value as LazyKeyValues | undefined) : undefined;
+}
+
+/** Adds work to the current slice. Returns true, and begins the next slice, if that has filled it. */
+function fillsSlice(progress: Progress, work: number): boolean {
+  if ((progress.work += work) < SLICE_WORK) return false;
+  progress.work = 0;
+  return true;
+}
+
+/** Returns the encoded size of a message. */
 function* measure(type: Type, message: Message, progress: Progress): Generator<Buffer, number, void> {
   let size = 0;
   for (const field of type.fields) {
+    const list = lazyListOf(field, message);
+    if (list !== undefined) {
+      for (let i = 0; i < list.length; i++) {
+        size += varintBytes(field.tag) + delimitedBytes(keyValueBytes(list.at(i), list.valueBytesAt(i)));
+        if (fillsSlice(progress, MEASURE_WORK)) yield NO_BYTES;
+      }
+      continue;
+    }
     for (const item of itemsOf(field, message)) {
       if (isLarge(field.type, item)) {
         const inner = yield* measure(field.type, item as Message, progress);
         progress.sizes.set(item, inner);
-        size += varintBytes(field.tag) + varintBytes(inner) + inner;
+        size += varintBytes(field.tag) + delimitedBytes(inner);
         continue;
       }
-      reset();
-      writeField(field, item);
-      size += at;
-      progress.work += at + ELEMENT_WORK;
-      if (progress.work < SLICE_WORK) continue;
-      progress.work = 0;
-      yield NO_BYTES;
+      const bytes = fieldBytes(field, item);
+      size += bytes;
+      if (fillsSlice(progress, bytes + ELEMENT_WORK)) yield NO_BYTES;
     }
   }
   return size;
@@ -202,20 +294,21 @@ function* measure(type: Type, message: Message, progress: Progress): Generator<B
 
 function* writeSlices(type: Type, message: Message, progress: Progress): Slices {
   for (const field of type.fields) {
-    for (const item of itemsOf(field, message)) {
-      const size = field.type?.hasLists ? progress.sizes.get(item) : undefined;
+    const list = lazyListOf(field, message);
+    const items = itemsOf(field, message);
+    for (let i = 0; i < items.length; i++) {
+      const size = field.type?.hasLists ? progress.sizes.get(items[i]) : undefined;
       if (size !== undefined) {
         reserve(MAX_FIELD_HEAD_BYTES);
         writeVarint(field.tag);
         writeVarint(size);
-        yield* writeSlices(field.type as Type, item as Message, progress);
+        yield* writeSlices(field.type as Type, items[i] as Message, progress);
         continue;
       }
       const start = at;
-      writeField(field, item);
-      progress.work += at - start + ELEMENT_WORK;
-      if (progress.work < SLICE_WORK) continue;
-      progress.work = 0;
+      if (list === undefined) writeField(field, items[i]);
+      else writeKeyValue(field.tag, list.at(i), list.valueBytesAt(i));
+      if (!fillsSlice(progress, at - start + ELEMENT_WORK)) continue;
       yield take();
       // Another message may have used the scratch buffer in between, and not have taken its bytes.
       reset();

@@ -26,9 +26,9 @@ function workLeft(type: Type, message: Message, budget: number): number {
     const value = message[field.property];
     if (!value) continue;
     if (!field.isRepeated) left = workLeftAfter(field, value, left);
-    else {
-      for (const item of value as unknown[]) if ((left = workLeftAfter(field, item, left - ELEMENT_WORK)) < 0) break;
-    }
+    // A lazy list is long, and making its elements only to weigh them would cost more than slices do.
+    else if (!Array.isArray(value)) return -1;
+    else for (const item of value) if ((left = workLeftAfter(field, item, left - ELEMENT_WORK)) < 0) break;
     if (left < 0) break;
   }
   return left;
@@ -38,14 +38,14 @@ function workLeftAfter({ type }: Field, value: unknown, left: number): number {
   return type === undefined ? left - (value as string).length : workLeft(type, value as Message, left);
 }
 
-/** Counts the elements of all repeated fields, without visiting those that cannot contain further ones. */
+/** Counts the elements of all arrays, without visiting those that cannot contain further ones. A lazy list has none yet. */
 export function countElements(type: Type, message: Message): number {
   let count = 0;
   for (const field of type.fields) {
     const value = message[field.property];
     if (!value) continue;
     const items = (field.isRepeated ? value : [value]) as Message[];
-    if (field.isRepeated) count += items.length;
+    if (field.isRepeated && Array.isArray(items)) count += items.length;
     if (field.type?.hasLists) for (const item of items) count += countElements(field.type, item);
   }
   return count;

@@ -6,7 +6,7 @@
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
-import type { Item } from "./items.js";
+import { costOf, type Item } from "./items.js";
 import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";
 
 /** After this many tombstoned items in a row, a reader finds the end of the run by block counts instead of item by item. */
@@ -110,6 +110,8 @@ function raiseVersion(item: Item): void {
 }
 
 export class ItemMap extends VisibleItems {
+  /** The bytes of all items that were overwritten or freed. A snapshot keeps alive at most what this has gained since it began. */
+  replacedBytes = 0;
   readonly #map: OrderedMap<Item>;
   readonly #lists: Hidden<SortedList<Item>>;
   #hiddenCount = 0;
@@ -122,7 +124,10 @@ export class ItemMap extends VisibleItems {
     super(map, lists);
     this.#map = map;
     this.#lists = lists;
-    this.#onPurged = onPurged;
+    this.#onPurged = (item) => {
+      this.replacedBytes += costOf(item);
+      onPurged(item);
+    };
   }
 
   get size(): number {
@@ -154,10 +159,12 @@ export class ItemMap extends VisibleItems {
    * `modified`.
    */
   nextVersion(item: Item): Item {
+    this.replacedBytes += costOf(item);
     return this.#map.own(item, raiseVersion);
   }
 
   delete(item: Item): void {
+    this.replacedBytes += costOf(item);
     this.#map.delete(item);
   }
 

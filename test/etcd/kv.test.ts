@@ -2,10 +2,10 @@ import { describe, expect, test, vi } from "vitest";
 
 import { etcdError } from "../../etcd/errors.js";
 import { kvService } from "../../etcd/kv.js";
-import { ResponseBuilder } from "../../etcd/kv-responses.js";
 import type { TxnRequest } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
-import type { Branches, EtcdRow } from "../../kvraft/internal.js";
+import type { CallMemory } from "../../etcd/rpc.js";
+import type { Branches } from "../../kvraft/internal.js";
 import { compare, put, range, remove, restrictedCall, txn } from "../harness/sim/etcd-requests.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 
@@ -155,7 +155,8 @@ describe("the KV service", () => {
   );
 
   test("refuses a transaction whose ranges hold too many keys together", async () => {
-    const store = { size: 100_000, historyBytes: 0, view: { compacted: -1, history: { oldest: 1 }, revision: 1 } };
+    const view = { items: { countIn: () => 100_000 }, compacted: -1, history: { oldest: 1 }, revision: 1 };
+    const store = { size: 100_000, historyBytes: 0, view };
     const read = vi.fn<(txn: Branches) => unknown>(([, steps]) => [
       1,
       true,
@@ -168,16 +169,24 @@ describe("the KV service", () => {
     await expect(kv.txn(all(0), call)).rejects.toThrow("hold 600000 keys (limit: 500000)");
   });
 
-  test("converts 100,000 keys in slices", async () => {
-    const rows = Array.from({ length: 100_000 }, (_, i): EtcdRow => ["k", "", i, i, 1, 0]);
-    const builder = new ResponseBuilder();
-    const pause = vi.fn<Replica["pause"]>(() => Promise.resolve());
-    const response = builder.range({}, [1, rows, false, rows.length]);
-    const { kvs = [] } = await builder.finish({ pause } as unknown as Replica, response);
-    expect([kvs.length, kvs.every((kv, i) => kv.modRevision === i), pause.mock.calls.length]).toEqual([
-      100_000,
-      true,
-      7,
-    ]);
-  });
+  test(
+    "reserves the memory of a large range first, and refers to keys that later writes leave alone",
+    etcdStory(async ({ replica }) => {
+      const kv = kvService(replica(0));
+      const keys = Array.from({ length: 300 }, (_, i) => `k${1000 + i}`);
+      const putAll = async (value: string): Promise<void> => {
+        for (let i = 0; i < keys.length; i += 100)
+          await kv.txn(txn(keys.slice(i, i + 100).map((key) => put(key, value))), call);
+      };
+      await putAll("old");
+      const reserveResponse = vi.fn<CallMemory["reserveResponse"]>();
+      const reader = callOf({ memory: { ...call.memory, reserveResponse } });
+      const { kvs = [] } = await kv.range(range("k", { rangeEnd: "l" }), reader);
+      expect(reserveResponse.mock.calls[0]?.[0]).toBeGreaterThan(8 * keys.length);
+      await putAll("new");
+      await replica(0).catchUp();
+      expect(Array.isArray(kvs)).toBe(false);
+      expect(Array.from(kvs, ({ key, value }) => [key, value])).toEqual(keys.map((key) => [key, "old"]));
+    }),
+  );
 });

@@ -1,6 +1,6 @@
 import { isWriteOp } from "../../kvraft/command-checks.js";
 import { isFailed, KvStore, OpKind } from "../../kvraft/internal.js";
-import { readTxn } from "../../kvraft/internal.js";
+import { etcdRowOf, readTxn, type RangeResult } from "../../kvraft/internal.js";
 import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/index.js";
 
@@ -37,7 +37,7 @@ export class Store extends KvStore {
   read(step: RangeStep, between = () => {}): Result {
     const slices = readTxn(this.view, [[], [step], []]);
     for (let next = slices.next(); ; next = slices.next()) {
-      if (next.done) return isFailed(next.value) ? next.value : next.value[2][0];
+      if (next.done) return isFailed(next.value) ? next.value : withRows(next.value[2][0] as RangeResult);
       between();
     }
   }
@@ -54,4 +54,9 @@ export function filled(count: number, value = "v"): Store {
   const context = { rules: 2, limits: NO_LIMITS };
   for (let i = 0; i < count; i++) store.apply([OpKind.put, `k${String(i).padStart(6, "0")}`, value], context);
   return store;
+}
+
+/** Converts the items that a large read has found to rows. */
+function withRows([revision, rows, more, count, found]: RangeResult): RangeResult {
+  return [revision, found?.items.map((item) => etcdRowOf(item, found.keysOnly)) ?? rows, more, count];
 }

@@ -9,7 +9,6 @@ import {
   branchesOf,
   CompareResult,
   CompareTarget,
-  EtcdRowAt,
   RangeFlag,
   RangeStepAt,
   SortOrder,
@@ -116,8 +115,16 @@ function satisfies(order: number, result: number): boolean {
 
 // ---- ranges -----------------------------------------------------------------------------------------------------------------------
 
-/** Filters, sorts and then limits the keys of a range. `count` is the size of the range, whatever the limit and filters. */
+/** Like `findRange`, and returns the keys as rows. */
 export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], more: boolean, count: number]> {
+  const [items, more, count] = yield* findRange(keys, step);
+  return [items.map((item) => etcdRowOf(item, isKeysOnly(step))), more, count];
+}
+
+export const isKeysOnly = (step: RangeStep): boolean => (step[RangeStepAt.flags] & RangeFlag.keysOnly) !== 0;
+
+/** Filters, sorts and then limits the keys of a range. `count` is the size of the range, whatever the limit and filters. */
+export function* findRange(keys: Keys, step: RangeStep): Work<[items: Item[], more: boolean, count: number]> {
   const [, key, rangeEnd, limit, , order, target, flags] = step;
   const count = rangeEnd === "" ? Number(keys.get(key) !== undefined) : keys.countIn(...boundsOfRange(key, rangeEnd));
   if (count > COUNTED_PER_WORK) yield count / COUNTED_PER_WORK;
@@ -125,25 +132,18 @@ export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], 
   const isDescending = order === SortOrder.descend;
   const needsSort = count > 1 && (isDescending || target !== SortTarget.key);
   const wanted = needsSort || limit === 0 ? Infinity : limit + 1;
-  // Sorting by value needs the values, even in a keys-only range.
-  const keysOnly = (flags & RangeFlag.keysOnly) !== 0;
-  let rows: EtcdRow[] = [];
+  let items: Item[] = [];
   let work = 0;
   for (const item of itemsIn(keys, key, rangeEnd)) {
-    if (item !== null && passes(item, step) && rows.push(etcdRowOf(item, keysOnly && !needsSort)) === wanted) break;
+    if (item !== null && passes(item, step) && items.push(item) === wanted) break;
     if (++work % LUMP === 0) yield LUMP;
     // The tombstones between two keys take time, but must not count, because replicas differ in them.
     else if (mustPause()) yield 0;
   }
   if (work > 1) yield work % LUMP;
-  const more = limit > 0 && rows.length > limit;
-  if (needsSort) rows = yield* sortRows(rows, target, isDescending ? -1 : 1, limit || Infinity);
-  if (more) rows.length = limit;
-  return [
-    keysOnly && needsSort ? rows.map((row) => row.with(EtcdRowAt.value, "") as unknown as EtcdRow) : rows,
-    more,
-    count,
-  ];
+  const more = limit > 0 && items.length > limit;
+  if (needsSort) items = yield* sortItems(items, target, isDescending ? -1 : 1, limit || Infinity);
+  return [more ? items.slice(0, limit) : items, more, count];
 }
 
 function passes(item: Item, step: RangeStep): boolean {
@@ -155,48 +155,44 @@ function passes(item: Item, step: RangeStep): boolean {
   return !isTooLate && modified >= step[RangeStepAt.minModified] && created >= step[RangeStepAt.minCreated];
 }
 
-/** The cell of an `EtcdRow` that each `SortTarget` sorts by. */
-const SORT_CELLS = [0, 4, 2, 3, 1] as const;
+/** The number by which each numeric `SortTarget` sorts. */
+const SORT_NUMBERS: Record<number, number> = {
+  [SortTarget.version]: CompareTarget.version,
+  [SortTarget.created]: CompareTarget.created,
+  [SortTarget.modified]: CompareTarget.modified,
+};
 
 /**
  * Bottom-up merge sort, which can pause unlike `Array.sort`. It is stable, so ties stay in key order. Each merge keeps only the
- * first `limit` rows, so a small limit takes linear time.
+ * first `limit` items, so a small limit takes linear time. The result's items beyond `limit` have no meaning.
  */
-function* sortRows(rows: EtcdRow[], target: number, sign: number, limit: number): Work<EtcdRow[]> {
-  if (target === SortTarget.key) return rows.reverse();
-  const cell = SORT_CELLS[target] as number;
+function* sortItems(items: Item[], target: number, sign: number, limit: number): Work<Item[]> {
+  if (target === SortTarget.key) return items.reverse();
+  const number = SORT_NUMBERS[target] as number;
   let work = 0;
-  const compare = (a: EtcdRow, b: EtcdRow): number => {
+  const compare = (a: Item, b: Item): number => {
+    const isValue = target === SortTarget.value;
     // A comparison takes about a quarter of the time of a visit.
-    work +=
-      target === SortTarget.value
-        ? 1 + (a[EtcdRowAt.value].length + b[EtcdRowAt.value].length) / BYTES_PER_WORK
-        : 1 / 4;
+    work += isValue ? 1 + (a.value.length + b.value.length) / BYTES_PER_WORK : 1 / 4;
     return (
-      sign *
-      (target === SortTarget.value
-        ? compareValues(a[EtcdRowAt.value], b[EtcdRowAt.value])
-        : compareOrdered(a[cell], b[cell]))
+      sign * (isValue ? compareValues(a.value, b.value) : compareOrdered(numberOf(a, number), numberOf(b, number)))
     );
   };
-  let runs = rows.map((row) => [row]);
-  while (runs.length > 1) {
-    const merged: EtcdRow[][] = [];
-    for (let at = 0; at < runs.length; at += 2) {
-      const left = runs[at] as EtcdRow[];
-      const right = runs[at + 1] ?? [];
-      const run: EtcdRow[] = [];
-      for (let i = 0, j = 0; run.length < Math.min(limit, left.length + right.length);) {
-        const a = left[i];
-        const b = right[j];
-        run.push((a === undefined || (b !== undefined && compare(b, a) < 0) ? right[j++] : left[i++]) as EtcdRow);
+  const { length } = items;
+  let [runs, merged] = [items, items.slice()];
+  for (let width = 1; width < length; width *= 2, [runs, merged] = [merged, runs]) {
+    const kept = Math.min(width, limit);
+    for (let start = 0; start < length; start += 2 * width) {
+      const leftEnd = Math.min(start + kept, length);
+      const rightEnd = Math.min(start + width + kept, length);
+      for (let i = start, j = start + width, at = start; at - start < limit && (i < leftEnd || j < rightEnd); at++) {
+        const isRight = i === leftEnd || (j < rightEnd && compare(runs[j] as Item, runs[i] as Item) < 0);
+        merged[at] = runs[isRight ? j++ : i++] as Item;
         if (work < LUMP) continue;
         yield work;
         work = 0;
       }
-      merged.push(run);
     }
-    runs = merged;
   }
-  return runs[0] ?? [];
+  return runs;
 }

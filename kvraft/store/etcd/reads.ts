@@ -2,6 +2,7 @@
 //
 // A small read runs at once on the live store. A large one starts over on a copy-on-write snapshot and pauses between slices, so it
 // sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
+// A result of many keys is not copied: it refers to the items of such a snapshot.
 
 import { KeyMap, type WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
@@ -20,13 +21,15 @@ import type { Item } from "../items.js";
 import { SortedList } from "../ordered-map.js";
 import type { StoreView } from "../reads.js";
 import { beforeAppend } from "../stored-value.js";
-import { boundsOfRange, choosePath, readRange, type Keys, type Work } from "./ranges.js";
+import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
 
 /** One slice visits this many keys, which takes a few milliseconds. */
 export const SLICE_WORK = 8192;
 /** Scanning a change of the history takes this fraction of the time for visiting a key. */
 const SCAN_WORK = 1 / 8;
 const SCAN_LUMP = 2048;
+/** One read copies at most this many keys into rows, which spares a small read the snapshot. */
+export const MAX_COPIED_ROWS = 128;
 
 /** The state that one read sees. */
 interface Source {
@@ -36,6 +39,8 @@ interface Source {
   readonly oldest: number;
   /** The changes after the oldest revision that the transaction reads. */
   readonly changes: readonly Past[];
+  /** The number of keys that the read has found so far. */
+  found: number;
 }
 
 /**
@@ -56,11 +61,15 @@ export function* readTxn(
         : min,
     revision,
   );
-  const source = { keys: keysOf(items), revision, oldest, changes: first < revision ? history.after(first) : [] };
+  const changes = first < revision ? history.after(first) : [];
+  const source = { keys: keysOf(items), revision, oldest, changes, found: 0 };
   budget?.spend(source.changes.length * SCAN_WORK);
   const quick = slice(run(source, txn), budget);
+  if (quick !== undefined && source.found <= MAX_COPIED_ROWS) return quick;
+  // From here on, a write copies an item before it changes it.
+  const snapshot = items.copy(revision);
   if (quick !== undefined) return quick;
-  for (const work = run({ ...source, keys: keysOf(items.copy(revision)) }, txn); ;) {
+  for (const work = run({ ...source, keys: keysOf(snapshot), found: 0 }, txn); ;) {
     yield;
     const result = slice(work);
     if (result !== undefined) return result;
@@ -124,7 +133,11 @@ function* runBranch(source: Source, [, success, failure]: Branches, path: boolea
       at === revision
         ? source.keys
         : yield* keysAt(source, at, ...boundsOfRange(step[RangeStepAt.key], step[RangeStepAt.rangeEnd]));
-    results.push([revision, ...(yield* readRange(keys, step))]);
+    const [items, more, count] = yield* findRange(keys, step);
+    const keysOnly = isKeysOnly(step);
+    source.found += items.length;
+    if (source.found > MAX_COPIED_ROWS) results.push([revision, null, more, count, { items, keysOnly }]);
+    else results.push([revision, items.map((item) => etcdRowOf(item, keysOnly)), more, count]);
     yield 1;
   }
   return [revision, succeeded, results];

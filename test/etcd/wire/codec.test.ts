@@ -1,11 +1,14 @@
 import { describe, expect, test } from "vitest";
 
+import { rangeResponseOf } from "../../../etcd/kv-responses.js";
 import { REQUEST_LIMITS } from "../../../etcd/wire/decoding.js";
 import { GrpcDeframer, JsonDeframer } from "../../../etcd/wire/framing.js";
 import { encodeJson } from "../../../etcd/wire/json-encode.js";
 import { encodeFrame } from "../../../etcd/wire/protobuf-encode.js";
 import { TYPES, type Type } from "../../../etcd/wire/schema.js";
-import { MAX_TXN_DEPTH, MAX_TXN_STEPS } from "../../../kvraft/internal.js";
+import { etcdRowOf, MAX_TXN_DEPTH, MAX_TXN_STEPS } from "../../../kvraft/internal.js";
+import { sizeOf } from "../../../kvraft/store/items.js";
+import { toStored } from "../../../kvraft/store/stored-value.js";
 import { joined, NO_LIMITS } from "../../harness/process/etcd-client.js";
 import { SMALL } from "../../harness/runner/size.js";
 import { CODECS, read, sizedTests, TOO_MANY } from "./codec.shared.js";
@@ -25,6 +28,24 @@ describe.each(CODECS)("$name", ({ Deframer, encode }) => {
     expect(send(wide(Deframer === GrpcDeframer ? MAX_TXN_STEPS : 2000))).not.toThrow();
     expect(send(nested(MAX_TXN_DEPTH + 2))).toThrow(TOO_MANY);
     expect(send({ compare: Array.from({ length: MAX_TXN_STEPS + 1 }, () => ({})) })).toThrow(TOO_MANY);
+  });
+
+  test("encodes the items of a large range as it does their rows", () => {
+    const values = ["", "v", "é".repeat(100), Uint8Array.of(255, 0), toStored("é".repeat(9000), 18_000)];
+    const leases = [0, 127, 2 ** 53 - 1, -1, 2n ** 62n, -(2n ** 62n)];
+    const items = Array.from({ length: 200 }, (_, i) => {
+      const value = values[i % values.length]!;
+      const numbers = { version: 2 ** (i % 40), base: 0, created: i, modified: 2 ** (i % 50) };
+      return { key: "\xff".repeat(1 + i), value, bytes: sizeOf(value), lease: leases[i % leases.length]!, ...numbers };
+    });
+    for (const keysOnly of [false, true]) {
+      const rows = items.map((item) => etcdRowOf(item, keysOnly));
+      const [lazy, plain] = [[1, null, true, 7, { items, keysOnly }] as const, [1, rows, true, 7] as const].map(
+        (result) =>
+          bodyOf(TYPES.TxnResponse, [{ responses: [{ responseRange: rangeResponseOf({ revision: 1 }, result) }] }]),
+      );
+      expect(lazy!.equals(plain!)).toBe(true);
+    }
   });
 
   test("encodes shared events for each watcher, and values beyond the scratch buffer", () => {

@@ -46,7 +46,7 @@ export class EtcdProgram extends Program {
     const request = { key, serializable: false, keysOnly: false, countOnly: false, ...PLAIN_RANGE };
     const read = await this.#call("range", request);
     if (read === null) return;
-    const { value = "", modRevision = 0 } = read.kvs?.[0] ?? {};
+    const { value = "", modRevision = 0 } = read.kvs?.at(0) ?? {};
     this.checkRead(String(value), readAtMs);
     await this.append(async ({ text }) => {
       const put = {

@@ -90,7 +90,7 @@ function stepResultOf({ responseDeleteRange, responsePut, responseRange, respons
     return [header.revision ?? 0, deleted, prevKvs.map(rowOf)];
   }
   const { header, kvs = [], more = false, count = 0 } = responseRange as M.RangeResponse;
-  return [header.revision ?? 0, kvs.map(rowOf), more, count];
+  return [header.revision ?? 0, Array.from(kvs, rowOf), more, count];
 }
 
 export function rowOf({

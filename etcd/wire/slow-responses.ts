@@ -1,0 +1,35 @@
+// A large response refers to the store's keys and values until it has been sent, and so keeps alive those that are replaced
+// meanwhile. One response keeps at most one copy of the store, but slow readers that began at different times could each keep their own.
+
+/** The large responses that are being sent. */
+export class SlowResponses<Response> {
+  readonly #replacedBytes: () => number;
+  readonly #allowance: number;
+  /** The value of `replacedBytes` when each response began, oldest first. */
+  readonly #responses = new Map<Response, number>();
+
+  /** `replacedBytes` returns the bytes that the store has overwritten or deleted so far. */
+  constructor(replacedBytes: () => number, allowance: number) {
+    this.#replacedBytes = replacedBytes;
+    this.#allowance = allowance;
+  }
+
+  add(response: Response): void {
+    this.#responses.set(response, this.#replacedBytes());
+  }
+
+  delete(response: Response): void {
+    this.#responses.delete(response);
+  }
+
+  /**
+   * Returns the responses that must end, so that the others keep at most one copy of the store and twice the allowance. A response
+   * is old if more than the allowance was replaced since it began. The newest old one stays, with those that began shortly before it.
+   */
+  excess(): Response[] {
+    const now = this.#replacedBytes();
+    const responses = [...this.#responses];
+    const [, newestOld = -Infinity] = responses.findLast(([, began]) => now - began > this.#allowance) ?? [];
+    return responses.filter(([, began]) => newestOld - began > this.#allowance).map(([response]) => response);
+  }
+}
