@@ -12,8 +12,12 @@ import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";
 /** etcd's bounds for a TTL, in seconds. It raises a shorter one, and refuses a longer one. */
 const MIN_TTL = 2;
 const MAX_TTL = 9_000_000_000;
-/** A keep-alive stream stops reading while this many of its requests are unanswered. */
+/** A keep-alive stream stops reading while this many of its requests are unanswered, or its user's share of the heap is full. */
 export const MAX_KEEP_ALIVES_IN_FLIGHT = 256;
+/** Estimates of the heap that an unanswered keep-alive takes, and a lease or a key in a list. */
+const KEEP_ALIVE_BYTES = 1536;
+const LISTED_LEASE_BYTES = 64;
+const LISTED_KEY_BYTES = 12;
 /** One slice lists this many keys or leases, which takes a few milliseconds. */
 const SLICE = 4096;
 
@@ -60,11 +64,12 @@ export function leaseService(replica: Replica): LeaseService {
       };
     },
 
-    async leaseLeases(_request, { rights }) {
+    async leaseLeases(_request, call) {
       await replica.linearize();
+      await call.memory.reserveResponse(replica.store.leases.size * LISTED_LEASE_BYTES);
       while (!replica.server.isReadable) await replica.catchUp();
       const header = replica.header();
-      return { header, leases: await leasesOf(replica, rights.user) };
+      return { header, leases: await leasesOf(replica, call) };
     },
   };
 }
@@ -75,9 +80,10 @@ function secondsOf(ttlMs: number): number {
 }
 
 /** Lists the keys of a lease in order, or returns null if it has ended. A key that changes between two slices may be left out. */
-async function keysOf(replica: Replica, id: Int64, { rights }: Call): Promise<ByteString[] | null> {
+async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: Call): Promise<ByteString[] | null> {
+  await memory.reserveResponse((replica.store.leases.get(id)?.keyCount ?? 0) * LISTED_KEY_BYTES);
   const keys: ByteString[] = [];
-  for (let from = ""; ; await replica.pause()) {
+  for (let from = ""; ; await replica.pause(holder)) {
     while (!replica.server.isReadable) await replica.catchUp();
     const { items } = replica.store.view;
     const lease = replica.store.leaseOf(id);
@@ -97,11 +103,11 @@ async function keysOf(replica: Replica, id: Int64, { rights }: Call): Promise<By
 }
 
 /** A user sees only the leases that it has granted, because the id of a lease without keys is enough to revoke it. */
-async function leasesOf(replica: Replica, user: string): Promise<M.LeaseRequest[]> {
+async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<M.LeaseRequest[]> {
   const leases: M.LeaseRequest[] = [];
   for (const [i, { id, isOwn, owner }] of replica.store.leases.list().entries()) {
     if (i % SLICE === SLICE - 1) {
-      await replica.pause();
+      await replica.pause(holder);
       while (!replica.server.isReadable) await replica.catchUp();
     }
     // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
@@ -117,7 +123,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
   readonly #call: Call;
   /** One slot per unanswered request. */
   readonly #slots = new Queue<{ outcome?: M.LeaseResponse | Error }>();
-  #isPaused = false;
+  /** While the stream is paused, the number of unanswered requests at which it resumes. */
+  #resumeAt: number | undefined;
   #isClientBehind = false;
   #hasAllRequests = false;
   #isOver = false;
@@ -137,8 +144,9 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
       this.#flush();
     };
     this.#renew(id).then(settle, settle);
-    if (this.#isPaused || this.#slots.length < MAX_KEEP_ALIVES_IN_FLIGHT) return;
-    this.#isPaused = true;
+    const hasRoom = this.#call.memory.changeBacklog(KEEP_ALIVE_BYTES);
+    if (this.#resumeAt !== undefined || (hasRoom && this.#slots.length < MAX_KEEP_ALIVES_IN_FLIGHT)) return;
+    this.#resumeAt = hasRoom ? MAX_KEEP_ALIVES_IN_FLIGHT / 2 : 0;
     this.#out.pause();
   }
 
@@ -169,13 +177,14 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
       const outcome = this.#slots.at(0)?.outcome;
       if (outcome === undefined) break;
       this.#slots.shift();
+      this.#call.memory.changeBacklog(-KEEP_ALIVE_BYTES);
       if (outcome instanceof Error) this.#end(outcome);
       else this.#isClientBehind = !this.#out.send(outcome);
     }
     if (this.#isOver) return;
     if (this.#hasAllRequests && this.#slots.length === 0) this.#end();
-    else if (this.#isPaused && this.#slots.length <= MAX_KEEP_ALIVES_IN_FLIGHT / 2) {
-      this.#isPaused = false;
+    else if (this.#slots.length <= (this.#resumeAt ?? -1)) {
+      this.#resumeAt = undefined;
       this.#out.resume();
     }
   }

@@ -2,13 +2,12 @@
 // when the request arrived, so that a client's new watch or progress response is never older than its own writes.
 
 import { Queue } from "../../runtime/index.js";
-import type { Memory } from "../../transport/index.js";
 import type { WatchRequest } from "../messages.js";
 import type { Replica } from "../replica.js";
-import type { Outbound } from "../rpc.js";
+import type { CallMemory, Outbound } from "../rpc.js";
 
 const REQUEST_BYTES = 256;
-/** The client is paused when its waiting requests reach this size, and resumed when all have been handled. */
+/** The client is paused when its waiting requests reach this size or fill its user's share, and resumed when all have been handled. */
 const MAX_WAITING_BYTES = 64 << 10;
 
 export interface InboxListener {
@@ -18,7 +17,7 @@ export interface InboxListener {
 
 export class Inbox {
   readonly #replica: Replica;
-  readonly #memory: Memory;
+  readonly #memory: CallMemory;
   readonly #out: Pick<Outbound<never>, "pause" | "resume">;
   readonly #listener: InboxListener;
   readonly #requests = new Queue<WatchRequest>();
@@ -29,7 +28,7 @@ export class Inbox {
   #isPaused = false;
   #isClosed = false;
 
-  constructor(replica: Replica, memory: Memory, out: Outbound<never>, listener: InboxListener) {
+  constructor(replica: Replica, memory: CallMemory, out: Outbound<never>, listener: InboxListener) {
     this.#replica = replica;
     this.#memory = memory;
     this.#out = out;
@@ -44,8 +43,8 @@ export class Inbox {
     if (this.#isClosed) return;
     this.#requests.push(request);
     this.#wait();
-    this.#charge(bytesOf(request));
-    if (this.#isPaused || this.#bytes < MAX_WAITING_BYTES) return;
+    const hasRoom = this.#charge(bytesOf(request));
+    if (this.#isPaused || (hasRoom && this.#bytes < MAX_WAITING_BYTES)) return;
     this.#isPaused = true;
     this.#out.pause();
   }
@@ -89,9 +88,10 @@ export class Inbox {
     );
   }
 
-  #charge(bytes: number): void {
+  /** Returns whether there is room for more. */
+  #charge(bytes: number): boolean {
     this.#bytes += bytes;
-    this.#memory.change(bytes);
+    return this.#memory.changeBacklog(bytes);
   }
 }
 

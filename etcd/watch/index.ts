@@ -3,7 +3,7 @@
 // `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging watches. This
 // file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and continues in slices.
 
-import { Queue, WorkBudget } from "../../runtime/index.js";
+import { Queue, Shares, WorkBudget } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
 import { etcdError } from "../errors.js";
 import type { Replica } from "../replica.js";
@@ -13,9 +13,9 @@ import { Feed } from "./feed.js";
 import { WatchStream, type StreamHost } from "./stream.js";
 
 export interface WatchOptions {
-  /** The node's memory budget, in which waiting requests, revisions and responses count. */
+  /** The node's memory budget, in which waiting revisions and responses count. */
   readonly memory: Memory;
-  /** The maximum number of watches in all streams. A watch counts once more for each 256 bytes of its key. */
+  /** The maximum number of watches in all streams, with a share for each user. A watch counts once more for each 256 bytes of its key. */
   readonly maxWatches: number;
 }
 
@@ -42,11 +42,9 @@ class Hub implements StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
   readonly slice = new WorkBudget(SLICE_STEPS);
-  readonly memory: Memory;
   readonly responses: MemoryShare;
-  readonly maxWatches: number;
+  readonly weights: Shares;
   size = 0;
-  weight = 0;
   isClosed = false;
   readonly #streams = new Set<WatchStream>();
   /** The streams that have work, served round-robin, and the same streams as a set. */
@@ -58,8 +56,7 @@ class Hub implements StreamHost {
 
   constructor(replica: Replica, { maxWatches, memory }: WatchOptions) {
     this.replica = replica;
-    this.memory = memory;
-    this.maxWatches = maxWatches;
+    this.weights = new Shares(maxWatches);
     this.responses = new MemoryShare(memory);
     this.feed = new Feed(replica, new MemoryShare(memory), this.slice, () => this.#schedule());
   }

@@ -5,8 +5,7 @@
 // pass through the outbox in order, so a progress response cannot overtake an event. Everything but the feed's events is done in
 // `work`, which the service runs in slices.
 
-import { type TimerHandle, type WorkBudget } from "../../runtime/index.js";
-import type { Memory } from "../../transport/index.js";
+import type { Shares, TimerHandle, WorkBudget } from "../../runtime/index.js";
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../messages.js";
 import type { Replica } from "../replica.js";
 import type { Call, Inbound, Outbound } from "../rpc.js";
@@ -35,13 +34,11 @@ export interface StreamHost {
   readonly replica: Replica;
   readonly feed: Feed;
   readonly slice: WorkBudget;
-  readonly memory: Memory;
   /** The memory for queued responses. No response is larger than this share. */
   readonly responses: MemoryShare;
-  readonly maxWatches: number;
-  /** The number of watches in all streams, and their total weight. */
+  /** The weight of the watches in all streams by user, and their number. */
+  readonly weights: Shares;
   size: number;
-  weight: number;
   /** Schedules a call of the stream's `work`. */
   wake(stream: WatchStream): void;
   onClosed(stream: WatchStream): void;
@@ -78,7 +75,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#out = out;
     this.#call = call;
     this.#outbox = new Outbox(out, host.responses, host.slice);
-    this.#inbox = new Inbox(host.replica, host.memory, out, {
+    this.#inbox = new Inbox(host.replica, call.memory, out, {
       onReady: () => host.wake(this),
       onError: (error) => this.end(error),
     });
@@ -173,7 +170,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     }
     this.#watches.set(watch.id, watch);
     host.size++;
-    host.weight += watch.weight;
+    host.weights.change(this.#call.holder, watch.weight);
     if (watch.next > revision) host.feed.add(watch);
     else this.#lagging.add(watch);
     if (watch.next > revision + 1) this.#future.add(watch);
@@ -184,12 +181,12 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   }
 
   #refusal({ from, id, to, weight }: Watch): string | undefined {
-    const { maxWatches } = this.#host;
+    const { weights } = this.#host;
     if (from >= to) return "mvcc: watcher range is empty";
     if (id !== 0 && this.#watches.has(id)) return "mvcc: duplicate watch ID provided on the WatchStream";
     if (id === NO_WATCH) return `kvraft: watch ID ${NO_WATCH} is reserved for responses to all watches; choose another`;
-    if (this.#host.weight + weight <= maxWatches) return undefined;
-    return `kvraft: this node has reached its limit of ${maxWatches} watches; cancel some, or raise maxWatches`;
+    if (weights.fits(this.#call.holder, weight)) return undefined;
+    return `kvraft: this node has reached its limit of ${weights.limit} watches; cancel some, or raise maxWatches`;
   }
 
   /** An unknown id gets no response, as in etcd. */
@@ -209,7 +206,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     this.#notified.delete(watch);
     host.feed.delete(watch);
     host.size--;
-    host.weight -= watch.weight;
+    host.weights.change(this.#call.holder, -watch.weight);
     host.slice.spend(WATCH_STEPS);
   }
 

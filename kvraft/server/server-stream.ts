@@ -61,6 +61,7 @@ export type ReadCheck = (prefix: string) => string | null;
 
 export class ServerStream {
   readonly host: StreamHost;
+  readonly user: string;
   readonly key: string;
   readonly epoch: number;
   readonly subscriptions = new Map<number, Subscription>();
@@ -73,8 +74,9 @@ export class ServerStream {
   #acknowledged = 0;
   #bytes = 0;
 
-  constructor(host: StreamHost, key: string, epoch: number) {
+  constructor(host: StreamHost, user: string, key: string, epoch: number) {
     this.host = host;
+    this.user = user;
     this.key = key;
     this.epoch = epoch;
   }

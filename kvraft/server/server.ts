@@ -11,7 +11,7 @@ import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { oldFormat } from "../store/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import { isProbe, StoreHost, type HostLog } from "./store-host.js";
-import { StreamHub, withStreams, type StreamTotals } from "./stream-hub.js";
+import { emptyTotals, StreamHub, withStreams, type StreamTotals } from "./stream-hub.js";
 import { isStreamQuery, type StreamQuery } from "../stream-protocol.js";
 import { KV_SERVICE } from "../service-name.js";
 
@@ -129,7 +129,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
         isQuery(query) || isStreamQuery(query) || extension?.isQuery(query) === true,
       guard,
     };
-    const totals = { watches: 0, queuedBytes: 0 };
+    const totals = emptyTotals();
     const streams = new StreamHub({ ...options, store, totals });
     const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
     const limits = { ...others, historyBytes };
@@ -169,7 +169,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const { size: keys, bytes, heapBytes, historyBytes, revision, leases, watchers } = this.#store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
-    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.streamTotals.watches };
+    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.streamTotals.watches.total };
     return {
       keys,
       bytes,

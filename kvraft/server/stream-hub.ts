@@ -4,10 +4,12 @@
 // the event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
 
 import {
+  fitsReserve,
   forkRandom,
   integer,
   MICROTASK,
   Queue,
+  Shares,
   TimeSlicer,
   turnsOf,
   type Random,
@@ -37,8 +39,9 @@ import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from ".
 const DEFAULT_MAX_WATCHES = 250_000;
 /** A watch takes about 600 bytes, so by default all of them take at most a seventh of the heap. */
 const HEAP_BYTES_PER_WATCH = 4096;
-/** Maximum open streams. The limit exists because each timer tick visits every stream. */
+/** Maximum open streams, because each timer tick visits them all. A small heap allows fewer, as each takes about 2 KB. */
 const MAX_STREAMS = 65_536;
+const HEAP_BYTES_PER_STREAM = 32 << 10;
 const TICK_MS = 100;
 /** An idle poll is answered within this time, so a client's position is at most this old at a failover. */
 const MIN_HOLD_MS = 400;
@@ -64,10 +67,12 @@ export interface StreamHubOptions {
 }
 
 export interface StreamTotals {
-  /** The number of watches that all subscriptions count as toward `maxWatches`, those of closed streams included. */
-  watches: number;
+  /** The number of watches that each user's subscriptions count as toward `maxWatches`, those of closed streams included. */
+  readonly watches: Shares;
   queuedBytes: number;
 }
+
+export const emptyTotals = (): StreamTotals => ({ watches: new Shares(Infinity), queuedBytes: 0 });
 
 interface Poll {
   readonly resolve: (result: PollResult) => void;
@@ -85,6 +90,7 @@ export class StreamHub implements StreamHost {
   readonly #guard: KvGuard | undefined;
   readonly #maxWatches: number;
   readonly #streams = new Map<string, ServerStream>();
+  readonly #streamShares: Shares;
   readonly #polls = new Map<ServerStream, Poll>();
   readonly #ready = new Set<ServerStream>();
   /** Closed streams whose subscriptions are not all detached yet. */
@@ -98,7 +104,7 @@ export class StreamHub implements StreamHost {
   #tickTimer: TimerHandle | undefined;
 
   /** @throws InvalidArgumentError */
-  constructor({ store, runtime, guard, maxWatches, totals = { watches: 0, queuedBytes: 0 } }: StreamHubOptions) {
+  constructor({ store, runtime, guard, maxWatches, totals = emptyTotals() }: StreamHubOptions) {
     if (maxWatches !== undefined) integer(1)(maxWatches, "maxWatches");
     const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
     this.store = store;
@@ -107,11 +113,13 @@ export class StreamHub implements StreamHost {
     this.#slicer = new TimeSlicer(SLICE_BYTES, turnsOf(this.#runtime.clock));
     this.#guard = guard;
     this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
+    const fittingStreams = Math.ceil((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_STREAM);
+    this.#streamShares = new Shares(Math.min(MAX_STREAMS, fittingStreams));
     this.#queues = new QueueIndexes(store);
   }
 
   get size(): number {
-    return this.#totals.watches;
+    return this.#totals.watches.total;
   }
 
   get queuedBytes(): number {
@@ -132,7 +140,8 @@ export class StreamHub implements StreamHost {
 
   query(query: StreamQuery, caller: Caller | undefined): SubscribeResult | PollResult | Promise<PollResult> {
     // One user cannot reach another's stream, even with its token.
-    const key = `${caller?.name ?? ""} ${query[StreamQueryAt.token]}`;
+    const user = caller?.name ?? "";
+    const key = `${user} ${query[StreamQueryAt.token]}`;
     const stream = this.#streams.get(key);
     if (stream !== undefined) stream.usedAt = this.#runtime.clock.now();
     switch (query[0]) {
@@ -144,7 +153,7 @@ export class StreamHub implements StreamHost {
         if (stream !== undefined) this.#unsubscribe(stream, query[UnsubscribeQueryAt.ids]);
         return null;
       default:
-        return this.#subscribe(key, stream, query);
+        return this.#subscribe(user, key, stream, query);
     }
   }
 
@@ -175,14 +184,14 @@ export class StreamHub implements StreamHost {
     if (!stream.subscriptions.delete(subscription.id)) return;
     stream.lagging.delete(subscription);
     subscription.detach();
-    this.#totals.watches -= subscription.weight;
+    this.#totals.watches.change(stream.user, -subscription.weight);
   }
 
-  #subscribe(key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
+  #subscribe(user: string, key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
     const id = query[SubscribeQueryAt.id];
     if (known?.subscriptions.has(id) === true) return [known.epoch];
-    if (known === undefined && this.#streams.size >= MAX_STREAMS) return [0, MAX_STREAMS];
-    const stream = known ?? new ServerStream(this, key, this.#newEpoch());
+    if (known === undefined && !this.#streamShares.fits(user, 1)) return [0, this.#streamShares.limit];
+    const stream = known ?? new ServerStream(this, user, key, this.#newEpoch());
     const subscription =
       query[0] === StreamKind.watch
         ? new StreamWatch(stream, id, query[WatchQueryAt.prefix], query[WatchQueryAt.from])
@@ -194,15 +203,24 @@ export class StreamHub implements StreamHost {
             query[AwaitPermitQueryAt.key],
             query[AwaitPermitQueryAt.permits],
           );
-    // A resumed subscription may exceed `maxWatches`, because new subscriptions may have used up the limit during a failover.
-    const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
-    if (this.#totals.watches + subscription.weight > limit) return [0, this.#maxWatches];
+    if (!this.#hasRoom(user, subscription.weight, query.at(-1) === true)) return [0, this.#maxWatches];
     if (known === undefined) this.#open(stream);
-    this.#totals.watches += subscription.weight;
+    this.#totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
     stream.lagging.add(subscription);
     this.onReady(stream);
     return [stream.epoch];
+  }
+
+  /**
+   * A resumed subscription may fill twice `maxWatches`, because new subscriptions may have used up the limit during a failover. Any
+   * client can claim that, so the reserve for users with few watches is used up only beyond it.
+   */
+  #hasRoom(user: string, weight: number, isResumed: boolean): boolean {
+    const { watches } = this.#totals;
+    const max = this.#maxWatches;
+    if (watches.total + weight <= (isResumed ? 2 * max : max)) return true;
+    return fitsReserve(max, watches.total - max, watches.heldBy(user), weight);
   }
 
   #newEpoch(): number {
@@ -212,6 +230,7 @@ export class StreamHub implements StreamHost {
   #open(stream: ServerStream): void {
     stream.usedAt = this.#runtime.clock.now();
     this.#streams.set(stream.key, stream);
+    this.#streamShares.change(stream.user, 1);
     this.#startTicking();
   }
 
@@ -239,7 +258,7 @@ export class StreamHub implements StreamHost {
 
   #close(stream: ServerStream): void {
     stream.close();
-    this.#streams.delete(stream.key);
+    if (this.#streams.delete(stream.key)) this.#streamShares.change(stream.user, -1);
     this.#ready.delete(stream);
     this.#polls.get(stream)?.resolve(null);
     this.#polls.delete(stream);

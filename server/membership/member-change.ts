@@ -2,7 +2,7 @@
 
 import type { DesiredMember, Member } from "../../consensus/index.js";
 import { KvraftError } from "../../runtime/index.js";
-import { calledIdentityIn } from "../../transport/index.js";
+import { calledIdentityIn, quote } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { nodeSettings, type NodeAddress } from "../config/settings.js";
 import type { Capacity } from "../protocol/standing.js";
@@ -266,7 +266,7 @@ function withId<M extends Member>(members: readonly M[], id: number): M | undefi
 
 /** Describes a request for the audit log. */
 export function describeRequest({ add, dryRun, kind, remove }: MemberRequest): string {
-  const node = add === null ? "the node at its address" : `node ${add.id} at ${addressText(add)}`;
+  const node = add === null ? "the node at its address" : `node ${add.id} at ${quote(addressText(add))}`;
   const what = {
     add: `add ${node}`,
     learner: `add ${node} as a learner`,

@@ -82,7 +82,7 @@ export class QueryHandler<Q, A> {
     const again = (): Reply | Promise<Reply> => {
       if (leader.isApplying()) return leader.afterEntry(again);
       if (this.#slices.isOpen) return later();
-      return this.#slices.defer(() => (leader.isApplying() ? again() : later()), isUrgent);
+      return this.#slices.defer(() => (leader.isApplying() ? again() : later()), isUrgent, caller?.name);
     };
     return again();
   }

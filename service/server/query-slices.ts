@@ -1,4 +1,4 @@
-import { Queue, SLICE_WORK, TimeSlicer, turnsOf, type Clock } from "../../runtime/index.js";
+import { RoundRobinQueue, SLICE_WORK, TimeSlicer, turnsOf, type Clock } from "../../runtime/index.js";
 
 /** The fixed work charged to a time slice for each reply and each query, on top of the work for the values in the result. */
 export const REPLY_WORK = 64;
@@ -17,12 +17,13 @@ export function workOf(value: unknown): number {
 
 /**
  * Cooperative scheduling of a leader's replies to queries. One read barrier or one write can release thousands of them. Once a
- * slice of work is done, the rest waits in order for a later tick of the event loop, so that heartbeats and writes go in between.
+ * slice of work is done, the rest waits for a later tick of the event loop, so that heartbeats and writes go in between. Users
+ * take turns.
  */
 export class QuerySlices {
   readonly #slicer: TimeSlicer;
-  readonly #urgent = new Queue<() => void>();
-  readonly #ordinary = new Queue<() => void>();
+  readonly #urgent = new RoundRobinQueue<() => void>();
+  readonly #ordinary = new RoundRobinQueue<() => void>();
 
   constructor(clock: Clock) {
     this.#slicer = new TimeSlicer(SLICE_WORK, turnsOf(clock));
@@ -44,9 +45,9 @@ export class QuerySlices {
    * Runs `job` in a later time slice. Call it only if the current slice is used up. Urgent jobs go first, but get only half of a
    * slice while other jobs wait.
    */
-  defer<T>(job: () => T | Promise<T>, isUrgent = false): Promise<T> {
+  defer<T>(job: () => T | Promise<T>, isUrgent = false, user = ""): Promise<T> {
     return new Promise((resolve, reject) => {
-      (isUrgent ? this.#urgent : this.#ordinary).push(() => {
+      (isUrgent ? this.#urgent : this.#ordinary).push(user, () => {
         try {
           resolve(job());
         } catch (error) {

@@ -3,6 +3,7 @@ import { EntryKind } from "../entries.js";
 import { LEAVE, OkReplyAt, Status, type Reply } from "../messages.js";
 import type { Proposer } from "./proposer.js";
 import { SessionQueue } from "./session-queue.js";
+import { SessionShares } from "./session-shares.js";
 import type { Sessions } from "./sessions.js";
 
 interface RegistrarOptions<C, R> {
@@ -17,6 +18,7 @@ interface RegistrarOptions<C, R> {
 /** Opens client sessions on the leader, and shares them out while more clients want one than `maxSessions` allows. */
 export class Registrar<C, R> {
   readonly queue: SessionQueue;
+  readonly shares: SessionShares;
   readonly #proposer: Proposer<C, R>;
   readonly #state: Sessions<C, R>;
   readonly #maxSessions: number;
@@ -26,32 +28,44 @@ export class Registrar<C, R> {
 
   constructor({ proposer, state, clock, maxSessions, idleMs }: RegistrarOptions<C, R>) {
     this.queue = new SessionQueue(clock);
+    this.shares = new SessionShares(state, clock, maxSessions);
     this.#proposer = proposer;
     this.#state = state;
     this.#maxSessions = maxSessions;
     this.#idleMs = idleMs;
   }
 
-  /** Opens a session. If all sessions are in use, clients queue for one in FIFO order. Retries share one registration. */
-  register(token: string): Promise<Reply> {
+  /**
+   * Opens a session. If all sessions are in use, a user that has few gets one from the reserve, and other clients queue in FIFO order.
+   * Retries share one registration.
+   */
+  register(token: string, user: string): Promise<Reply> {
     const known = this.#registrations.get(token);
     if (known !== undefined) return known;
-    const registration = this.#openSession(token).finally(() => this.#registrations.delete(token));
+    const registration = this.#openSession(token, user).finally(() => this.#registrations.delete(token));
     this.#registrations.set(token, registration);
     return registration;
   }
 
-  async #openSession(token: string): Promise<Reply> {
+  async #openSession(token: string, user: string): Promise<Reply> {
     let isNext = false;
     for (;;) {
       const refusal = this.#proposer.refuseUnlessLeader();
       if (refusal !== null) return refusal;
-      if ((isNext || this.queue.isEmpty) && this.#state.hasRoom(this.#maxSessions, this.#proposer.logTime())) {
-        const reply = await this.#proposer.propose([EntryKind.open, token, this.#maxSessions], this.#proposer.replyTo);
+      const hasRoom =
+        (isNext || this.queue.isEmpty) && this.#state.hasRoom(this.#maxSessions, this.#proposer.logTime());
+      if (hasRoom || this.shares.mayUseReserve(user)) {
+        const open = (max: number): Promise<Reply> =>
+          this.#proposer.propose([EntryKind.open, token, max], this.#proposer.replyTo);
+        // The leader has checked the reserve, so the entry's own limit only has to be high enough.
+        const reply = await (hasRoom
+          ? open(this.#maxSessions)
+          : this.shares.whileOpening(user, open(2 * this.#maxSessions)));
         // Wake the next waiting client too, because many sessions may have become idle together.
         if (this.#state.hasRoom(this.#maxSessions, this.#proposer.logTime())) this.queue.callNext();
         if (reply[0] === Status.ok) {
           const [status, server, [session]] = reply;
+          this.shares.note(session as number, token, user);
           return [status, server, [session, this.#idleMs]];
         }
         // "expired" means that another client took the free session first, so queue again.

@@ -121,9 +121,9 @@ export class ReplicatedService<C, R, Q, A> {
       authorize: (queries, caller) => this.#authorize(queries, caller, false),
     });
     this.service = makeService(name, {
-      [Method.register]: (args) => {
+      [Method.register]: (args, caller) => {
         const [token] = parseFields(args, REGISTER) as [string];
-        return proposer.refuseUnlessLeader() ?? this.#registrar.register(token);
+        return proposer.refuseUnlessLeader() ?? this.#registrar.register(token, caller?.name ?? "");
       },
       [Method.request]: this.#guarded((args, caller) => {
         const request = parseRequest<C>(args, isCommand);
@@ -131,6 +131,7 @@ export class ReplicatedService<C, R, Q, A> {
         const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
         if (refusal !== null) return refusal;
         const [session, token, firstSeq, sent] = request;
+        this.#registrar.shares.note(session, token, caller?.name ?? "");
         const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
         const propose = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
         const submit = (): Promise<Reply> => this.throttle?.(slots)?.then(propose) ?? propose();

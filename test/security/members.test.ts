@@ -25,7 +25,7 @@ test("only operators can change the members, and the log records each attempt", 
       expect(await ada.members.remove(3, { wait: false })).toMatchObject({ generation: 1, isNew: true });
       expect(lines).toEqual([
         "web: denied: remove node 3",
-        "web: denied: add node 4 at s3:7000 (dry run)",
+        'web: denied: add node 4 at "s3:7000" (dry run)',
         "ada: remove node 4: NO_SUCH_MEMBER",
         "ada: remove node 3",
       ]);

@@ -1,0 +1,66 @@
+// Each user's share of the sessions. The replicated state does not know the user of a session, so the leader notes it when the
+// session is opened or used.
+
+import { fitsReserve, Shares, type Clock } from "../../runtime/index.js";
+
+/** The sessions that have ended are looked for at most this often, because that visits all of them. */
+const PRUNE_INTERVAL_MS = 1000;
+
+interface SessionTable {
+  readonly size: number;
+  isOwner(id: number, token: string): boolean;
+}
+
+export class SessionShares {
+  readonly #table: SessionTable;
+  readonly #clock: Clock;
+  /** The known sessions of each user, and its registrations from the reserve that are in progress. */
+  readonly #counts: Shares;
+  readonly #known = new Map<number, { readonly token: string; readonly user: string }>();
+  #opening = 0;
+  #prunedAtMs = -Infinity;
+
+  constructor(table: SessionTable, clock: Clock, maxSessions: number) {
+    this.#table = table;
+    this.#clock = clock;
+    this.#counts = new Shares(maxSessions);
+  }
+
+  /** Notes the user of a session. That is skipped while there is plenty of room, because every write passes here. */
+  note(id: number, token: string, user: string): void {
+    const { limit } = this.#counts;
+    if (this.#table.size < limit / 4 || this.#known.has(id) || !this.#table.isOwner(id, token)) return;
+    if (this.#known.size >= 2 * limit) this.#prune();
+    this.#known.set(id, { token, user });
+    this.#counts.change(user, 1);
+  }
+
+  /** Whether a user may open a session beyond the limit. That takes other users who have more. */
+  mayUseReserve(user: string): boolean {
+    if (this.#clock.now() - this.#prunedAtMs >= PRUNE_INTERVAL_MS) this.#prune();
+    const { limit, total } = this.#counts;
+    const held = this.#counts.heldBy(user);
+    return total > 2 * held && fitsReserve(limit, this.#table.size + this.#opening, held, 1);
+  }
+
+  /** Counts a registration from the reserve until it has ended. */
+  async whileOpening<T>(user: string, registration: Promise<T>): Promise<T> {
+    this.#opening++;
+    this.#counts.change(user, 1);
+    try {
+      return await registration;
+    } finally {
+      this.#opening--;
+      this.#counts.change(user, -1);
+    }
+  }
+
+  #prune(): void {
+    this.#prunedAtMs = this.#clock.now();
+    for (const [id, { token, user }] of this.#known) {
+      if (this.#table.isOwner(id, token)) continue;
+      this.#known.delete(id);
+      this.#counts.change(user, -1);
+    }
+  }
+}
