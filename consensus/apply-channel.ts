@@ -1,5 +1,6 @@
 import { assert, concatBytes, decode, KvraftError, MICROTASK, type Runtime } from "../runtime/index.js";
-import { EntryType, type CommittedEntries, type Snapshot } from "./core/index.js";
+import { EntryType, isPaged, lengthOf, type CommittedEntries, type Entry, type Snapshot } from "./core/index.js";
+import type { EntryRun } from "./engine.js";
 import type { ApplyMessages, ApplyMsg } from "./types.js";
 
 /**
@@ -8,6 +9,8 @@ import type { ApplyMessages, ApplyMsg } from "./types.js";
 const BATCH = 64;
 /** A batch of decoded commands also ends at this many bytes, because they take heap space. */
 const BATCH_BYTES = 1 << 20;
+/** Paged entries are read ahead up to `BATCH_BYTES`, or up to this many. */
+const READ_ENTRIES = 8192;
 /**
  * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long log or
  * slow commands would delay heartbeats.
@@ -22,6 +25,13 @@ export interface CommittedLog {
   readonly log: CommittedEntries;
 }
 
+/** @internal The means to apply entries whose data is on disk. */
+export interface PagedSource {
+  read(run: EntryRun): Promise<Entry[]>;
+  /** Called if an entry that must be applied cannot be read. */
+  onFailed(error: Error): void;
+}
+
 /**
  * applyCh: a pull-based iterator over the committed commands, in log order. Requesting a message acknowledges the previous
  * one, so `appliedIndex` follows the consumer. Entries without a command count as applied without being delivered.
@@ -31,7 +41,12 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   appliedIndex: number;
   /** Called when `appliedIndex` grew. */
   onApplied: () => void = () => {};
+  /** @internal */
+  paged: PagedSource | undefined;
   readonly #log: CommittedLog;
+  /** The entries that were last read from disk. */
+  #read: EntryRun | null = null;
+  #isReading = false;
   #batch: ApplyMsg[] = [];
   #next = 0;
   /** The highest log index that applyCh has delivered to the service, or skipped because the entry has no command. */
@@ -133,6 +148,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   /** Queues a snapshot that replaces the service's state. Older undelivered commands are skipped. */
   restore(snapshot: Snapshot): void {
     assert(snapshot.index > this.#takenIndex, "a snapshot was installed that is behind the service");
+    this.#snapshot?.data.release();
     this.#snapshot = snapshot;
     this.wake();
   }
@@ -202,11 +218,38 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     if (this.#takenIndex < log.lastIncludedIndex) return;
     let bytes = 0;
     for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH; index++) {
-      const { type, term, data } = log.entryAt(index);
+      const entry = this.#read?.entries[index - this.#read.firstIndex] ?? log.entryAt(index);
+      if (isPaged(entry)) return this.#readFrom(index);
+      const { type, term, data } = entry;
       if (type === EntryType.command) this.#batch.push({ type: "command", index, term, command: decode(data) });
       else if (this.#batch.length === 0) this.#takenIndex = index;
       if (this.#batch.length > 0 && (bytes += data.length) >= BATCH_BYTES) break;
     }
+  }
+
+  /** Reads committed entries from disk, and then wakes the consumer. */
+  #readFrom(firstIndex: number): void {
+    if (this.#isReading) return;
+    this.#isReading = true;
+    const { commitIndex, log } = this.#log;
+    const paged = this.paged as PagedSource;
+    const lastIndex = Math.min(commitIndex, firstIndex + READ_ENTRIES - 1);
+    const wanted: Entry[] = [];
+    for (let index = firstIndex, bytes = 0; index <= lastIndex && bytes < BATCH_BYTES; index++) {
+      wanted.push(log.entryAt(index));
+      bytes += lengthOf(log.entryAt(index));
+    }
+    void paged
+      .read({ firstIndex, entries: wanted })
+      .then(
+        (entries) => void (this.#read = { firstIndex, entries }),
+        // An installed snapshot may have replaced the entries meanwhile.
+        (error: Error) => void (this.#isClosed || firstIndex <= log.lastIncludedIndex || paged.onFailed(error)),
+      )
+      .then(() => {
+        this.#isReading = false;
+        this.wake();
+      });
   }
 
   #setApplied(index: number): void {

@@ -14,6 +14,7 @@ import { ApplyChannel } from "./apply-channel.js";
 import { CoreLoop, type Gated, type Notice } from "./core-loop.js";
 import {
   resolveReplicaConfig,
+  type Entry,
   type LeaderCommit,
   type MemberList,
   type MembersView,
@@ -22,7 +23,8 @@ import {
   type ReplicaState,
   type RequestMessage,
 } from "./core/index.js";
-import type { Engine, ReplicaOptions } from "./engine.js";
+import type { Engine, EntryRun, ReplicaOptions } from "./engine.js";
+import { EntryReader } from "./entry-reader.js";
 import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
 import { Gate } from "./gate.js";
 import { LagTracker } from "./lag.js";
@@ -96,6 +98,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       config: resolveReplicaConfig(options.config),
       random: forkRandom(runtime.random, `${engine.name.toLowerCase()} ${me}`),
       stored: this.#storage.load(),
+      memoryBytes: this.#storage.paging?.memoryBytes,
       now: runtime.clock.now(),
     };
     const { electionTimeoutMaxMs, maxEntryBytes } = coreOptions.config;
@@ -106,6 +109,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
+    const reader = this.#storage.paging && new EntryReader(this.#storage.paging, runtime.clock);
+    this.#channel.paged = reader && {
+      read: (run) => reader.read(run),
+      onFailed: (error) => this.#onStorageFailed(error),
+    };
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
     this.#transfers = new TransferCalls(runtime.clock);
     this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeader());
@@ -118,11 +126,12 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       onSettled: () => this.#onSettled(),
       onTimer: () => this.#removalPoll.tick(this.#now()),
       onBroken: (error) => this.#fail(error),
-      onWriteFailed: (error) => this.#onWriteFailed(error),
+      onWriteFailed: (error) => this.#onStorageFailed(error),
     });
     this.#messenger = new Messenger(engine, state, {
       peers: ends,
       gate: new Gate(runtime.clock, options.isFull ?? (() => false)),
+      readEntries: reader && ((run) => this.#readForPeer(reader, run)),
       step: (event) => this.#loop.step(event),
     });
     this.service = this.#messenger.service;
@@ -202,6 +211,19 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #compact(index: number, data: SnapshotBlob): void {
     if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
     data.release();
+    // A small snapshot is cheap to send, so it is not worth the disk space to keep the entries that it covers.
+    const { paging } = this.#storage;
+    paging?.retainAfter(data.length > paging.memoryBytes ? this.#core.state.log.lastIncludedIndex : Infinity);
+  }
+
+  async #readForPeer(reader: EntryReader, run: EntryRun): Promise<Entry[]> {
+    try {
+      return await reader.read(run);
+    } catch (error) {
+      // Storage need not keep the entries that the snapshot covers. Without them in the log, the peer gets the snapshot.
+      if (run.firstIndex <= this.#core.state.snapshotIndex) this.#core.dropRetained?.();
+      throw error;
+    }
   }
 
   withholdSnapshots(index: number): void {
@@ -296,6 +318,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#messenger.reply(effect.request, effect.message, effect.slice);
         break;
       case "restore":
+        this.#storage.paging?.retainAfter(Infinity);
         this.#channel.restore(effect.snapshot);
         break;
     }
@@ -336,8 +359,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
-  #onWriteFailed(cause: Error): void {
-    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe.
+  #onStorageFailed(cause: Error): void {
+    // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe. A failed read leaves a gap.
     const failure = new StorageFailedError(this.id, cause);
     this.#fail(failure);
     // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.

@@ -3,6 +3,7 @@ export type { Engine, LogOptions, MemberOptions, ReplicaOptions } from "./engine
 export { KilledError, NotLeaderError, StorageFailedError, TransferError } from "./errors.js";
 export { Gate } from "./gate.js";
 export type { ReplicaInput, ReplicaObserver } from "./observer.js";
+export { pagingOf } from "./paging-options.js";
 export { makeReplicatedLog } from "./driver.js";
 export type { ApplyMsg, BasicLog, ReplicatedLog, ReplicaStatus } from "./types.js";
 export { hasReached, nextStep, Reconciler } from "./reconciler.js";

@@ -1,7 +1,8 @@
 import { assert, InvalidArgumentError, MICROTASK, RingMap } from "../runtime/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/internal.js";
-import type { Member, Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
-import type { Engine } from "./engine.js";
+import { isPaged } from "./core/index.js";
+import type { Entry, Member, Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
+import type { Engine, EntryRun } from "./engine.js";
 import { KilledError } from "./errors.js";
 import type { Gate } from "./gate.js";
 import type { MemberEnds } from "./member-ends.js";
@@ -18,6 +19,8 @@ export interface MessengerOptions<Q extends RequestMessage, A extends Message> {
   readonly peers: MemberEnds;
   /** Holds incoming entries while the log is full. */
   readonly gate: Gate;
+  /** Reads paged entries. It is absent if the storage does not page. */
+  readonly readEntries: ((run: EntryRun) => Promise<Entry[]>) | undefined;
   /** Passes an event to the core. */
   readonly step: (event: ReplicaEvent<Q, A>) => void;
 }
@@ -29,6 +32,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly #id: number;
   readonly #peers: MemberEnds;
   readonly #gate: Gate;
+  readonly #readEntries: MessengerOptions<Q, A>["readEntries"];
+  /** By peer, the last request that waits for its entries to be read. */
+  readonly #reading = new Map<number, Promise<Q>>();
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
   /** Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never added. */
   readonly #open = new RingMap<OpenRequest>();
@@ -39,11 +45,12 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   #currentReply: unknown;
   #isClosed = false;
 
-  constructor(engine: Engine<Q, A, S>, state: S, { peers, gate, step }: MessengerOptions<Q, A>) {
+  constructor(engine: Engine<Q, A, S>, state: S, { peers, gate, readEntries, step }: MessengerOptions<Q, A>) {
     this.#engine = engine;
     this.#id = state.me;
     this.#peers = peers;
     this.#gate = gate;
+    this.#readEntries = readEntries;
     this.#step = step;
     this.#fullNames = new Map(Array.from(engine.wire.methods.keys(), (method) => [method, `${engine.name}.${method}`]));
     const handlers = [...engine.wire.methods].map(
@@ -87,9 +94,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   }
 
   reply(request: number, message: A, slice?: Slice): void {
-    const { wire, filled } = this.#engine;
-    const reply =
-      slice === undefined ? wire.encode(message) : read(slice).then((data) => wire.encode(filled(message, data)));
+    const { wire } = this.#engine;
+    const reply = this.#fill(message, slice)?.then((filled) => wire.encode(filled)) ?? wire.encode(message);
     if (request === this.#current) {
       this.#currentReply = reply;
       return;
@@ -105,10 +111,11 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     // The log may name a member for which this server has no endpoint yet.
     const { type, seq } = message;
     if (peer === undefined) return this.#reportLost(to, seq);
-    const { wire, filled } = this.#engine;
+    const { wire } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
-    const replied = slice === undefined ? call(message) : read(slice).then((data) => call(filled(message, data)));
+    const replied =
+      (slice === undefined ? this.#fillInOrder(to, message) : this.#fill(message, slice))?.then(call) ?? call(message);
     replied.then(
       (reply) => {
         if (this.#isClosed) return;
@@ -121,6 +128,27 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
         if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
       },
     );
+  }
+
+  /** Reads the parts of a message that are on disk. Returns null if there are none. */
+  #fill<M extends Q | A>(message: M, slice?: Slice): Promise<M> | null {
+    const { filled, entriesIn, withEntries } = this.#engine;
+    if (slice !== undefined) return read(slice).then((data) => filled(message, data));
+    const run = this.#readEntries && entriesIn?.(message);
+    if (!run || !run.entries.some(isPaged)) return null;
+    return this.#readEntries?.(run).then((entries) => withEntries?.(message, entries) as M) ?? null;
+  }
+
+  /** Like `#fill`, but entries never overtake earlier ones for the same peer, which would reject them. */
+  #fillInOrder(to: number, message: Q): Promise<Q> | null {
+    const before = this.#reading.get(to);
+    const fill = (): Promise<Q> | Q => this.#fill(message) ?? message;
+    const filling = before && this.#engine.entriesIn?.(message) ? before.then(fill, fill) : this.#fill(message);
+    if (filling === null) return null;
+    const forget = (): void => void (this.#reading.get(to) === filling && this.#reading.delete(to));
+    this.#reading.set(to, filling);
+    filling.then(forget, forget);
+    return filling;
   }
 
   /** Reports a request as lost after the current step, so that the core sends it again later. */

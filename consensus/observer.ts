@@ -114,6 +114,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     return this.#observe({ type: "compact", index }, () => this.#core.compact(now, index, data));
   }
 
+  dropRetained(): void {
+    this.#core.dropRetained?.();
+  }
+
   withholdSnapshots(index: number): void {
     this.#core.withholdSnapshots?.(index);
   }

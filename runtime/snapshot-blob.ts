@@ -8,6 +8,11 @@ export interface BlobFile {
   read(offset: number, length: number): Promise<Uint8Array>;
 }
 
+interface PinnableFile extends BlobFile {
+  /** While it is true, storage keeps the file open even if a newer snapshot supersedes it. */
+  isPinned?: boolean;
+}
+
 /**
  * An immutable byte sequence that may be too large to hold twice, such as a snapshot. It lives in memory, in a file, or
  * temporarily in both.
@@ -18,7 +23,7 @@ export class SnapshotBlob {
   #chunks: readonly Uint8Array[] | null;
   /** The offset at which each chunk begins, computed on first use. */
   #starts: readonly number[] = [];
-  #file: BlobFile | null = null;
+  #file: PinnableFile | null = null;
   #isReleased = false;
 
   /** The blob is the concatenation of `chunks`, whose boundaries have no meaning. Pass null if it is in a file: see `movedTo`. */
@@ -46,6 +51,11 @@ export class SnapshotBlob {
   get parts(): readonly Uint8Array[] {
     assert(this.#chunks !== null, "this blob is not in memory; use read() to get its bytes from the file");
     return this.#chunks;
+  }
+
+  /** @internal */
+  get isInMemory(): boolean {
+    return this.#chunks !== null;
   }
 
   /** Whether the bytes are unavailable: not in memory, and their file is closed. The reader must switch to the newer snapshot. */
@@ -79,10 +89,18 @@ export class SnapshotBlob {
     if (this.#isReleased) this.#chunks = null;
   }
 
+  /** @internal Keeps the file readable until `release`, for a restore that streams from it. */
+  pin(): this {
+    if (this.#file !== null) this.#file.isPinned = true;
+    return this;
+  }
+
   /** Drops the bytes from memory as soon as a file holds them. */
   release(): void {
     this.#isReleased = true;
-    if (this.#file !== null) this.#chunks = null;
+    if (this.#file === null) return;
+    this.#chunks = null;
+    this.#file.isPinned = false;
   }
 
   /** Returns the index of the chunk that holds the byte at `offset`, by binary search. */

@@ -39,6 +39,7 @@ const NODE_OPTIONS = [
   "sockets",
   "limits",
   "watch",
+  "logMemoryBytes",
   "openEtcdFront",
 ];
 
@@ -57,6 +58,7 @@ export function makeNode(options: NodeOptions): KvNode {
     groupSettings = {},
     services: _v,
     maxRaftStates: _x,
+    logMemoryBytes: _logMemoryBytes,
     openEtcdFront: _e,
     ...others
   } = options;

@@ -10,7 +10,7 @@ export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, randomToken } from "./entries.js";
 export { NEVER_OPENED } from "./entries.js";
 export { Method, type Denial } from "./messages.js";
-export type { StateCopy } from "./server/rebuild.js";
+export type { CopyStore, StateCopy } from "./server/rebuild.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export { DEFAULT_MAX_SESSIONS } from "./server/server.js";
 export { Sessions } from "./server/sessions.js";

@@ -1,4 +1,5 @@
 import { SnapshotBlob, concatBytes, InvalidArgumentError, InvariantError, type Runtime } from "../runtime/index.js";
+import { BlobReader } from "./blob-reader.js";
 
 /**
  * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of release 0.1 began with it.
@@ -97,6 +98,8 @@ function uint32(value: number): Uint8Array {
   return bytes;
 }
 
+const sizeIn = (prefix: Uint8Array): number => prefix.reduce((sum, byte) => sum * 256 + byte, 0);
+
 function* checkChunks(chunks: unknown): Iterable<Uint8Array> {
   if (typeof (chunks as Iterable<unknown> | undefined)?.[Symbol.iterator] !== "function") throw notChunks(chunks);
   for (const chunk of chunks as Iterable<unknown>) {
@@ -117,37 +120,51 @@ function notChunks(found: unknown): InvalidArgumentError {
  * synchronously, and `for await` yields to the event loop in between. A new loop resumes after the last chunk that was read.
  */
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
-  readonly #data: SnapshotBlob;
+  readonly #bytes: BlobReader;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock"> | undefined;
-  #at = 0;
   #isOver = false;
   #sliceBegan: number;
   /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
   readonly isOld: boolean;
 
-  constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
-    this.#data = data;
+  constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
+  /** @internal The reader must have buffered the snapshot's first bytes. */
+  constructor(data: BlobReader, runtime?: Pick<Runtime, "atTurnEnd" | "clock">);
+  constructor(data: SnapshotBlob | BlobReader, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
+    this.#bytes = data instanceof BlobReader ? data : new BlobReader(data);
     this.#runtime = runtime;
     this.#sliceBegan = runtime?.clock.now() ?? 0;
-    const start = this.#take(Math.min(MAGIC.length, data.length));
+    const start = this.#bytes.peek(Math.min(MAGIC.length, data.length));
     this.isOld = !MAGIC.every((byte, i) => start[i] === byte);
-    if (this.isOld) this.#at = 0;
+    if (!this.isOld) this.#bytes.take(MAGIC.length);
+  }
+
+  /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */
+  get isBuffered(): boolean {
+    return this.#bytes.isBuffered;
+  }
+
+  /** @internal Reads the next chunk into memory, or with `isAll` all remaining ones. */
+  async prefetch(isAll = false): Promise<void> {
+    await this.#bytes.buffer(isAll || this.isOld ? Infinity : LENGTH_BYTES);
+    if (this.isBuffered) return;
+    await this.#bytes.buffer(LENGTH_BYTES + sizeIn(this.#bytes.peek(LENGTH_BYTES)));
   }
 
   /** Whether the snapshot is large enough that a restore should use `for await`. */
   get areMany(): boolean {
-    return this.#runtime?.atTurnEnd !== undefined && this.#data.length > SMALL_SNAPSHOT_BYTES;
+    return !this.isBuffered || (this.#runtime?.atTurnEnd !== undefined && this.#bytes.length > SMALL_SNAPSHOT_BYTES);
   }
 
   next(): IteratorResult<Uint8Array, undefined> {
     if (this.#isOver) return { done: true, value: undefined };
-    const { length } = this.#data;
+    const bytes = this.#bytes;
     this.#isOver = this.isOld;
-    if (this.isOld) return { done: false, value: this.#take(length) };
-    const size = this.#take(LENGTH_BYTES).reduce((sum, byte) => sum * 256 + byte, 0);
-    if (size !== END) return { done: false, value: this.#take(size) };
+    if (this.isOld) return { done: false, value: bytes.take(bytes.length) };
+    const size = sizeIn(bytes.take(LENGTH_BYTES));
+    if (size !== END) return { done: false, value: bytes.take(size) };
     this.#isOver = true;
-    if (this.#at < length) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
+    if (bytes.left > 0) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
     return { done: true, value: undefined };
   }
 
@@ -166,6 +183,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     return {
       next: async () => {
         await this.pauseIfLong();
+        if (!this.isBuffered) await this.prefetch();
         return this.next();
       },
     };
@@ -178,13 +196,16 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     await new Promise<void>((resolve) => atTurnEnd(resolve));
     this.#sliceBegan = clock.now();
   }
+}
 
-  #take(length: number): Uint8Array {
-    if (this.#at + length > this.#data.length) throw new InvariantError("the snapshot is damaged: it is truncated");
-    const found = this.#data.at(this.#at, length);
-    this.#at += length;
-    return concatBytes(found === null ? [] : [found]);
-  }
+/**
+ * Opens a snapshot that is only in its file. If `isStreamed`, the caller must use `for await`, or call `prefetch` before each chunk.
+ * Otherwise the whole snapshot is read first.
+ */
+export async function openChunks(data: SnapshotBlob, runtime: Runtime, isStreamed: boolean): Promise<SnapshotChunks> {
+  const bytes = new BlobReader(data);
+  await bytes.buffer(isStreamed ? MAGIC.length : data.length);
+  return new SnapshotChunks(bytes, runtime);
 }
 
 /** The inverse of `joinChunks`. The stream may be split at any boundaries. */

@@ -123,6 +123,8 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * yields to the event loop. No other method is called until the restore has finished.
    */
   restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
+  /** @internal Whether `restore` uses `for await` if the chunks `areMany`, so that they can be streamed from disk. */
+  readonly streamsRestore?: boolean;
 }
 
 /** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */
@@ -136,6 +138,8 @@ export interface Replicated<E, R> {
   readonly pieceBytes?: number;
   /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(chunks: SnapshotChunks, index: number): void | Promise<void>;
+  /** @internal Whether `restore` also takes chunks that are not buffered. */
+  readonly streamsRestore?: boolean;
 }
 
 /** Applies an entry in steps, or in one if the state cannot pause. */

@@ -1,10 +1,11 @@
 import { assert, ChunkedArray } from "../runtime/index.js";
+import { PagedBytes } from "./paging.js";
 import { type Packed, type Row, type StorageWrite } from "./types.js";
 
 const sizeOfNumber = (value: number): number =>
   value < 128 ? 1 : value < 256 ? 2 : value < 65_536 ? 3 : value < 2 ** 32 ? 5 : 9;
 
-const sizeOfBytes = ({ length }: Uint8Array): number => length + (length < 256 ? 2 : length < 65_536 ? 3 : 5);
+const sizeOfBytes = ({ length }: PagedBytes): number => length + (length < 256 ? 2 : length < 65_536 ? 3 : 5);
 
 /** Returns the encoded size of plain data: exact for numbers and bytes, approximate for strings. */
 export function sizeOf(field: unknown): number {
@@ -12,6 +13,7 @@ export function sizeOf(field: unknown): number {
   if (field instanceof Uint8Array) return sizeOfBytes(field);
   if (typeof field === "string") return field.length + 2;
   if (typeof field !== "object" || field === null) return 1;
+  if (field instanceof PagedBytes) return sizeOfBytes(field);
   let size = 1;
   for (const item of Array.isArray(field) ? (field as unknown[]) : Object.entries(field)) size += sizeOf(item);
   return size;

@@ -1,7 +1,7 @@
 import { assert, SnapshotBlob, type DiskLock } from "../runtime/index.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { StorageClosedError, type CorruptLogError } from "./errors.js";
-import { EMPTY, type StorageWrite, type StoredState } from "./types.js";
+import { EMPTY, type Paging, type PagingOptions, type StorageWrite, type StoredState } from "./types.js";
 
 const NOTHING: StorageStats = {
   health: "ok",
@@ -26,6 +26,7 @@ const NOTHING: StorageStats = {
  */
 export class DeferredStorage implements DurableStorage {
   readonly recovery: RecoveryReport = { cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false };
+  readonly paging: Paging | undefined;
   onDamage?: (error: CorruptLogError) => void;
   readonly #dir: string;
   #lock: DiskLock | null;
@@ -34,7 +35,13 @@ export class DeferredStorage implements DurableStorage {
   #waiting: Parameters<DurableStorage["write"]>[] = [];
   #isClosed = false;
 
-  constructor(dir: string, lock: DiskLock) {
+  /** `paging` must be the option with which `open` will open the log. */
+  constructor(dir: string, lock: DiskLock, paging?: PagingOptions) {
+    this.paging = paging && {
+      memoryBytes: paging.memoryBytes,
+      read: async (from, to) => (await this.#inner?.paging?.read(from, to)) ?? [],
+      retainAfter: (index) => this.#inner?.paging?.retainAfter(index),
+    };
     this.#dir = dir;
     this.#lock = lock;
   }

@@ -18,6 +18,7 @@ export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout 
 export { storageLimits } from "./limits.js";
 export { nodeDisk } from "./node-disk.js";
 export { openStorage, type StorageOptions } from "./open.js";
+export { PagedBytes, type ChunkWrite, type IncomingChunk } from "./paging.js";
 export { Reserve } from "./reserve.js";
 export { Persister } from "./persister.js";
 export type { LogWitness } from "./open.js";

@@ -6,14 +6,16 @@ import { Directory, writeAll } from "./files.js";
 import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
 import type { Checksum } from "./types.js";
 import { storageLimits, type StorageLimits } from "./limits.js";
+import type { LogReader } from "./log-reader.js";
 import { nodeDisk } from "./node-disk.js";
 import { encodeArrival, encodeRevocation, encodeWrites } from "./records.js";
 import { unsealedFrom, type ScannedSegment } from "./replay.js";
 import { Snapshots, writeSnapshot } from "./snapshots.js";
 import type { DurableStorage, StorageHealth } from "./durable-storage.js";
-import { WalStorage, type RecoveredStorage } from "./storage.js";
+import type { RecoveredStorage } from "./recovered.js";
+import { WalStorage } from "./storage.js";
 import { survey, type Found, type Survey } from "./survey.js";
-import { EMPTY, wholeOf, type StoredState } from "./types.js";
+import { EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
 import { readVersion1 } from "./version-1.js";
 import { createSegment, Wal, type WalTools } from "./wal.js";
 
@@ -34,6 +36,8 @@ export interface StorageOptions extends Partial<StorageLimits> {
   witness?: LogWitness;
   /** Called when the disk becomes full, has space again, or fails. */
   onHealth?: (health: StorageHealth) => void;
+  /** @internal Keeps old entries and large snapshots out of memory. */
+  paging?: PagingOptions | undefined;
 }
 
 export interface LogWitness {
@@ -45,7 +49,16 @@ export interface LogWitness {
   note(newest: number, salt?: number): Promise<void>;
 }
 
-const OPTION_NAMES = ["dir", "disk", "runtime", "upgrade", "witness", "onHealth", ...Object.keys(storageLimits)];
+const OPTION_NAMES = [
+  "dir",
+  "disk",
+  "runtime",
+  "upgrade",
+  "witness",
+  "onHealth",
+  "paging",
+  ...Object.keys(storageLimits),
+];
 const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
 
 /**
@@ -68,6 +81,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     upgrade = (old) => old,
     witness = NO_WITNESS,
     onHealth,
+    paging,
     ...given
   } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
@@ -86,7 +100,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     await disk.makeDirectory(dir, true);
     const lock = await disk.lock(dir);
     try {
-      const recovered = await recover(directory, tools, upgrade, witness);
+      const recovered = await recover(directory, tools, upgrade, witness, paging);
       return new WalStorage({ directory, lock, ...recovered }, runtime, limits, onHealth);
     } catch (error) {
       await lock.release();
@@ -105,8 +119,9 @@ async function recover(
   tools: WalTools,
   upgrade: (old: StoredState) => StoredState,
   witness: LogWitness,
+  paging: PagingOptions | undefined,
 ): Promise<Recovered> {
-  const found = await survey(directory, tools.checksum);
+  const found = await survey(directory, tools.checksum, paging);
   const { log, names, newest, segments, oldSegments } = found;
   const problem = found.problem ?? foreignSegmentIn(found, witness);
   const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;
@@ -120,7 +135,7 @@ async function recover(
   if (log === null) {
     const state = oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
     await createLog(directory, tools, found, state);
-    return recover(directory, tools, upgrade, witness);
+    return recover(directory, tools, upgrade, witness, paging);
   }
   // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await removeObsolete(directory, found);
@@ -140,6 +155,16 @@ async function recover(
     snapshots: new Snapshots(directory, newest),
     state: log.state,
     recovery: { cut, removed, lostSnapshot: log.awaited === "never came", finishedSnapshot: false },
+    paging: paging && pagingOf(wal, paging),
+  };
+}
+
+function pagingOf(wal: Wal, { memoryBytes }: PagingOptions): Paging {
+  const reader = wal.reader as LogReader;
+  return {
+    memoryBytes,
+    read: (from, to) => reader.read(from, to),
+    retainAfter: (index) => void (wal.retainedAfter = index),
   };
 }
 

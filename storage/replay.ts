@@ -1,16 +1,24 @@
 import { Contents, sizeOf } from "./contents.js";
 import { CorruptLogError } from "./errors.js";
-import { decodeFrame, decodeHeader, findProofOfDamage, HEADER_BYTES } from "./format.js";
+import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "./format.js";
 import type { Checksum } from "./types.js";
+import type { Extent } from "./log-reader.js";
+import type { PagedReplay } from "./paged-replay.js";
 import { decodeBase, decodeRecord, isSeal, type LogRecord } from "./records.js";
 import { fieldsOf, type Row } from "./types.js";
+
+interface ScannedFrame {
+  readonly offset: number;
+  readonly payload: Uint8Array;
+}
 
 /** The valid frames of a segment file, and the state of its tail. */
 export interface ScannedSegment {
   readonly file: string;
+  readonly sequence: number;
   readonly version: number;
   readonly salt: number;
-  readonly frames: readonly { readonly offset: number; readonly payload: Uint8Array }[];
+  readonly frames: readonly ScannedFrame[];
   /** The offset after the last good record. */
   readonly end: number;
   /** The bytes before this offset were durable when the last good record was written. */
@@ -25,7 +33,7 @@ export interface ScannedSegment {
  */
 export function scanSegment(file: string, bytes: Buffer, sequence: number, check: Checksum): ScannedSegment {
   const { version, salt } = decodeHeader("segment", file, bytes, sequence);
-  const frames: { offset: number; payload: Uint8Array }[] = [];
+  const frames: ScannedFrame[] = [];
   let end = HEADER_BYTES;
   let syncedEnd = 0;
   let tail: string | null = null;
@@ -45,7 +53,7 @@ export function scanSegment(file: string, bytes: Buffer, sequence: number, check
     }
   }
   if (frames.length === 0) throw new CorruptLogError(file, HEADER_BYTES, "it has no first record");
-  return { file, version, salt, frames, end, syncedEnd, tail };
+  return { file, sequence, version, salt, frames, end, syncedEnd, tail };
 }
 
 /**
@@ -74,6 +82,12 @@ export function parseFrame<T>(file: string, offset: number, parse: () => T): T {
   }
 }
 
+/** A record with its place in the log. */
+interface PlacedRecord extends LogRecord {
+  readonly file: string;
+  readonly extent: Extent;
+}
+
 /**
  * Replays the WAL, segment by segment, on top of the newest snapshot. It verifies that each segment has the size that its
  * successor recorded, and that the snapshot reaches as far as the log requires.
@@ -81,20 +95,22 @@ export function parseFrame<T>(file: string, offset: number, parse: () => T): T {
 export class Replay {
   readonly contents: Contents<Row>;
   readonly #snapshotIndex: number;
+  readonly #paged: PagedReplay | undefined;
   #previous: ScannedSegment | null = null;
   /** A record that depends on a snapshot. The next record, or the end of the log, decides whether it takes effect. */
-  #held: (LogRecord & { readonly file: string; readonly offset: number }) | null = null;
+  #held: PlacedRecord | null = null;
 
   /** `snapshotIndex` is the index of the newest snapshot, or 0 if there is none. */
-  constructor(snapshotIndex: number) {
+  constructor(snapshotIndex: number, paged?: PagedReplay) {
     this.#snapshotIndex = snapshotIndex;
-    this.contents = new Contents<Row>(fieldsOf, sizeOf, snapshotIndex);
+    this.#paged = paged;
+    this.contents = new Contents<Row>((row) => paged?.keep(fieldsOf(row)) ?? fieldsOf(row), sizeOf, snapshotIndex);
   }
 
   /** Replays a segment and returns the last index before it. @throws CorruptLogError if it does not continue the log. */
   add(segment: ScannedSegment): number {
-    const { file, frames } = segment;
-    const [first, ...records] = frames as [ScannedSegment["frames"][0]];
+    const { file, frames, sequence, salt } = segment;
+    const [first, ...records] = frames as [ScannedFrame, ...ScannedFrame[]];
     const { head, lastIndex, previousEnd } = parseFrame(file, first.offset, () => decodeBase(first.payload));
     if (this.#previous === null) {
       this.#needSnapshot(lastIndex, file, first.offset);
@@ -107,10 +123,11 @@ export class Replay {
     }
     this.#previous = segment;
     for (const { offset, payload } of records) {
+      const extent = { sequence, salt, start: offset, end: offset + frameBytes(payload.length) };
       const record = parseFrame(file, offset, () => decodeRecord(payload));
       if (record !== null) this.#settle();
-      this.#held = record?.needs ? { ...record, file, offset } : null;
-      if (record?.needs === 0) this.#take(record);
+      this.#held = record?.needs ? { ...record, file, extent } : null;
+      if (record?.needs === 0) this.#take(record, extent);
     }
     return lastIndex;
   }
@@ -137,14 +154,15 @@ export class Replay {
 
   #settle(): void {
     if (this.#held === null) return;
-    const { needs, file, offset } = this.#held;
-    this.#needSnapshot(needs, file, offset);
-    this.#take(this.#held);
+    const { needs, file, extent } = this.#held;
+    this.#needSnapshot(needs, file, extent.start);
+    this.#take(this.#held, extent);
     this.contents.lastIndex = Math.max(this.contents.lastIndex, needs);
     this.#held = null;
   }
 
-  #take({ changes }: LogRecord): void {
+  #take({ changes }: LogRecord, extent: Extent): void {
+    this.#paged?.reader.note(extent, changes);
     for (const change of changes) this.contents.note(change);
   }
 

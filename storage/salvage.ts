@@ -10,9 +10,7 @@ import type { Found, Survey } from "./survey.js";
 import type { StoredState } from "./types.js";
 
 /** Good records without a gap, in the form of a segment. */
-interface Run extends ScannedSegment {
-  readonly sequence: number;
-}
+type Run = ScannedSegment;
 
 type Frames = ScannedSegment["frames"];
 

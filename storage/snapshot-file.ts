@@ -3,7 +3,7 @@
 // against those, and bytes that the disk has changed never reach a follower, whichever release that runs.
 
 import type { BlobFile, DiskFile } from "../runtime/index.js";
-import { CorruptLogError } from "./errors.js";
+import { CorruptLogError, StorageClosedError } from "./errors.js";
 import { checksum, HEADER_BYTES } from "./format.js";
 
 /** This is the default size of a snapshot chunk, so sending one reads one block. */
@@ -44,6 +44,7 @@ export class DataFile implements BlobFile {
   isOpen = true;
   /** Whether the file has been read for a follower since the last snapshot was saved. */
   wasRead = false;
+  isPinned = false;
   /** Called by each read that finds wrong bytes. */
   onDamage: (error: CorruptLogError) => void = () => {};
   readonly #path: string;
@@ -58,7 +59,9 @@ export class DataFile implements BlobFile {
 
   /** @throws CorruptLogError if the bytes differ from those that were written. */
   async read(offset: number, length: number): Promise<Uint8Array> {
-    this.wasRead = true;
+    // The descriptor of a closed file may already belong to another.
+    if (!this.isOpen) throw new StorageClosedError(this.#path);
+    this.wasRead ||= !this.isPinned;
     if (length <= 0) return new Uint8Array(0);
     const start = offset - (offset % BLOCK_BYTES);
     const end = Math.min(Math.ceil((offset + length) / BLOCK_BYTES) * BLOCK_BYTES, this.#checksums.length);

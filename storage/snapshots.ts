@@ -10,6 +10,7 @@ import {
   HEADER_BYTES,
   snapshotName,
 } from "./format.js";
+import type { IncomingChunk } from "./paging.js";
 import { BlockChecksums, DataFile, readAt } from "./snapshot-file.js";
 import type { Row, StoredSnapshot } from "./types.js";
 
@@ -25,25 +26,47 @@ const LENGTH_BYTES = 4;
 /** A snapshot whose data is in a temporary file, still without its trailer and final name. */
 class NewSnapshot {
   readonly index: number;
-  readonly data: SnapshotBlob;
   readonly file: DataFile;
+  readonly checksums = new BlockChecksums();
+  /** The blob by which `save` finds this file. */
+  data: SnapshotBlob | null = null;
   readonly #out: NewFile;
-  readonly #crc: number;
   #hasTrailer = false;
 
-  constructor(path: string, out: NewFile, index: number, checksums: BlockChecksums) {
+  private constructor(path: string, out: NewFile, index: number) {
     this.index = index;
     this.#out = out;
-    this.#crc = checksums.total;
-    this.file = new DataFile(path, out.file, checksums);
-    this.data = SnapshotBlob.inFile(this.file, checksums.length);
-    this.data.checksum = checksums.total;
+    this.file = new DataFile(path, out.file, this.checksums);
+  }
+
+  /** Creates the file with the data in `chunks`. `mark` is as in `NewFile.begin`. @throws DiskFullError after removing the file. */
+  static async write(
+    directory: Directory,
+    index: number,
+    chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+    mark = "",
+  ): Promise<NewSnapshot> {
+    const out = await NewFile.begin(directory, snapshotName(index), mark);
+    const created = new NewSnapshot(directory.pathOf(snapshotName(index)), out, index);
+    try {
+      await out.append(encodeHeader("snapshot", index, TRAILER_LOCATION.salt));
+      for await (const chunk of chunks) await created.append(chunk);
+      return created;
+    } catch (error) {
+      await created.abandon();
+      throw error;
+    }
+  }
+
+  async append(chunk: Uint8Array): Promise<void> {
+    await this.#out.append(chunk);
+    this.checksums.add(chunk);
   }
 
   /** Appends the trailer, then syncs and renames the file. @throws DiskFullError; retry later. */
   async finish(about: Row): Promise<void> {
     if (!this.#hasTrailer) {
-      const frame = encodeFrames([encode([about, this.#crc])], TRAILER_LOCATION, checksum);
+      const frame = encodeFrames([encode([about, this.checksums.total])], TRAILER_LOCATION, checksum);
       const end = Buffer.alloc(LENGTH_BYTES);
       end.writeUInt32LE(frame.length);
       await this.#out.append(Buffer.concat([frame, end]));
@@ -66,6 +89,11 @@ export class Snapshots {
   #files: DataFile[];
   /** Snapshots that `take` has streamed to temporary files, and that `save` has not committed yet. */
   #taken: NewSnapshot[] = [];
+  /** The one of those that `receive` writes, and whether it is doing so now. */
+  #incoming: NewSnapshot | null = null;
+  #isReceiving = false;
+  /** The snapshots whose first chunk `receive` has seen. A write is repeated after a full disk, but must not begin again. */
+  readonly #begun = new WeakSet<SnapshotBlob>();
   #count = 0;
   /** The file names of superseded snapshots that have yet to be removed. */
   #old: string[] = [];
@@ -88,21 +116,56 @@ export class Snapshots {
 
   /** Streams a snapshot to a temporary file for `save` to commit. @throws DiskFullError after removing the file. */
   async take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-    const taken = await receive(this.#directory, index, chunks, `-${++this.#count}`);
+    const taken = await NewSnapshot.write(this.#directory, index, chunks, `-${++this.#count}`);
+    const data = (taken.data = SnapshotBlob.inFile(taken.file, taken.checksums.length));
+    data.checksum = taken.checksums.total;
     // A snapshot from another server was installed meanwhile, so this one will never be saved.
     if (index <= (this.newest?.index ?? 0)) await taken.abandon();
     else this.#taken.push(taken);
-    return taken.data;
+    return data;
+  }
+
+  /**
+   * Appends a chunk of another server's snapshot to a temporary file for `save` to commit. A first chunk ends the previous transfer.
+   * @throws DiskFullError after removing the file. The later chunks of that snapshot are ignored.
+   */
+  async receive({ index, data, offset, bytes }: IncomingChunk): Promise<void> {
+    this.#isReceiving = true;
+    try {
+      if (!this.#begun.has(data)) {
+        this.#begun.add(data);
+        await this.#discardIncoming();
+        this.#incoming = Object.assign(await NewSnapshot.write(this.#directory, index, []), { data });
+        this.#taken.push(this.#incoming);
+        data.movedTo(this.#incoming.file);
+      }
+      const incoming = this.#incoming;
+      if (incoming?.data === data && !data.isGone && offset === incoming.checksums.length) await incoming.append(bytes);
+    } catch (error) {
+      await this.#discardIncoming();
+      throw error;
+    } finally {
+      this.#isReceiving = false;
+    }
+  }
+
+  async #discardIncoming(): Promise<void> {
+    const incoming = this.#incoming;
+    this.#incoming = null;
+    // A pinned snapshot has arrived completely, and is about to be saved.
+    await this.#discard((one) => one === incoming && !one.file.isPinned);
   }
 
   /** Saves a snapshot atomically and durably. @throws DiskFullError; retry later. Any other error means that the disk failed. */
   async save(snapshot: StoredSnapshot): Promise<void> {
     const { index, about, data } = snapshot;
     const taken = this.#taken.find((one) => one.data === data);
-    const file = taken ?? (await receive(this.#directory, index, chunksOf(data), ""));
+    const file = taken ?? (await NewSnapshot.write(this.#directory, index, chunksOf(data)));
+    // A restore may unpin the file at any time, and the next transfer must not discard it then.
+    if (file === this.#incoming) this.#incoming = null;
     try {
       // A snapshot from another server has waited in memory since its checksum was verified.
-      const isIntact = (data.checksum ??= file.data.checksum) === file.data.checksum;
+      const isIntact = (data.checksum ??= file.checksums.total) === file.checksums.total;
       assert(isIntact, "a snapshot has changed in memory before it was stored; check this machine's memory");
       await file.finish(about);
     } catch (error) {
@@ -113,22 +176,25 @@ export class Snapshots {
     if (this.newest !== null) this.#old.push(snapshotName(this.newest.index));
     this.newest = snapshot;
     this.#watch(file.file, index);
-    await this.#discardTaken(index, taken);
+    this.#taken = this.#taken.filter((one) => one !== taken);
+    // The temporary snapshots up to this one can no longer be saved, but may still be in use.
+    const isInUse = (one: NewSnapshot): boolean => one.file.isPinned || (one === this.#incoming && this.#isReceiving);
+    await this.#discard((one) => one.index <= index && !isInUse(one));
     const before = this.#files;
     this.#files = [file.file];
     for (const old of before) {
       // Keep a recently read snapshot open, so that a follower that is catching up can finish its transfer.
-      if (old.wasRead) this.#files.unshift(old);
+      if (old.wasRead || old.isPinned) this.#files.unshift(old);
       else await old.close();
       old.wasRead = false;
     }
   }
 
-  /** Discards the temporary snapshots up to `index`, except for `saved`. None of them can be saved any more. */
-  async #discardTaken(index: number, saved?: NewSnapshot): Promise<void> {
-    const passed = this.#taken.filter((one) => one.index <= index);
-    this.#taken = this.#taken.filter((one) => one.index > index);
-    for (const one of passed) if (one !== saved) await one.abandon();
+  /** Removes the temporary snapshots that `isObsolete` selects. */
+  async #discard(isObsolete: (one: NewSnapshot) => boolean): Promise<void> {
+    const obsolete = this.#taken.filter(isObsolete);
+    this.#taken = this.#taken.filter((one) => !obsolete.includes(one));
+    for (const one of obsolete) await one.abandon();
   }
 
   /** Removes the files of superseded snapshots. @throws DiskFullError if some remain; retry later. */
@@ -140,29 +206,8 @@ export class Snapshots {
   }
 
   async close(): Promise<void> {
-    await this.#discardTaken(Infinity);
+    await this.#discard(() => true);
     for (const file of this.#files) await file.close();
-  }
-}
-
-async function receive(
-  directory: Directory,
-  index: number,
-  chunks: AsyncIterable<Uint8Array>,
-  mark: string,
-): Promise<NewSnapshot> {
-  const file = await NewFile.begin(directory, snapshotName(index), mark);
-  try {
-    await file.append(encodeHeader("snapshot", index, TRAILER_LOCATION.salt));
-    const checksums = new BlockChecksums();
-    for await (const chunk of chunks) {
-      await file.append(chunk);
-      checksums.add(chunk);
-    }
-    return new NewSnapshot(directory.pathOf(snapshotName(index)), file, index, checksums);
-  } catch (error) {
-    await file.abandon();
-    throw error;
   }
 }
 
@@ -176,19 +221,25 @@ export interface FoundSnapshot {
 }
 
 /**
- * Opens a snapshot and verifies its checksums. Its data also stays in memory until the owner releases it.
+ * Opens a snapshot and verifies its checksums. Until the owner releases it, its data also stays in memory, or is pinned in the file
+ * if that is larger than `memoryBytes`.
  * @throws CorruptLogError, FormatTooNewError
  */
-export async function openSnapshot(directory: Directory, index: number): Promise<FoundSnapshot> {
+export async function openSnapshot(
+  directory: Directory,
+  index: number,
+  memoryBytes = Infinity,
+): Promise<FoundSnapshot> {
   const path = directory.pathOf(snapshotName(index));
   const file = await directory.disk.open(path, "read");
   try {
-    const parts: Uint8Array[] = [];
-    const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => void parts.push(chunk));
-    const data = new SnapshotBlob(parts);
+    const parts: Uint8Array[] | null = memoryBytes < Infinity && (await file.size()) > memoryBytes ? null : [];
+    const { about, checksums } = await checkSnapshot(path, file, index, (chunk) => void parts?.push(chunk));
+    const data = new SnapshotBlob(parts, checksums.length);
     data.checksum = checksums.total;
     const dataFile = new DataFile(path, file, checksums);
     data.movedTo(dataFile);
+    if (parts === null) data.pin();
     return { snapshot: { index, about, data }, file: dataFile };
   } catch (error) {
     await file.close();

@@ -5,27 +5,27 @@ import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogErro
 import type { Directory } from "./files.js";
 import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
+import type { RecoveredStorage } from "./recovered.js";
+import { chunkOf } from "./paging.js";
 import { encodeArrival, encodeRevocation, encodeWrites } from "./records.js";
 import { scrub, type Pace } from "./scrub.js";
 import type { Snapshots } from "./snapshots.js";
 import { IdleTimer, Pauses } from "./timers.js";
-import { wholeOf, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
+import { wholeOf, type Paging, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
 import type { Wal } from "./wal.js";
-import { foldIntoSnapshot, groupLength, hasSnapshot, type PendingWrite } from "./write-queue.js";
+import {
+  bytesToWrite,
+  chunksIn,
+  foldIntoSnapshot,
+  groupLength,
+  hasSnapshot,
+  type PendingWrite,
+} from "./write-queue.js";
 
 // Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one loop
 // appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the segments that
 // it covers are removed. A snapshot from another server is installed atomically, in order with the other writes. A full disk
 // delays writes, which are retried; any other I/O error fails the storage for good.
-
-export interface RecoveredStorage {
-  readonly directory: Directory;
-  readonly lock: DiskLock;
-  readonly wal: Wal;
-  readonly snapshots: Snapshots;
-  readonly state: StoredState;
-  readonly recovery: RecoveryReport;
-}
 
 /** After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it. */
 const ROTATE_FRACTION = 1 / 8;
@@ -34,6 +34,7 @@ const MIN_SHRINK_BYTES = 4096;
 
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
+  readonly paging: Paging | undefined;
   onDamage?: (error: CorruptLogError) => void;
   readonly #directory: Directory;
   readonly #lock: DiskLock;
@@ -76,6 +77,7 @@ export class WalStorage implements DurableStorage {
   ) {
     const { state } = recovered;
     this.recovery = recovered.recovery;
+    this.paging = recovered.paging;
     this.#directory = recovered.directory;
     this.#lock = recovered.lock;
     this.#wal = recovered.wal;
@@ -131,7 +133,7 @@ export class WalStorage implements DurableStorage {
       lastSyncMs: wal.lastSyncMs,
       slowestSyncMs: wal.slowestSyncMs,
       waitingWrites: this.#group.length + this.#queue.length,
-      busyBytes: this.#busyBytes(),
+      busyBytes: bytesToWrite(this.#group) + (this.#nextSnapshot?.data.length ?? 0),
       oldestWaitMs: oldest === undefined ? 0 : this.#runtime.clock.now() - oldest.since,
       damagedFiles: this.#directory.damaged.size,
       damagedFilesFound: this.#damagedFilesFound,
@@ -141,6 +143,7 @@ export class WalStorage implements DurableStorage {
   async scrub(pace: Pace): Promise<void> {
     if (this.#closing !== null || this.#health.state === "failed") return;
     // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after the snapshot.
+    this.#wal.endRetention();
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }
@@ -154,6 +157,7 @@ export class WalStorage implements DurableStorage {
 
   shrink(): void {
     this.#isShrinking ||= this.#wal.active.bytes >= MIN_SHRINK_BYTES;
+    this.#wal.endRetention();
     this.#pauses.endAll();
     this.#tidy();
   }
@@ -162,16 +166,10 @@ export class WalStorage implements DurableStorage {
     return this.#isShrinking ? null : this.#wal.active.start;
   }
 
-  #busyBytes(): number {
-    let total = this.#nextSnapshot?.data.length ?? 0;
-    for (const { bytes, write } of this.#group) total += bytes + (write.snapshot?.data.length ?? 0);
-    return total;
-  }
-
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     if (this.#health.state === "failed") return done(this.#health.error);
     if (this.#closing !== null) return done(new StorageClosedError(this.#directory.path));
-    const bytes = this.#contents.note(write);
+    const bytes = this.#contents.note(write) + (chunkOf(write)?.bytes.length ?? 0);
     this.#loaded = null;
     this.#queue.push({ write, done, bytes, since: this.#runtime.clock.now() });
     this.#writing ??= this.#tickEnd().then(() => this.#writeAll());
@@ -261,19 +259,21 @@ export class WalStorage implements DurableStorage {
   async #writeGroup(): Promise<void> {
     const writes = this.#group.map(({ write }) => write);
     const [{ write: first, folded = [] }] = this.#group as [PendingWrite];
+    for (const chunk of chunksIn(this.#group)) await this.#snapshots.receive(chunk);
     if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot, folded);
-    await this.#append(encodeWrites(writes, this.#limits.recordBytes));
+    await this.#append(writes, this.#limits.recordBytes);
     this.#wal.note(writes);
     const snapshot = writes.findLast((write) => write.snapshot !== null)?.snapshot;
     if (snapshot) this.#saveLater(snapshot);
   }
 
-  async #append(records: Iterable<Uint8Array>): Promise<void> {
-    const payloads = [...records];
+  async #append(writes: readonly StorageWrite[], recordBytes: number, needs = 0): Promise<void> {
+    const payloads = [...encodeWrites(writes, recordBytes, needs)];
     if (payloads.length === 0) return;
     const isDue = this.#rotateSoon || this.#isShrinking || this.#wal.active.bytes >= this.#limits.segmentBytes;
     if (isDue) await this.#rotate();
-    await this.#wal.append(payloads);
+    const extent = await this.#wal.append(payloads);
+    this.#wal.reader?.note(extent, writes);
   }
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
@@ -296,7 +296,7 @@ export class WalStorage implements DurableStorage {
       this.#announced = null;
     }
     // On a retry after a full disk, the intent record may already be in the log.
-    if (this.#announced !== write) await this.#append(encodeWrites(writes, Infinity, snapshot.index));
+    if (this.#announced !== write) await this.#append(writes, Infinity, snapshot.index);
     this.#announced = write;
     // On a retry after a full disk, the snapshot may already be saved.
     if (this.#snapshots.newest !== snapshot) await this.#snapshots.save(snapshot);
@@ -380,6 +380,7 @@ export class WalStorage implements DurableStorage {
 
   async #removeReplaced(): Promise<void> {
     try {
+      if (this.#health.state === "full" || this.#directory.damaged.size > 0) this.#wal.endRetention();
       await this.#snapshots.removeOld();
       await this.#wal.dropCovered(this.#snapshots.newest?.index ?? 0);
     } catch (error) {

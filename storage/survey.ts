@@ -3,11 +3,13 @@ import { CorruptLogError, isUnreadable } from "./errors.js";
 import type { Directory } from "./files.js";
 import { parseNames, segmentName, snapshotName, type Names } from "./format.js";
 import type { Checksum } from "./types.js";
+import { LogReader } from "./log-reader.js";
+import { PagedReplay } from "./paged-replay.js";
 import type { LogEnd } from "./records.js";
 import { Replay, scanSegment, type ScannedSegment } from "./replay.js";
 import type { DataFile } from "./snapshot-file.js";
 import { openSnapshot, type FoundSnapshot } from "./snapshots.js";
-import type { StoredSnapshot, StoredState } from "./types.js";
+import type { PagingOptions, StoredSnapshot, StoredState } from "./types.js";
 import type { Segment } from "./wal.js";
 
 /** A scanned file, with either its content or the error that makes it unusable. */
@@ -25,6 +27,8 @@ export interface FoundLog extends LogEnd {
   readonly segments: Segment[];
   /** If the last WAL record began a snapshot installation, whether that snapshot reached the disk. See `Replay.finish`. */
   readonly awaited: ReturnType<Replay["finish"]>;
+  /** Reads the entries back. It exists only with paging. */
+  readonly reader: LogReader | undefined;
 }
 
 export interface Survey {
@@ -43,8 +47,11 @@ export interface Survey {
   close(): Promise<void>;
 }
 
-/** Reads and checks everything in a data directory, and changes nothing. */
-export async function survey(directory: Directory, check: Checksum): Promise<Survey> {
+/**
+ * Reads and checks everything in a data directory, and changes nothing. With `paging` it streams: of the segments in the current
+ * format, only the last two keep their `bytes` and frames.
+ */
+export async function survey(directory: Directory, check: Checksum, paging?: PagingOptions): Promise<Survey> {
   const names = parseNames(await directory.disk.list(directory.path));
   const snapshots: Omit<Found<StoredSnapshot>, "bytes">[] = [];
   const files: DataFile[] = [];
@@ -53,25 +60,34 @@ export async function survey(directory: Directory, check: Checksum): Promise<Sur
     const of = { name: snapshotName(index), number: index };
     newest = null;
     try {
-      newest = await openSnapshot(directory, index);
+      newest = await openSnapshot(directory, index, paging?.streamsSnapshot ? paging.memoryBytes : Infinity);
       files.push(newest.file);
       snapshots.push({ ...of, content: newest.snapshot, problem: null });
     } catch (error) {
       snapshots.push({ ...of, content: null, problem: known(error, directory.pathOf(of.name)) });
     }
   }
-  const all: Found<ScannedSegment>[] = [];
+  const oldSegments: Found<ScannedSegment>[] = [];
+  const segments: Found<ScannedSegment>[] = [];
+  const beginReplay = (): SegmentReplay => new SegmentReplay(directory, check, newest?.snapshot ?? null, paging);
+  let replay = beginReplay();
   for (const sequence of names.segments) {
-    const expected = (all.at(-1)?.number ?? sequence - 1) + 1;
+    const expected = ((segments.at(-1) ?? oldSegments.at(-1))?.number ?? sequence - 1) + 1;
     const parse = (file: string, bytes: Buffer): ScannedSegment => {
       if (sequence === expected) return scanSegment(file, bytes, sequence, check);
       throw new CorruptLogError(directory.pathOf(segmentName(expected)), 0, "the file is missing");
     };
-    all.push(await examine(directory, segmentName(sequence), sequence, parse));
+    const segment = await examine(directory, segmentName(sequence), sequence, parse);
+    if (segment.content?.version === 1) {
+      oldSegments.push(...segments.splice(0), segment);
+      replay = beginReplay();
+      continue;
+    }
+    replay.add(segment);
+    const older = segments.at(-2);
+    if (paging !== undefined && older !== undefined) segments[segments.length - 2] = withoutBytes(older);
+    segments.push(segment);
   }
-  const first = all.findLastIndex(({ content }) => content?.version === 1) + 1;
-  const oldSegments = all.slice(0, first);
-  const segments = all.slice(first);
   const close = async (): Promise<void> => {
     for (const file of files) await file.close();
   };
@@ -81,26 +97,53 @@ export async function survey(directory: Directory, check: Checksum): Promise<Sur
     const snapshot = snapshots.at(-1);
     if (snapshot?.problem) throw snapshot.problem;
     const isNone = segments.length === 0 && (isUnused || oldSegments.length > 0);
-    return { ...found, log: isNone ? null : replay(directory, snapshot?.content ?? null, segments), problem: null };
+    return { ...found, log: isNone ? null : await replay.finish(), problem: null };
   } catch (error) {
     return { ...found, log: null, problem: known(error, directory.path) };
   }
 }
 
-function replay(
-  directory: Directory,
-  snapshot: StoredSnapshot | null,
-  segments: readonly Found<ScannedSegment>[],
-): FoundLog {
-  if (segments.length === 0) throw new CorruptLogError(directory.path, 0, "there is a snapshot, but no log segment");
-  const log = new Replay(snapshot?.index ?? 0);
-  const files = segments.map(({ number, content, problem }) => {
-    if (content === null) throw problem;
-    return { sequence: number, salt: content.salt, bytes: content.end, start: log.add(content) };
-  });
-  const awaited = log.finish();
-  const { head, lastIndex, rows } = log.contents;
-  return { head, lastIndex, segments: files, awaited, state: { head, snapshot, rows } };
+/** Replays the segments as they are read. The first error is kept for `finish`, so that the survey still checks the other files. */
+class SegmentReplay {
+  readonly #directory: Directory;
+  readonly #snapshot: StoredSnapshot | null;
+  readonly #paged: PagedReplay | undefined;
+  readonly #log: Replay;
+  readonly #segments: Segment[] = [];
+  #error: unknown = null;
+
+  constructor(directory: Directory, check: Checksum, snapshot: StoredSnapshot | null, paging?: PagingOptions) {
+    const index = snapshot?.index ?? 0;
+    this.#directory = directory;
+    this.#snapshot = snapshot;
+    this.#paged = paging && new PagedReplay(paging, new LogReader(directory, check, index));
+    this.#log = new Replay(index, this.#paged);
+  }
+
+  add({ number, content, problem }: Found<ScannedSegment>): void {
+    this.#error ??= problem;
+    if (this.#error !== null || content === null) return;
+    try {
+      this.#segments.push({ sequence: number, salt: content.salt, bytes: content.end, start: this.#log.add(content) });
+    } catch (error) {
+      this.#error = error;
+    }
+  }
+
+  async finish(): Promise<FoundLog> {
+    if (this.#error !== null) throw this.#error;
+    if (this.#segments.length === 0)
+      throw new CorruptLogError(this.#directory.path, 0, "there is a snapshot, but no log segment");
+    const awaited = this.#log.finish();
+    const { head, lastIndex, rows } = this.#log.contents;
+    const replayed = { head, snapshot: this.#snapshot, rows };
+    const state = (await this.#paged?.finish(replayed)) ?? replayed;
+    return { head, lastIndex, segments: this.#segments, awaited, state, reader: this.#paged?.reader };
+  }
+}
+
+function withoutBytes(segment: Found<ScannedSegment>): Found<ScannedSegment> {
+  return { ...segment, bytes: Buffer.alloc(0), content: segment.content && { ...segment.content, frames: [] } };
 }
 
 async function examine<T>(

@@ -85,6 +85,28 @@ export interface Storage {
    * @throws DiskFullError after discarding the partial snapshot.
    */
   take?(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
+  /** @internal Present if the storage was opened with this option. See paging.ts. */
+  readonly paging?: Paging | undefined;
+}
+
+/** @internal */
+export interface PagingOptions {
+  /** The most bytes of entries, and the largest snapshot, to keep in memory. */
+  readonly memoryBytes: number;
+  /** Whether `load` may return a larger snapshot that is only in its file. */
+  readonly streamsSnapshot: boolean;
+  /** Whether `load` may return this row with `PagedBytes` in place of its last field. */
+  readonly isPageable: (row: Row) => boolean;
+  /** Returns the index from which `load` must return whole rows, given the hard state. */
+  readonly residentFrom: (head: Row | null) => number;
+}
+
+/** @internal */
+export interface Paging extends Pick<PagingOptions, "memoryBytes"> {
+  /** See `LogReader.read`. */
+  read(from: number, to: number): Promise<(Row | undefined)[]>;
+  /** Keeps the entries after `index` readable even if a snapshot covers them, unless the disk is short of space or damaged. */
+  retainAfter(index: number): void;
 }
 
 /** Wraps a storage and replaces its `write` method. */
@@ -93,6 +115,7 @@ export function withWrite(inner: Storage, write: Storage["write"]): Storage {
     load: () => inner.load(),
     stateSize: () => inner.stateSize(),
     write,
+    ...(inner.paging && { paging: inner.paging }),
     // Forward the optional `take`, which streams snapshots to disk. Without it, whole snapshots would be held in memory.
     ...(inner.take && { take: inner.take.bind(inner) }),
   };

@@ -2,6 +2,7 @@ import type { DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull } from "./errors.js";
 import { writeAll, type Directory } from "./files.js";
 import { encodeFrames, encodeHeader, HEADER_BYTES, segmentName } from "./format.js";
+import type { Extent, LogReader } from "./log-reader.js";
 import type { Checksum } from "./types.js";
 import { encodeBase, encodeSeal, type Base, type LogEnd } from "./records.js";
 import type { StorageWrite } from "./types.js";
@@ -28,6 +29,10 @@ export interface WalTools {
 /** The write-ahead log: a list of segments, the newest open for appending. The caller must not overlap operations. */
 export class Wal {
   readonly segments: Segment[];
+  /** Reads entries back, if the storage pages. */
+  readonly reader: LogReader | undefined;
+  /** Compaction keeps the entries after this index, for a follower that lags. See `endRetention`. */
+  retainedAfter = Infinity;
   syncs = 0;
   /** Whether damage in any record that holds data would be told from a torn tail. */
   isSealed = false;
@@ -39,12 +44,15 @@ export class Wal {
   /** The current hard state and highest index, for the base record of the next segment. */
   #end: LogEnd;
   #file: DiskFile;
+  /** No entry up to this index is retained. */
+  #releasedTo = 0;
 
-  constructor(directory: Directory, tools: WalTools, log: LogEnd & { segments: Segment[] }, file: DiskFile) {
+  constructor(directory: Directory, tools: WalTools, log: LogEnd & Pick<Wal, "segments" | "reader">, file: DiskFile) {
     this.#directory = directory;
     this.#tools = tools;
     this.segments = log.segments;
-    this.#end = log;
+    this.reader = log.reader;
+    this.#end = { head: log.head, lastIndex: log.lastIndex };
     this.#file = file;
   }
 
@@ -58,10 +66,10 @@ export class Wal {
   }
 
   /**
-   * Appends records durably, with one write and one sync for all of them.
+   * Appends records durably, with one write and one sync for all of them, and returns where they are.
    * @throws DiskFullError, which leaves the log unchanged. After any other error the state on disk is unknown.
    */
-  async append(payloads: readonly Uint8Array[]): Promise<void> {
+  async append(payloads: readonly Uint8Array[]): Promise<Extent> {
     const { active } = this;
     const start = active.bytes;
     // Everything before `start` is durable, because each append ends with a sync, and so does recovery.
@@ -85,6 +93,7 @@ export class Wal {
     this.syncs++;
     active.bytes = start + frames.length;
     this.isSealed = false;
+    return { sequence: active.sequence, salt: active.salt, start, end: active.bytes };
   }
 
   /**
@@ -128,12 +137,19 @@ export class Wal {
     await previous.close();
   }
 
+  /** Lets compaction remove all entries written so far, whatever `retainedAfter` is or becomes. */
+  endRetention(): void {
+    this.#releasedTo = this.#end.lastIndex;
+  }
+
   /**
-   * Compacts the log: removes the oldest segments that a durable snapshot up to `index` covers.
+   * Compacts the log: removes the oldest segments that a durable snapshot up to `snapshotIndex` covers, unless they are retained.
    * @throws DiskFullError if some remain; retry later.
    */
-  async dropCovered(index: number): Promise<void> {
+  async dropCovered(snapshotIndex: number): Promise<void> {
+    const index = Math.min(snapshotIndex, Math.max(this.retainedAfter, this.#releasedTo));
     while (this.segments.length > 1 && (this.segments.at(1) as Segment).start <= index) {
+      this.reader?.forget((this.segments.at(1) as Segment).start);
       await this.#directory.remove([segmentName((this.segments[0] as Segment).sequence)]);
       this.segments.shift();
     }

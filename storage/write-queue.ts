@@ -1,3 +1,4 @@
+import { chunkOf, joinIncoming, type IncomingChunk } from "./paging.js";
 import type { StorageWrite } from "./types.js";
 
 export interface PendingWrite {
@@ -13,6 +14,21 @@ export const hasSnapshot = (writes: readonly PendingWrite[]): boolean =>
   writes.some(({ write }) => write.snapshot !== null);
 
 export const isInstallation = ({ write }: PendingWrite): boolean => write.isForeign && write.snapshot !== null;
+
+/** Returns the bytes that these writes put on the disk, including their snapshots. */
+export const bytesToWrite = (writes: readonly PendingWrite[]): number =>
+  writes.reduce((sum, { bytes, write }) => sum + bytes + (write.snapshot?.data.length ?? 0), 0);
+
+/** Returns the chunks of incoming snapshots in these writes, in order. */
+export function chunksIn(writes: readonly PendingWrite[]): IncomingChunk[] {
+  const chunks: IncomingChunk[] = [];
+  for (const { write, folded } of writes) {
+    if (folded !== undefined) chunks.push(...folded.flatMap((each) => chunkOf(each) ?? []));
+    const chunk = chunkOf(write);
+    if (chunk !== undefined) chunks.push(chunk);
+  }
+  return chunks.length > 1 ? joinIncoming(chunks) : chunks;
+}
 
 /** Returns how many writes form the next group commit: about `groupBytes` of them. A snapshot installation forms its own group. */
 export function groupLength(queue: readonly PendingWrite[], groupBytes: number): number {

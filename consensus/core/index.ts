@@ -15,6 +15,7 @@ export { Members } from "./members.js";
 export { BadMessageError, MembersBusyError, RefusedMessageError } from "./errors.js";
 export * from "./messages.js";
 export { committedIndex, jointCommittedIndex, jointVoteResult, voteResult, type VoteResult } from "./quorum.js";
+export { isPaged, lengthOf, pagedOut } from "./paged-entries.js";
 export { Progress } from "./progress.js";
 export { ReadRounds } from "./reads.js";
 export { entryOf, snapshotOf, storedOf } from "./stored-entries.js";

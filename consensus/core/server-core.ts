@@ -4,6 +4,7 @@ import type { Progress } from "./progress.js";
 import { isOutsideQuorum, defer } from "./deferred-replication.js";
 import { checkChange } from "./member-changes.js";
 import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
+import { ResidentWindow } from "./paged-entries.js";
 import type { Protocol } from "./protocol.js";
 import type { ServerState } from "./server-state.js";
 import { statusOf } from "./status.js";
@@ -36,10 +37,12 @@ export class ServerCore<
 > implements ReplicaCore<Q, A, S> {
   readonly state: S;
   readonly #protocol: Protocol<Q, A, P, S>;
+  readonly #resident: ResidentWindow | null;
 
   constructor(protocol: Protocol<Q, A, P, S>, state: S) {
     this.#protocol = protocol;
     this.state = state;
+    this.#resident = state.memoryBytes === Infinity ? null : new ResidentWindow(state.log, state.memoryBytes);
   }
 
   get effects(): readonly ReplicaEffect<Q, A>[] {
@@ -106,6 +109,7 @@ export class ServerCore<
       if (state.notices.update(now, state.commitIndex)) this.#sendNotices();
     }
     state.persistHardState();
+    this.#resident?.advanceTo(Math.min(state.commitIndex, state.durableIndex));
   }
 
   #at(now: number): S {
@@ -298,6 +302,11 @@ export class ServerCore<
     state.persistSnapshot({ index, term, data, ...state.memberHistory.forSnapshot(index) }, false, false);
     this.#protocol.compactLog(state, state.droppable());
     return true;
+  }
+
+  dropRetained(): void {
+    const { log, snapshotIndex } = this.state;
+    if (snapshotIndex > log.lastIncludedIndex) this.#protocol.compactLog(this.state, snapshotIndex);
   }
 
   withholdSnapshots(index: number): void {

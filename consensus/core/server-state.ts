@@ -1,5 +1,5 @@
 import { assert, type Random, type SnapshotBlob } from "../../runtime/index.js";
-import type { Row, StorageWrite, StoredSnapshot } from "../../storage/index.js";
+import { NO_CHANGE, type ChunkWrite, type Row, type StorageWrite, type StoredSnapshot } from "../../storage/index.js";
 import { CommitNotices } from "./commit-notices.js";
 import type { ReplicaConfig } from "./config.js";
 import { RefusedMessageError } from "./errors.js";
@@ -9,7 +9,7 @@ import type { Progress } from "./progress.js";
 import type { VoteResult } from "./quorum.js";
 import { ReadRounds } from "./reads.js";
 import { snapshotOf, storedOf } from "./stored-entries.js";
-import { compactionLimit, IncomingSnapshot } from "./snapshots.js";
+import { compactionLimit, IncomingSnapshot, pagedCompactionLimit } from "./snapshots.js";
 import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
 import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 
@@ -37,6 +37,8 @@ export abstract class ServerState<
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly log: L;
+  /** @internal See `CoreOptions.memoryBytes`. */
+  readonly memoryBytes: number;
 
   now: number;
   effects: ReplicaEffect<Q, A>[] = [];
@@ -104,6 +106,7 @@ export abstract class ServerState<
     this.me = options.me;
     this.config = options.config;
     this.random = options.random;
+    this.memoryBytes = options.memoryBytes ?? Infinity;
     this.now = options.now;
     this.#sendsChecksums = options.sendsChecksums;
     [this.term, this.votedFor] = (head ?? [0, null]) as [number, number | null];
@@ -135,6 +138,7 @@ export abstract class ServerState<
 
   /** The highest index that compaction may drop from the log in memory. */
   droppable(): number {
+    if ((this.snapshot?.data.length ?? 0) > this.memoryBytes) return pagedCompactionLimit(this, this.isCatchingUp());
     return compactionLimit(this.log, this.snapshot, this.config, this.isCatchingUp());
   }
 
@@ -321,8 +325,19 @@ export abstract class ServerState<
   /** Returns the reassembly buffer for the given snapshot, and discards that of any other snapshot. */
   incomingFrom(source: number, index: number, size: number): IncomingSnapshot {
     const known = this.incomingSnapshot;
-    if (known?.source === source && known.index === index) return known;
-    return (this.incomingSnapshot = new IncomingSnapshot(source, index, size));
+    if (known?.source === source && known.index === index && !known.isLost(this.durableWrite)) return known;
+    return (this.incomingSnapshot = new IncomingSnapshot(source, index, size, size > this.memoryBytes));
+  }
+
+  /** @internal Adds a chunk, and returns whether it was kept. Replies wait for its write, so the disk paces the transfer. */
+  addChunk(incoming: IncomingSnapshot, offset: number, data: Uint8Array): boolean {
+    const isKept = incoming.add(offset, data, this.config.maxInflightBytes);
+    incoming.spill((chunk) => {
+      const write: ChunkWrite = { ...NO_CHANGE, chunk };
+      this.effects.push({ ...write, type: "persist", write: ++this.#writes.last });
+      return this.lastWrite;
+    });
+    return isKept;
   }
 
   /** Ends a transfer whose last chunk has arrived from server `from`. Returns null if the snapshot was damaged on its way. */
@@ -393,7 +408,7 @@ export abstract class ServerState<
   persistSnapshot(snapshot: Snapshot, isInstalled: boolean, truncates: boolean): void {
     this.snapshot = snapshot;
     this.persist(storedOf(snapshot), isInstalled, truncates ? snapshot.index + 1 : 0, 0, NO_ENTRIES);
-    this.#awaitLog(isInstalled ? 1 : Infinity);
+    this.#writes.awaitLog(isInstalled ? 1 : Infinity, this.log.lastIndex);
     this.memberHistory.noteSnapshot(snapshot);
     this.updateMembers();
   }
@@ -419,13 +434,8 @@ export abstract class ServerState<
 
   /** Records that the latest write stores `entries`, possibly with holes, from `firstIndex` on. */
   protected logChanged(firstIndex: number, entries: readonly (Entry | undefined)[]): void {
-    this.#awaitLog(firstIndex);
-    if (this.memberHistory.note(firstIndex, entries)) this.updateMembers();
-  }
-
-  /** Records that the latest write stores the current log from `firstIndex` on. */
-  #awaitLog(firstIndex: number): void {
     this.#writes.awaitLog(firstIndex, this.log.lastIndex);
+    if (this.memberHistory.note(firstIndex, entries)) this.updateMembers();
   }
 
   /** Records that all disk writes numbered up to `write` are durable. */

@@ -1,9 +1,18 @@
-import { SnapshotBlob } from "../../runtime/index.js";
-import { extendChecksum } from "../../storage/index.js";
+import { bytesIn, SnapshotBlob } from "../../runtime/index.js";
+import { extendChecksum, type IncomingChunk } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
+import type { Progress } from "./progress.js";
 import type { ServerLog, Slice, Snapshot } from "./types.js";
 
-/** Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled. */
+/** A follower that has been silent for less than this may just be restarting, which takes minutes with a large state. */
+const RESTART_MS = 600_000;
+
+/**
+ * Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled.
+ *
+ * A large snapshot is spooled: its chunks go to a file as they arrive. It is installed only once they are all written, so it takes
+ * one more, empty chunk. A sender that has nothing else in flight sends that, like the only chunk of an empty snapshot.
+ */
 export class IncomingSnapshot {
   /** Identifies the sender. Two servers may serialize the same state differently, so their chunks must not be mixed. */
   readonly source: number;
@@ -11,11 +20,19 @@ export class IncomingSnapshot {
   readonly size: number;
   readonly parts: Uint8Array[] = [];
   received = 0;
+  /** The size of the first chunk. All but the last have it. */
+  chunkBytes = 0;
+  /** The blob that storage fills, or null if the snapshot is collected in `parts`. */
+  readonly spool: SnapshotBlob | null;
+  /** The first and the last write to the spool. */
+  #firstWrite = Infinity;
+  #lastWrite = 0;
   #checksum = 0;
   /** Out-of-order chunks, by offset. */
   readonly #outOfOrder = new Map<number, Uint8Array>();
 
-  constructor(source: number, index: number, size: number) {
+  constructor(source: number, index: number, size: number, isSpooled = false) {
+    this.spool = isSpooled ? new SnapshotBlob(null, size) : null;
     this.source = source;
     this.index = index;
     this.size = size;
@@ -23,6 +40,29 @@ export class IncomingSnapshot {
 
   get isWhole(): boolean {
     return this.received === this.size;
+  }
+
+  /** Whether the snapshot can be installed, given the number of the last durable write. */
+  isComplete(durableWrite: number): boolean {
+    return this.isWhole && durableWrite >= this.#lastWrite;
+  }
+
+  /** Whether storage has discarded the spool, as it does on a full disk. The transfer must then begin again. */
+  isLost(durableWrite: number): boolean {
+    return durableWrite >= this.#firstWrite && this.spool?.isGone === true;
+  }
+
+  /** Passes the chunks in memory to `persist`, if the snapshot is spooled. That returns the number of its write. */
+  spill(persist: (chunk: IncomingChunk) => number): void {
+    const { index, parts, spool: data } = this;
+    if (data === null) return;
+    let offset = this.received - bytesIn(parts);
+    for (const bytes of parts.splice(0)) {
+      if (bytes.length === 0) continue;
+      this.#lastWrite = persist({ index, data, offset, bytes });
+      this.#firstWrite = Math.min(this.#firstWrite, this.#lastWrite);
+      offset += bytes.length;
+    }
   }
 
   /**
@@ -40,6 +80,7 @@ export class IncomingSnapshot {
     ) {
       this.#outOfOrder.delete(this.received);
       this.parts.push(next);
+      this.chunkBytes ||= next.length;
       this.received += next.length;
       this.#checksum = extendChecksum(this.#checksum, next);
     }
@@ -49,7 +90,7 @@ export class IncomingSnapshot {
   /** Returns the whole snapshot, or null if it does not have the sender's checksum. Older releases send none. */
   verified(expected: number | undefined): SnapshotBlob | null {
     if (expected !== undefined && expected !== this.#checksum) return null;
-    return Object.assign(new SnapshotBlob(this.parts), { checksum: this.#checksum });
+    return Object.assign(this.spool?.pin() ?? new SnapshotBlob(this.parts), { checksum: this.#checksum });
   }
 }
 
@@ -89,4 +130,25 @@ export function compactionLimit(
     if (bytes >= 0) index--;
   }
   return index;
+}
+
+/**
+ * Like `compactionLimit`, for a log whose old entries take only disk space. It also retains what a follower lacks that is behind, or
+ * has gone silent recently, so that a restart does not cost it a snapshot.
+ */
+export function pagedCompactionLimit(
+  state: {
+    readonly log: ServerLog;
+    readonly snapshot: Snapshot | null;
+    readonly config: ReplicaConfig;
+    readonly followers: readonly Progress[];
+    readonly now: number;
+  },
+  isCatchingUp: boolean,
+): number {
+  const { log, snapshot, config, followers, now } = state;
+  const limit = compactionLimit(log, snapshot, config, isCatchingUp);
+  const expected = followers.filter(({ lastReplyAt }) => now - lastReplyAt < RESTART_MS);
+  const stored = Math.min(...expected.map(({ matchIndex }) => matchIndex));
+  return stored >= limit ? limit : Math.max(stored, compactionLimit(log, snapshot, config, true));
 }

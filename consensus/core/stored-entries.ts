@@ -1,6 +1,7 @@
 import { assert } from "../../runtime/index.js";
-import type { Packed, Row, StoredSnapshot } from "../../storage/index.js";
+import { PagedBytes, type Packed, type Row, type StoredSnapshot } from "../../storage/index.js";
 import { packMembers, unpackMembers } from "./member-list.js";
+import { PagedEntry } from "./paged-entries.js";
 import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js";
 
 // Converts entries and snapshots to and from their stored form, which is opaque to storage.
@@ -9,6 +10,7 @@ import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js
 export function entryOf(row: Row | Packed | undefined): Entry {
   if (row !== undefined && "toRow" in row) return row as Entry;
   const [term, type, data] = row ?? [];
+  if (row?.length === 3 && data instanceof PagedBytes) return new PagedEntry(term as number, data.length);
   const isEntry = row?.length === 3 && data instanceof Uint8Array;
   assert(isEntry, "the storage holds a record that is not a log entry; was it written by another engine?");
   return makeEntry(term as number, type as EntryType, data);

@@ -50,6 +50,8 @@ export interface CoreOptions {
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;
+  /** @internal If the storage pages: the most bytes of committed entries, and the largest incoming snapshot, to keep in memory. */
+  readonly memoryBytes?: number | undefined;
   /** The current time in milliseconds, on a monotonic clock. */
   readonly now: number;
 }
@@ -198,6 +200,8 @@ export interface ServerLog extends CommittedEntries {
   typeAt(index: number): EntryType | undefined;
   /** The size of the entry's data in bytes, or 0 if the log has no such entry. */
   sizeAt(index: number): number;
+  /** @internal Drops the data of this entry, which must be committed and durable, from memory. */
+  pageOut?(index: number): void;
 }
 
 /** A sample of the leader's commit index, for measuring lag: it had reached `index` at time `at`. */
@@ -271,6 +275,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   flush(now: number): void;
   /** Compacts the log with `data`, the service's state as of `index`. Returns false if a snapshot already covers `index`. */
   compact(now: number, index: number, data: SnapshotBlob): boolean;
+  /** @internal Drops the entries that the log has retained although the snapshot covers them. */
+  dropRetained?(): void;
   /** See `ReplicatedLog.withholdSnapshots`. */
   withholdSnapshots?(index: number): void;
   /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */

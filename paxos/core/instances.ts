@@ -1,5 +1,5 @@
 import { assert, ChunkedArray } from "../../runtime/index.js";
-import type { Entry, EntryType, ServerLog } from "../../consensus/core/index.js";
+import { lengthOf, pagedOut, type Entry, type EntryType, type ServerLog } from "../../consensus/core/index.js";
 import type { InstanceVote, Vote } from "./messages.js";
 
 /** The approximate bytes that a vote adds to a message, apart from its value. */
@@ -65,7 +65,14 @@ export class Instances implements ServerLog {
   }
 
   sizeAt(instance: number): number {
-    return this.voteAt(instance)?.entry.data.length ?? 0;
+    const vote = this.voteAt(instance);
+    return vote === undefined ? 0 : lengthOf(vote.entry);
+  }
+
+  /** @internal */
+  pageOut(instance: number): void {
+    const { ballot, entry } = this.#votes.at(instance) as InstanceVote;
+    this.#votes.set(instance, { instance, ballot, entry: pagedOut(entry) });
   }
 
   entryAt(instance: number): Entry {
@@ -103,7 +110,7 @@ export class Instances implements ServerLog {
     for (let instance = Math.max(from, this.lastIncludedIndex + 1); instance <= to; instance++) {
       const vote = this.#votes.at(instance);
       if (vote === undefined) continue;
-      bytes += vote.entry.data.length + VOTE_OVERHEAD_BYTES;
+      bytes += lengthOf(vote.entry) + VOTE_OVERHEAD_BYTES;
       if (bytes > maxBytes && votes.length > 0) break;
       votes.push(vote);
     }

@@ -54,7 +54,8 @@ export function requestChosen(state: PaxosState): void {
   }
   state.learnAsked = learnFrom;
   while (learnRequests.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
-    if (incoming !== null && learnRequests.nextOffset >= incoming.size) return;
+    // A spooled snapshot takes one more request after its last chunk: see `IncomingSnapshot`.
+    if (incoming !== null && learnRequests.nextOffset >= incoming.size && learnRequests.inflightMessages > 0) return;
     sendLearn(state, learnFrom, incoming);
   }
 }
@@ -67,9 +68,11 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
   const message: Learn = { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale };
   // The members that this server has learned so far may lack the leader, or name an address that it has left.
   const member = learnFrom === state.leader && state.leaderMember?.id === learnFrom ? state.leaderMember : undefined;
-  state.effects.push({ type: "send", after: 0, to: learnFrom, message, ...(member && { member }) });
+  // The next chunk of a spooled snapshot is requested once the earlier ones are written, so that the disk paces the transfer.
+  const after = incoming?.spool ? state.lastWrite : 0;
+  state.effects.push({ type: "send", after, to: learnFrom, message, ...(member && { member }) });
   // All chunks but the last have the size of the first.
-  learnRequests.sentChunk(seq, incoming?.parts[0]?.length ?? 0, state.now);
+  learnRequests.sentChunk(seq, incoming?.chunkBytes ?? 0, state.now);
 }
 
 /**
@@ -189,10 +192,10 @@ function receiveChunk(state: PaxosState, from: number, { seq, checksum }: LearnR
   const incoming = state.incomingFrom(from, index, size);
   // The other requests in flight are for a snapshot that has been replaced.
   if (incoming !== before) learnRequests.restartAt(0);
-  if (!incoming.add(offset, data, state.config.maxInflightBytes)) return false;
+  if (!state.addChunk(incoming, offset, data)) return false;
   learnRequests.acknowledgeChunk(seq, incoming.received);
   state.learnFailures = 0;
-  if (!incoming.isWhole) return true;
+  if (!incoming.isComplete(state.durableWrite)) return true;
   const whole = state.takeIncoming(from, checksum);
   learnRequests.restartAt(0);
   if (whole === null) return false;

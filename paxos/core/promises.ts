@@ -1,3 +1,4 @@
+import { KvraftError } from "../../runtime/index.js";
 import { RefusedMessageError, type Entry } from "../../consensus/core/index.js";
 import { proposerOf } from "./ballots.js";
 import { learnFromLeader } from "./learner.js";
@@ -65,6 +66,7 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
   const isAccepted = ballot >= state.term;
   if (isAccepted) {
     checkValues(state, message);
+    checkMemory(state, message);
     state.followLeader(ballot, sender);
     vote(state, message);
     learnFromLeader(state, message);
@@ -105,6 +107,17 @@ function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first 
       `ballot ${ballot} proposes another value for instance ${first + i} than ballot ${before.ballot}`,
     );
   }
+}
+
+/** Only chosen values are paged out, so an acceptor that lacks earlier instances must catch up before its votes fill its memory. */
+function checkMemory(state: PaxosState, { entries, first }: Accept): void {
+  const { log, memoryBytes } = state;
+  if (log.wholeTo >= log.lastIndex) state.bytesBehindHole = 0;
+  if (entries.length === 0 || first <= log.wholeTo + 1) return;
+  if (state.bytesBehindHole > memoryBytes) {
+    throw new KvraftError("BUSY", `this server must learn instance ${log.wholeTo + 1} before it votes in ${first}`);
+  }
+  for (const { data } of entries) state.bytesBehindHole += data.length;
 }
 
 function vote(state: PaxosState, { ballot, entries, first }: Accept): void {

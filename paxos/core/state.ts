@@ -43,6 +43,9 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   /** The leader's address, while this server has not learned the members that name it. */
   leaderMember: Member | undefined;
 
+  /** @internal The bytes of the votes that this acceptor has cast behind a hole, since its log last had none. */
+  bytesBehindHole = 0;
+
   // Proposers in phase 1.
   /** The index of the members with which the current campaign, and the leadership that follows it, began. */
   campaignMembersIndex = 0;

@@ -97,8 +97,8 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
   const { lastIncludedTerm, members, memberList, offset, data, size, term } = message;
   // The term identifies the sender, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
-  incoming.add(offset, data, state.config.maxInflightBytes);
-  if (!incoming.isWhole) return replySnapshot(state, request, message, incoming.received, false);
+  state.addChunk(incoming, offset, data);
+  if (!incoming.isComplete(state.durableWrite)) return replySnapshot(state, request, message, incoming.received, false);
   const whole = state.takeIncoming(message.leader, message.checksum);
   // Offset 0 makes the leader begin again, as it does after a restart of this server.
   if (whole === null) return replySnapshot(state, request, message, 0, false);

@@ -1,5 +1,5 @@
 import { assert } from "../../runtime/index.js";
-import { chunkAt } from "../../consensus/core/index.js";
+import { chunkAt, lengthOf } from "../../consensus/core/index.js";
 import { ENTRY_OVERHEAD_BYTES } from "./log.js";
 import type { FollowerProgress } from "./progress.js";
 import type { RaftState } from "./state.js";
@@ -99,7 +99,7 @@ function send(
 
 function bytesOf(entries: readonly Entry[]): number {
   let bytes = 0;
-  for (const entry of entries) bytes += entry.data.length + ENTRY_OVERHEAD_BYTES;
+  for (const entry of entries) bytes += lengthOf(entry) + ENTRY_OVERHEAD_BYTES;
   return bytes;
 }
 

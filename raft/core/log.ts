@@ -1,4 +1,5 @@
 import { assert, ChunkedArray } from "../../runtime/index.js";
+import { lengthOf, pagedOut } from "../../consensus/core/index.js";
 import type { Entry, EntryType } from "./messages.js";
 
 /** The approximate size of an entry's header in a message or a file. */
@@ -48,7 +49,13 @@ export class RaftLog {
   }
 
   sizeAt(index: number): number {
-    return this.#entries.at(index)?.data.length ?? 0;
+    const entry = this.#entries.at(index);
+    return entry === undefined ? 0 : lengthOf(entry);
+  }
+
+  /** @internal */
+  pageOut(index: number): void {
+    this.#entries.set(index, pagedOut(this.entryAt(index)));
   }
 
   entryAt(index: number): Entry {
@@ -94,7 +101,7 @@ export class RaftLog {
     let bytes = 0;
     let end = from;
     for (; end <= Math.min(to, this.lastIndex); end++) {
-      bytes += this.entryAt(end).data.length + ENTRY_OVERHEAD_BYTES;
+      bytes += lengthOf(this.entryAt(end)) + ENTRY_OVERHEAD_BYTES;
       if (bytes > maxBytes && end > from) break;
     }
     return this.#entries.slice(from, end - 1) as Entry[];
@@ -114,7 +121,7 @@ export class RaftLog {
     let low = this.lastIncludedIndex;
     let high = Math.max(low, Math.min(limit, this.lastIndex));
     while (low < high) {
-      const middle = (low + high + 1) >>> 1;
+      const middle = Math.ceil((low + high) / 2);
       if ((this.termAt(middle) as number) <= term) low = middle;
       else high = middle - 1;
     }

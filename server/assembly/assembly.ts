@@ -115,6 +115,8 @@ export class Assembly implements NodeParts {
       logger: this.logger,
       peers: () => this.peers,
       observerOf: (group) => (this.#isListed(group) ? this.metrics?.observerOf(group) : undefined),
+      isStore: (group) => this.#stateMachines[group] === undefined,
+      logMemoryBytes: options.logMemoryBytes,
     });
     this.startedAt = this.runtime.clock.now();
     const isCurrent = (): boolean => this.groups.get(USERS_GROUP)?.service.isCurrent === true;
@@ -366,7 +368,7 @@ export class Assembly implements NodeParts {
       integrity: {
         intervalMs: config.verifyInterval,
         ...(group === USERS_GROUP && { scrubOthers: () => this.files.scrubIdentity() }),
-        copyFrom: (id, signal) => this.backups.copyOf(group, id, signal),
+        copyFrom: (id, signal, store) => this.backups.copyOf(group, id, signal, store),
       },
       state:
         stateMachine === undefined

@@ -4,6 +4,7 @@
 
 import { join } from "node:path";
 
+import { pagingOf } from "../../consensus/index.js";
 import { withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
 import { isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -24,8 +25,14 @@ export interface NodeFilesOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly observerOf: (group: string) => GroupObserver | undefined;
+  /** Whether a group is a key/value store. A custom state machine is restored before the node has started. */
+  readonly isStore: (group: string) => boolean;
+  /** See `NodeOptions.logMemoryBytes`. */
+  readonly logMemoryBytes: number | undefined;
 }
 
+/** Each group keeps this many bytes of committed entries in memory, and streams a larger snapshot through its file. */
+const LOG_MEMORY_BYTES = 32 << 20;
 const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
 
 export class NodeFiles {
@@ -103,7 +110,7 @@ export class NodeFiles {
   }
 
   #optionsOf(group: string): GroupStorageOptions {
-    const { config, logger, observerOf, runtime } = this.#options;
+    const { config, isStore, logger, logMemoryBytes = LOG_MEMORY_BYTES, observerOf, runtime } = this.#options;
     const { identity } = this;
     const { disk } = this.reserve;
     const observer = observerOf(group);
@@ -112,6 +119,7 @@ export class NodeFiles {
       dir: groupDirectory(config.dataDir, config.myid, group),
       witness: () => identity.witnessOf(group),
       upgrade: (old) => engines[config.engine].upgrade(old, identity.founders),
+      paging: pagingOf(logMemoryBytes, isStore(group)),
       disk: observer === undefined ? disk : timedDisk(disk, runtime.clock, observer),
       runtime,
       logger,

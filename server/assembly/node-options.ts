@@ -25,6 +25,8 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly limits?: Partial<TransportLimits>;
   /** For tests: returns hooks into the storage, engine and state machine of the named group. */
   readonly watch?: (group: string) => GroupWatcher | undefined;
+  /** @internal For the simulator: the bytes of committed entries, and the largest snapshot, that a group keeps in memory. */
+  readonly logMemoryBytes?: number | undefined;
   /** @internal For the simulator, which can neither load a module nor run an HTTP/2 server. */
   readonly openEtcdFront?: (options: FrontOptions) => Promise<Front>;
 }

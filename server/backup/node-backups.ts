@@ -1,6 +1,6 @@
 import { Server, type ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
-import { StoppedError, type StateCopy } from "../../service/internal.js";
+import { StoppedError, type CopyStore, type StateCopy } from "../../service/internal.js";
 import { resolveLimits, type TransportLimits } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import { localEnd } from "../peers/local-end.js";
@@ -43,11 +43,12 @@ export class NodeBackups extends BackupSender {
   }
 
   /** Copies the state of one group from node `id`, which must lead it. @throws BackupError, AbortError */
-  copyOf(group: string, id: number, signal: AbortSignal): Promise<StateCopy> {
+  copyOf(group: string, id: number, signal: AbortSignal, store: CopyStore): Promise<StateCopy> {
     return downloadGroup(
       this.#routeTo(() => [id]),
       group,
       signal,
+      store,
     );
   }
 

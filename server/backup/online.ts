@@ -8,13 +8,12 @@ import {
   number,
   onAbort,
   refusal,
-  SnapshotBlob,
   watchDeadline,
   withDeadline,
 } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { randomToken, type StateCopy } from "../../service/internal.js";
+import { randomToken, type CopyStore, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
 import { BackupError } from "./errors.js";
@@ -67,9 +66,14 @@ export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): A
   return writeBackup(new Download(route, options).parts());
 }
 
-/** Copies one group's state from its leader into memory. @throws BackupError, or the signal's reason */
-export function downloadGroup(route: BackupRoute, group: string, signal: AbortSignal): Promise<StateCopy> {
-  return new Download(route, { requestTimeoutMs: 2 * ATTEMPT_MS }).copyOf(group, signal);
+/** Copies one group's state from its leader into `store`. @throws BackupError, the signal's reason, or what `store` throws */
+export function downloadGroup(
+  route: BackupRoute,
+  group: string,
+  signal: AbortSignal,
+  store: CopyStore,
+): Promise<StateCopy> {
+  return new Download(route, { requestTimeoutMs: 2 * ATTEMPT_MS }).copyOf(group, signal, store);
 }
 
 class Download {
@@ -115,13 +119,11 @@ class Download {
     }
   }
 
-  async copyOf(group: string, signal: AbortSignal): Promise<StateCopy> {
+  async copyOf(group: string, signal: AbortSignal, store: CopyStore): Promise<StateCopy> {
     const release = onAbort(signal, () => this.#cancel(signal.reason as Error));
     try {
       const [id, { index }] = await this.#capture(group);
-      const parts: Uint8Array[] = [];
-      for await (const bytes of this.#pieces(id, group)) parts.push(bytes);
-      return { index, data: new SnapshotBlob(parts) };
+      return { index, data: await store(index, this.#pieces(id, group)) };
     } finally {
       release();
       await this.#close();

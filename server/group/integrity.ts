@@ -58,7 +58,14 @@ export class Integrity {
     }));
     const replaceFiles = (): Promise<void> => scrubber?.replaceAll() ?? replica.snapshot();
     const directory = storage?.directory ?? null;
-    this.#rebuilder = new Rebuilder({ ...options, comparer, directory, logNoop, replaceFiles });
+    this.#rebuilder = new Rebuilder({
+      ...options,
+      comparer,
+      directory,
+      durable: storage?.durable,
+      logNoop,
+      replaceFiles,
+    });
     if (storage?.divergedFrom) this.#rebuilder.begin(storage.divergedFrom, "this replica had diverged when it stopped");
   }
 

@@ -4,9 +4,9 @@
 // from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of that copy is durable,
 // because a restart would otherwise serve the wrong state again.
 
-import { KvraftError, poll, type Clock } from "../../runtime/index.js";
-import type { ReplicatedService, StateCopy } from "../../service/internal.js";
-import type { Directory } from "../../storage/index.js";
+import { KvraftError, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
+import type { CopyStore, ReplicatedService, StateCopy } from "../../service/internal.js";
+import type { Directory, DurableStorage } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { Comparer } from "./comparer.js";
 
@@ -36,8 +36,9 @@ export interface RebuilderOptions {
   readonly comparer: Comparer;
   /** The group's directory, or null without persistence. */
   readonly directory: Directory | null;
+  readonly durable: DurableStorage | undefined;
   /** Copies the group's state from this node, if it leads. @throws KvraftError */
-  readonly copyFrom: (id: number, signal: AbortSignal) => Promise<StateCopy>;
+  readonly copyFrom: (id: number, signal: AbortSignal, store: CopyStore) => Promise<StateCopy>;
   /** Asks the leader for a log entry without an effect. */
   readonly logNoop: () => Promise<unknown>;
   /** Resolves once a snapshot of the present state has replaced all of the group's files, which are kept aside. */
@@ -108,7 +109,8 @@ export class Rebuilder {
     const { signal } = this.#stopped;
     for (let pauseMs = MIN_RETRY_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, MAX_RETRY_MS)) {
       const copy = await this.#tryLeader().catch(this.#report);
-      if (copy && copy.index > after && !signal.aborted) return copy;
+      if (copy && copy.index > after && !copy.data.isGone && !signal.aborted) return copy;
+      copy?.data.release();
       await this.#options.clock.sleep(pauseMs, signal).catch(() => {});
     }
     return null;
@@ -122,8 +124,18 @@ export class Rebuilder {
     if (!this.#trusted.includes(leader)) return undefined;
     // In an idle group, the copy would be no later than the snapshots of the wrong state.
     await logNoop();
-    return copyFrom(leader, this.#stopped.signal);
+    return copyFrom(leader, this.#stopped.signal, this.#store);
   }
+
+  /** A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot removes that. */
+  readonly #store: CopyStore = async (index, bytes) => {
+    const { durable } = this.#options;
+    if (durable?.take && durable.stats().snapshotBytes > (durable.paging?.memoryBytes ?? Infinity))
+      return (await durable.take(index, bytes)).pin();
+    const parts: Uint8Array[] = [];
+    for await (const part of bytes) parts.push(part);
+    return new SnapshotBlob(parts);
+  };
 
   /** Has the other replicas compare their states again, because the leader took no part in the last comparison, or was wrong too. */
   async #findMajority(): Promise<void> {

@@ -1,6 +1,6 @@
 import { poll, type Disk, type Runtime } from "../../runtime/index.js";
 import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
-import type { DurableStorage, LogWitness, StorageHealth, StoredState } from "../../storage/index.js";
+import type { DurableStorage, LogWitness, PagingOptions, StorageHealth, StoredState } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import { DIVERGED_FILE, readMarker } from "./rebuilder.js";
 import { describeRecovery } from "./status.js";
@@ -13,6 +13,7 @@ export interface GroupStorageOptions {
   /** Returns the record of the newest log file outside the group's directory, by which the loss of that file is detected. */
   readonly witness: () => LogWitness;
   readonly upgrade: (old: StoredState) => StoredState;
+  readonly paging: PagingOptions;
   readonly disk: Disk;
   readonly runtime: Runtime;
   readonly logger: Logger;
@@ -46,10 +47,10 @@ export class GroupStorage {
 
   /** Returns an empty storage that leaves the directory's files alone until `beginAnew`. @throws DirectoryLockedError */
   static async defer(options: GroupStorageOptions): Promise<GroupStorage> {
-    const { dir, disk } = options;
+    const { dir, disk, paging } = options;
     const storage = new GroupStorage(options);
     await disk.makeDirectory(dir, true);
-    storage.#durable = new DeferredStorage(dir, await disk.lock(dir));
+    storage.#durable = new DeferredStorage(dir, await disk.lock(dir), paging);
     return storage;
   }
 
@@ -83,13 +84,13 @@ export class GroupStorage {
   }
 
   async #open(): Promise<DurableStorage> {
-    const { group, dir, disk, logger, runtime, upgrade, witness } = this.#options;
+    const { group, dir, disk, logger, paging, runtime, upgrade, witness } = this.#options;
     const onHealth = (health: StorageHealth): void => {
       if (health.state === "ok") logger.info({ group }, "the disk has space again");
       else logger.error({ group, err: health.error }, `the disk is ${health.state}`);
       if (health.state === "full") this.onFull();
     };
-    const durable = await openStorage({ dir, witness: witness(), runtime, upgrade, disk, onHealth });
+    const durable = await openStorage({ dir, witness: witness(), runtime, upgrade, disk, onHealth, paging });
     const recovered = describeRecovery(durable.recovery);
     if (recovered !== null) logger.warn({ group, dir }, recovered);
     return durable;

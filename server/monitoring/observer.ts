@@ -104,6 +104,7 @@ export class GroupWatch implements GroupWatcher {
       get hasStableSnapshots() {
         return inner.hasStableSnapshots ?? false;
       },
+      streamsRestore: inner.streamsRestore ?? false,
       restore: (chunks, index) => {
         this.#batches = [];
         return inner.restore(chunks, index);

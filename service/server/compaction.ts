@@ -17,6 +17,7 @@ const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
 const UNTHROTTLED_GAIN = 1 / 4;
 /** New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`. */
 const MAX_GAIN = 1 / 2;
+const SUPERSEDED = new Error("a newer snapshot has replaced the state");
 
 /** The settings are those of `ServerOptions`. */
 interface CompactionOptions {
@@ -52,6 +53,8 @@ export class Compaction {
   #gainFrom = 0;
   /** The bytes that the snapshot in progress has written. */
   #writtenBytes = 0;
+  /** Whether a restore has begun since that snapshot did. The snapshot then ends, because it keeps the old state in memory. */
+  #isSuperseded = false;
 
   /** `begin` is called when a snapshot is due, and must call `snapshot`. */
   constructor(server: Compacted, machine: Replicated<never, unknown>, options: CompactionOptions, begin: () => void) {
@@ -111,7 +114,13 @@ export class Compaction {
     const stream = machine.hasStableSnapshots
       ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isBehind)
       : joinChunks(chunks);
-    await this.#log.saveSnapshot(index, this.#counted(stream));
+    this.#isSuperseded = false;
+    try {
+      await this.#log.saveSnapshot(index, this.#counted(stream));
+    } catch (error) {
+      if (error === SUPERSEDED) return;
+      throw error;
+    }
     this.#snapshotBytes = this.#writtenBytes;
     this.#minLogBytes = this.#log.stateSize();
     if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.#log.status().lastIndex;
@@ -119,6 +128,7 @@ export class Compaction {
 
   async *#counted(buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const buffer of buffers) {
+      if (this.#isSuperseded) throw SUPERSEDED;
       this.#writtenBytes += buffer.length;
       yield buffer;
     }
@@ -127,6 +137,7 @@ export class Compaction {
   /** Notes that the state is being restored from a snapshot of this size. */
   onRestore(index: number, bytes: number): void {
     this.#snapshotBytes = bytes;
+    this.#isSuperseded = true;
     if (this.#backlogEnd <= index) this.#backlogEnd = Infinity;
   }
 

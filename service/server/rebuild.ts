@@ -6,6 +6,9 @@ export interface StateCopy {
   readonly data: SnapshotBlob;
 }
 
+/** Keeps the bytes of a copy of the state after the entry `index`, in memory or in a file. */
+export type CopyStore = (index: number, bytes: AsyncIterable<Uint8Array>) => Promise<SnapshotBlob>;
+
 /** Resolves to a copy from beyond the entry `after`, however long that takes, or to null if the server is stopping. */
 export type RebuildSource = (after: number) => Promise<StateCopy | null>;
 

@@ -18,51 +18,18 @@ import {
   type Runtime,
   type Steps,
 } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/internal.js";
 import { Gate, NotLeaderError } from "../../consensus/index.js";
-import type { ApplyMsg, BasicLog, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
+import type { ApplyMsg, LogOptions, ReplicatedLog } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
-import { SnapshotChunks } from "../snapshot-chunks.js";
+import { openChunks, SnapshotChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 import { ApplySlices } from "./apply-slices.js";
 import { Compaction } from "./compaction.js";
 import { Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
+import type { MakeLog, ServerOptions } from "./rsm-options.js";
 
-/** Creates one server of a replicated log, as `makeRaft` and `makePaxos` do. */
-export type MakeLog = (options: LogOptions) => BasicLog;
-
-/** The options that every server of a replicated service takes. */
-export interface ServerOptions {
-  /** `servers[i]` reaches server i. */
-  readonly servers: readonly ClientEnd[];
-  readonly me: number;
-  /** ids[i] is the id of the server behind `servers[i]`. Default: i. */
-  readonly ids?: readonly number[];
-  readonly persister: Storage;
-  /** The target size of the persisted log, in bytes. Nearing it triggers a snapshot. -1 disables snapshots. */
-  readonly maxRaftState: number;
-  /**
-   * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the whole state.
-   * It also bounds the log: writes are slowed down if they would outrun a snapshot.
-   */
-  readonly growsWithState?: boolean;
-  /** Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no limit. */
-  readonly maxLogEntries?: number;
-  readonly runtime: Runtime;
-  readonly config?: Partial<ReplicaConfig>;
-  /** Maximum bytes of commands that are proposed but not yet applied. Beyond it, commands are refused. Default 64 MiB. */
-  readonly maxPendingBytes?: number;
-  /** Called with the error that stopped this server. Without it, the error is an unhandled rejection, which ends the process. */
-  readonly onFailure?: (error: Error) => void;
-  readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
-  /** @deprecated Use `onFollowerDataLoss`. */
-  readonly onAmnesia?: NonNullable<LogOptions["onFollowerDataLoss"]>;
-  /** @internal */
-  readonly onBadSnapshot?: NonNullable<LogOptions["onBadSnapshot"]>;
-  /** Makes the replicated log. Default: `makeRaft`. */
-  readonly engine?: MakeLog;
-}
+export type { MakeLog, ServerOptions };
 
 interface Waiter<R> {
   readonly term: number;
@@ -340,10 +307,20 @@ export class Rsm<E, R> {
       throw failed(`restore ${name}`, cause);
     };
     this.#compaction.onRestore(index, data.length);
+    const restore = (chunks: SnapshotChunks): void | Promise<void> => this.#machine.restore(chunks, index);
+    if (!data.isInMemory) {
+      const opened = openChunks(data, this.#runtime, this.#machine.streamsRestore === true);
+      // A server that stops closes the file.
+      const onError = (cause: unknown): Promise<never> =>
+        this.log.status().killed ? Promise.reject(new StoppedError("this server was stopped")) : fail(cause);
+      return opened.then(restore).then(() => data.release(), onError);
+    }
     try {
-      const restoring = this.#machine.restore(new SnapshotChunks(data, this.#runtime), index);
-      if (restoring instanceof Promise) return restoring.then(() => data.release(), fail);
+      const chunks = new SnapshotChunks(data, this.#runtime);
+      // Now only `chunks` holds the bytes, if they are also on disk, and frees them as the state grows.
       data.release();
+      const restoring = restore(chunks);
+      if (restoring instanceof Promise) return restoring.catch(fail);
     } catch (cause) {
       fail(cause);
     }
@@ -427,6 +404,7 @@ export class Rsm<E, R> {
 
   /** Stops the server for good. Applying entries after a failed apply or restore would make this replica diverge. */
   #fail(error: Error): void {
+    if (error instanceof StoppedError) return this.#rejectAll(error);
     this.#failure = error;
     this.log.kill();
     this.#rejectAll(error);

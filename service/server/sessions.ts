@@ -21,6 +21,7 @@ import {
   type Entry,
   type Proof,
 } from "../entries.js";
+import { takeSessionChunks } from "../snapshot-header.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
 import type {
   ApplyContext,
@@ -336,14 +337,28 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return allChunks(encode([...clusterTag(this.#clusterVersion), ...header]), chunks, state);
   }
 
+  /** @internal */
+  readonly streamsRestore = true;
+
   restore(chunks: SnapshotChunks): void | Promise<void> {
-    const first = chunks.take();
+    return chunks.isBuffered ? this.#restore(chunks, () => chunks.take()) : this.#restoreFromDisk(chunks);
+  }
+
+  async #restoreFromDisk(chunks: SnapshotChunks): Promise<void> {
+    const own = await takeSessionChunks(chunks);
+    if (this.#machine.streamsRestore !== true) await chunks.prefetch(true);
+    return this.#restore(chunks, () => own.shift() as Uint8Array);
+  }
+
+  /** `take` returns the next of the chunks that precede the state machine's. */
+  #restore(chunks: SnapshotChunks, take: () => Uint8Array): void | Promise<void> {
+    const first = take();
     const old = chunks.isOld ? this.#old.snapshot(first) : undefined;
     const [cluster, header] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEADER);
     const [rules, sessionChunks, timeMs, ...limits] = header as Header;
     this.#checkVersions({ cluster, rules }, "the snapshot");
     const rows = [...(old?.sessions ?? [])];
-    for (let i = 0; i < sessionChunks; i++) rows.push(...(decode(chunks.take()) as SessionRow[]));
+    for (let i = 0; i < sessionChunks; i++) rows.push(...(decode(take()) as SessionRow[]));
     const adopt = (): void => {
       this.#setVersions({ cluster, rules });
       this.#timeMs = timeMs;

@@ -183,7 +183,8 @@ export class RunRecorder {
     this.#last[server] = figures;
     const log = { s: base, st: snapshot?.term ?? 0, x: 1, f: base + 1, e: this.#entries(entries) } as const;
     this.#add(EventKind.start, server, 0, { ...figures, ...log } satisfies StepData);
-    if (snapshot) this.restore(server, base, concatBytes(snapshot.data.parts));
+    // A snapshot that is only in its file is recorded when the service restores it.
+    if (snapshot?.data.isInMemory) this.restore(server, base, concatBytes(snapshot.data.parts));
   }
 
   crash(server: number, why: string): void {

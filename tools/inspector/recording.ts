@@ -18,6 +18,7 @@ import {
   scaleClientCount,
   shardClientCount,
   storedLog,
+  WrittenEntries,
   type Outcome,
   type Intervention,
   type ClusterEventOf,
@@ -122,9 +123,15 @@ class PlanRecorder {
   }
 
   #servers(): ClusterObserver {
+    const written = new WrittenEntries();
     const recorder = this.#recorder;
     return {
-      started: ({ server, stored }) => recorder.start(server, storedLog(stored)),
+      writing: ({ write }) => written.note(write),
+      started: ({ server, stored }) => {
+        const log = storedLog(stored);
+        const first = (log.snapshot?.index ?? 0) + 1;
+        recorder.start(server, { ...log, entries: log.entries.map((entry, i) => written.withData(first + i, entry)) });
+      },
       crashed: ({ server, why, power }) => recorder.crash(server, power ? `${why}, power lost` : why),
       paused: ({ server }) => recorder.pause(server),
       resumed: ({ server }) => recorder.resume(server),
@@ -134,11 +141,11 @@ class PlanRecorder {
       diskHealth: ({ server, health }) => recorder.note(server, `its disk is ${health}`),
       stepped: (event) => {
         const { log } = event.state;
-        this.#step(event, (index) => log.entryAt(index));
+        this.#step(event, (index) => written.withData(index, log.entryAt(index)));
       },
       paxosStepped: (event) => {
         const { log } = event.state;
-        this.#step(event, (index) => log.voteAt(index)?.entry);
+        this.#step(event, (index) => log.voteAt(index) && written.withData(index, log.entryAt(index)));
       },
       membersChanged: ({ server, latest: { members } }) => {
         const ids = (areVoters: boolean): number[] =>

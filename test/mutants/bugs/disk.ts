@@ -119,7 +119,7 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "log-ended-before-its-snapshot",
     bug: "the old log is ended though the snapshot that replaces it may never arrive",
-    edits: [[STORAGE, "encodeWrites(writes, Infinity, snapshot.index)", "encodeWrites(writes, Infinity)"]],
+    edits: [[STORAGE, "#append(writes, Infinity, snapshot.index)", "#append(writes, Infinity)"]],
     power: { runs: 600 },
     note: "needs a crash exactly between two disk operations of an installed snapshot",
   },

@@ -64,8 +64,8 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       [
         "consensus/core/server-state.ts",
-        "if (known?.source === source && known.index === index) ",
-        "if (known !== null) ",
+        "if (known?.source === source && known.index === index && ",
+        "if (known !== null && ",
       ],
     ],
     scripts: snapshots,

@@ -10,7 +10,7 @@ import {
   type Replicated,
   type Results,
 } from "../../../service/internal.js";
-import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
+import { pagingOf, resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
 import { engineOf, type Watch } from "./engine.js";
@@ -152,6 +152,7 @@ export class KvMachine extends Machine {
   async #recover(process: Process): Promise<void> {
     const { plan, hub } = this.#context;
     const { boot, disk } = process;
+    const { logMemoryBytes: memoryBytes } = plan.kv;
     try {
       const storage = await openStorage({
         dir: DIRECTORY,
@@ -162,6 +163,7 @@ export class KvMachine extends Machine {
           if (this.boot === boot) hub.emit("diskHealth", { server: this.number, health: state });
         },
         ...plan.storage,
+        paging: memoryBytes === undefined ? undefined : pagingOf(memoryBytes, true),
       });
       if (this.boot !== boot) return;
       this.storage = storage;
@@ -177,7 +179,7 @@ export class KvMachine extends Machine {
   #serve(process: Process, storage: DurableStorage): void {
     const { plan } = this.#context;
     const { boot } = process;
-    const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, ...settings } = plan.kv;
+    const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, logMemoryBytes, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
     const serverOptions: KVServerOptions = {
       servers: process.servers.slice(0, this.isJoining ? undefined : plan.members?.first),
@@ -200,6 +202,7 @@ export class KvMachine extends Machine {
       // The sessions of departed clients must become evictable before the other clients run out of time.
       sessionIdleMs: plan.chaosMs / 4,
       ...settings,
+      growsWithState: logMemoryBytes !== undefined,
       limits: { ...own, historyBytes },
     };
     const kv = this.#context.startServer?.(serverOptions, this) ?? startKVServer(serverOptions);

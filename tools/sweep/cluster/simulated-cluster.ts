@@ -224,10 +224,11 @@ export class SimulatedCluster implements ClusterState {
     });
   }
 
-  /** A handler may refuse while its server ends; any other error is a programming error or a broken protocol. */
+  /** A handler may refuse while its server ends, or as backpressure; any other error is a programming error or a broken protocol. */
   #onHandlerError(message: NetMessage, error: Error): void {
     const cause = error.cause as { code?: string } | undefined;
-    if (cause?.code !== "KILLED") this.failBy(`${message.to}, asked by ${message.from}`, error);
+    if (cause?.code !== "KILLED" && cause?.code !== "BUSY")
+      this.failBy(`${message.to}, asked by ${message.from}`, error);
   }
 
   /** Detects an event storm: far more events in a simulated second than any healthy run has. */

@@ -74,7 +74,14 @@ export class Fleet {
       network: this.network,
       servers,
       disk,
-      settings: { engine, electionTimeout, maxRaftState, ...(verifyInterval !== undefined && { verifyInterval }) },
+      settings: {
+        engine,
+        electionTimeout,
+        maxRaftState,
+        // Nodes with a small log also page it, and stream their snapshots.
+        logMemoryBytes: maxRaftState / 4,
+        ...(verifyInterval !== undefined && { verifyInterval }),
+      },
       loggerOf: (service) => this.#judging(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
       fail: (rule, message) => this.fail(rule, message),

@@ -148,7 +148,8 @@ export abstract class LogOracle implements ClusterObserver {
         "snapshotWhole",
         `server ${server} has stored a snapshot up to (${index}, term ${term}), never committed`,
       );
-    } else if (!this.snapshots.get(index)?.has(hashBytes(concatBytes(data.parts)))) {
+    } else if (data.isInMemory && !this.snapshots.get(index)?.has(hashBytes(concatBytes(data.parts)))) {
+      // One that is only in its file is checked when it is restored.
       this.fail("snapshotWhole", `server ${server} has stored a snapshot at ${index} that no server took`);
     }
   }

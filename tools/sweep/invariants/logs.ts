@@ -1,8 +1,18 @@
-import { entryOf, EntryType, HeadAt, makeEntry, snapshotOf, type Entry } from "../../../consensus/index.js";
+import {
+  entryOf,
+  EntryType,
+  HeadAt,
+  isPaged,
+  lengthOf,
+  makeEntry,
+  snapshotOf,
+  type Entry,
+} from "../../../consensus/index.js";
 import type { PaxosEffect } from "../../../paxos/internal.js";
 import type { RaftEffect } from "../../../raft/internal.js";
-import type { Row, StoredState } from "../../../storage/index.js";
+import { fieldsOf, type Row, type StorageWrite, type StoredState } from "../../../storage/index.js";
 import type { LogChange, StoredLog } from "../../../sim/internal.js";
+import { equalBytes } from "../hash.js";
 
 // Converts stored states to logs for recorders and tests. An instance without a vote is shown as a no-op without an author.
 
@@ -36,4 +46,25 @@ export function logChanges(
     changes.push({ snapshot: snapshot && snapshotOf(snapshot), discardLog: isForeign, firstIndex, entries });
   }
   return changes;
+}
+
+/** Whether two entries have the same data. Of a paged entry only the size is known; its bytes are checked when they are stored or applied. */
+export function haveSameData(a: Entry, b: Entry): boolean {
+  return isPaged(a) || isPaged(b) ? lengthOf(a) === lengthOf(b) : equalBytes(a.data, b.data);
+}
+
+/** Remembers the entries that servers write, so that a recorder can show those that a server has paged out. */
+export class WrittenEntries {
+  readonly #entries = new Map<string, Entry>();
+
+  note({ firstIndex, rows }: StorageWrite): void {
+    for (const [i, row] of rows.entries()) {
+      const entry = entryIn(row && fieldsOf(row));
+      this.#entries.set(`${firstIndex + i} ${entry.term}`, entry);
+    }
+  }
+
+  withData(index: number, entry: Entry): Entry {
+    return isPaged(entry) ? (this.#entries.get(`${index} ${entry.term}`) ?? HOLE) : entry;
+  }
 }

@@ -1,8 +1,9 @@
 import { decodeMembers, entryOf, EntryType, HeadAt, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
-import { bits, equalBytes } from "../hash.js";
+import { bits } from "../hash.js";
 import type { DurableState } from "./durable.js";
 import { LogOracle, type CommittedEntry } from "./log-oracle.js";
+import { haveSameData } from "./logs.js";
 import { describeMembers, isSameMembers } from "./members.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Invariant } from "../invariant-list.js";
@@ -10,7 +11,7 @@ import type { Invariant } from "../invariant-list.js";
 interface KnownEntry {
   readonly term: number;
   readonly type: number;
-  readonly data: Uint8Array;
+  readonly entry: Entry;
   /** The term of the preceding entry, or undefined until it is known. */
   previousTerm: number | undefined;
 }
@@ -140,13 +141,14 @@ export class Oracle extends LogOracle {
   #checkEntries(server: number, firstIndex: number, entries: readonly Entry[], before: number | undefined): void {
     let previousTerm = before;
     for (let i = 0; i < entries.length; i++) {
-      const { term, type, data } = entries[i] as Entry;
+      const entry = entries[i] as Entry;
+      const { term, type } = entry;
       const index = firstIndex + i;
       const known = this.#known(index, term);
       if (known === undefined) {
-        (this.#entries[index] ??= []).push({ term, type, data, previousTerm });
+        (this.#entries[index] ??= []).push({ term, type, entry, previousTerm });
       } else {
-        if (known.type !== type || !equalBytes(known.data, data)) {
+        if (known.type !== type || !haveSameData(known.entry, entry)) {
           this.fail("logMatching", `server ${server} has another entry (${index}, term ${term}) than others`);
         }
         known.previousTerm ??= previousTerm;

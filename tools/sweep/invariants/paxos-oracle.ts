@@ -1,8 +1,8 @@
 import { decodeMembers, EntryType, HeadAt, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
 import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js";
-import { equalBytes } from "../hash.js";
 import { LogOracle } from "./log-oracle.js";
+import { haveSameData } from "./logs.js";
 import { describeMembers } from "./members.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Invariant } from "../invariant-list.js";
@@ -391,5 +391,5 @@ export class PaxosOracle extends LogOracle {
 /** The author's ballot identifies a command within an instance, and comparing the bytes confirms it. */
 function isSame(a: Entry | undefined, b: Entry): boolean {
   if (a === b) return true;
-  return a !== undefined && a.term === b.term && a.type === b.type && equalBytes(a.data, b.data);
+  return a !== undefined && a.term === b.term && a.type === b.type && haveSameData(a, b);
 }

@@ -19,7 +19,15 @@ export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader, m
   const { electionTimeoutMinMs: timeout = 500, heartbeatMs: learningInterval = timeout / 5 } = raft;
   const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
   const groups = members === undefined ? [GROUP] : [GROUP, OTHER_GROUP];
-  const settings = { secret: SECRET, dataDir: DATA_DIR, groups, engine, timeout, learningInterval };
+  const settings = {
+    secret: SECRET,
+    dataDir: DATA_DIR,
+    groups,
+    engine,
+    timeout,
+    learningInterval,
+    logMemoryBytes: kv.logMemoryBytes,
+  };
   const running = new Map<number, KvNode>();
   const clientHosts = new Set<Host>();
   // Without ids, the clients also have to learn the members.

@@ -172,8 +172,10 @@ export function generateRaft(random: Random) {
 }
 
 export function generateKv(random: Random): Plan["kv"] {
+  const maxRaftState = pick(random, [-1, 200, 400, 800, 2000]);
   return {
-    maxRaftState: pick(random, [-1, 200, 400, 800, 2000]),
+    maxRaftState,
+    ...(maxRaftState === 800 && { logMemoryBytes: 64 }),
     maxSessions: chance(random, 0.15) ? 3 : 10_000,
     readMode: chance(random, 0.2) ? "log" : "barrier",
     ...(chance(random, 0.1) && { maxPendingBytes: random.int(1, 300) }),

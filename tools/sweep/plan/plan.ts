@@ -44,6 +44,8 @@ const kv = allOf(
     maxReplyBytes: integer(100),
     /** If set, small snapshots are taken and restored in chunks like large ones, and each chunk takes this long. */
     snapshotPartMs: positive(),
+    /** If set, a server keeps only this many bytes of entries in memory, spools larger snapshots, and bounds its log, as a node does. */
+    logMemoryBytes: integer(1),
   },
 );
 

@@ -1,0 +1,73 @@
+// With a storage that pages, a log keeps only the term, type and size of its older commands in memory. The core handles such an entry
+// like any other. The driver reads its data back before it sends or applies it (../entry-reader.ts).
+
+import { InvariantError } from "../../runtime/index.js";
+import { PagedBytes, sizeOf, type Row } from "../../storage/index.js";
+import { EntryType, type Entry, type ServerLog } from "./types.js";
+
+/** A command whose data is only on disk. */
+export class PagedEntry implements Entry {
+  readonly term: number;
+  readonly length: number;
+
+  constructor(term: number, length: number) {
+    this.term = term;
+    this.length = length;
+  }
+
+  get type(): EntryType {
+    return EntryType.command;
+  }
+
+  get size(): number {
+    return sizeOf([this.term, this.type, new PagedBytes(this.length)]);
+  }
+
+  get data(): Uint8Array {
+    throw notInMemory();
+  }
+
+  toRow(): Row {
+    throw notInMemory();
+  }
+}
+
+const notInMemory = (): Error => new InvariantError("the data of this entry is on disk, and must be read first");
+
+export const isPaged = (entry: Entry): entry is PagedEntry => entry instanceof PagedEntry;
+
+/** Returns the size of an entry's data, whether or not that is in memory. */
+export const lengthOf = (entry: Entry): number => (isPaged(entry) ? entry.length : entry.data.length);
+
+/** Returns the entry without its data, if it is a command. The core itself reads the other kinds. */
+export function pagedOut(entry: Entry): Entry {
+  return entry.type !== EntryType.command || isPaged(entry) ? entry : new PagedEntry(entry.term, entry.data.length);
+}
+
+/** A sliding window over the newest entries that are committed and durable. Entries that leave it are paged out. */
+export class ResidentWindow {
+  readonly #log: ServerLog;
+  readonly #maxBytes: number;
+  /** The window holds the entries after `#start`, up to `#end`. */
+  #start = 0;
+  #end = 0;
+  #bytes = 0;
+
+  constructor(log: ServerLog, maxBytes: number) {
+    this.#log = log;
+    this.#maxBytes = maxBytes;
+  }
+
+  advanceTo(index: number): void {
+    const log = this.#log;
+    if (this.#start < log.lastIncludedIndex) {
+      this.#start = this.#end = log.lastIncludedIndex;
+      this.#bytes = 0;
+    }
+    while (this.#end < index) this.#bytes += log.sizeAt(++this.#end);
+    while (this.#bytes > this.#maxBytes) {
+      this.#bytes -= log.sizeAt(++this.#start);
+      log.pageOut?.(this.#start);
+    }
+  }
+}

@@ -1,0 +1,38 @@
+import type { BasicLog, LogOptions, ReplicaConfig, Storage } from "../../consensus/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import type { Runtime } from "../../runtime/index.js";
+
+/** Creates one server of a replicated log, as `makeRaft` and `makePaxos` do. */
+export type MakeLog = (options: LogOptions) => BasicLog;
+
+/** The options that every server of a replicated service takes. */
+export interface ServerOptions {
+  /** `servers[i]` reaches server i. */
+  readonly servers: readonly ClientEnd[];
+  readonly me: number;
+  /** ids[i] is the id of the server behind `servers[i]`. Default: i. */
+  readonly ids?: readonly number[];
+  readonly persister: Storage;
+  /** The target size of the persisted log, in bytes. Nearing it triggers a snapshot. -1 disables snapshots. */
+  readonly maxRaftState: number;
+  /**
+   * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the whole state.
+   * It also bounds the log: writes are slowed down if they would outrun a snapshot.
+   */
+  readonly growsWithState?: boolean;
+  /** Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no limit. */
+  readonly maxLogEntries?: number;
+  readonly runtime: Runtime;
+  readonly config?: Partial<ReplicaConfig>;
+  /** Maximum bytes of commands that are proposed but not yet applied. Beyond it, commands are refused. Default 64 MiB. */
+  readonly maxPendingBytes?: number;
+  /** Called with the error that stopped this server. Without it, the error is an unhandled rejection, which ends the process. */
+  readonly onFailure?: (error: Error) => void;
+  readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
+  /** @deprecated Use `onFollowerDataLoss`. */
+  readonly onAmnesia?: NonNullable<LogOptions["onFollowerDataLoss"]>;
+  /** @internal */
+  readonly onBadSnapshot?: NonNullable<LogOptions["onBadSnapshot"]>;
+  /** Makes the replicated log. Default: `makeRaft`. */
+  readonly engine?: MakeLog;
+}

@@ -1,0 +1,102 @@
+// Reads entries back from the log's segments. It remembers for each entry the extent in which it was last written: a run of whole
+// records, so that each read is checked against their checksums.
+
+import { ChunkedArray } from "../runtime/index.js";
+import { CorruptLogError, isUnreadable } from "./errors.js";
+import type { Directory } from "./files.js";
+import { decodeFrame, segmentName } from "./format.js";
+import { decodeRecord } from "./records.js";
+import { readAt } from "./snapshot-file.js";
+import type { Checksum, Row, StorageWrite } from "./types.js";
+
+/** Adjacent appends share an extent until it has this size, so that small entries are read many at a time. */
+const EXTENT_BYTES = 256 << 10;
+
+/** The records of a segment from offset `start` up to `end`. */
+export interface Extent {
+  readonly sequence: number;
+  readonly salt: number;
+  readonly start: number;
+  end: number;
+}
+
+export class LogReader {
+  readonly #directory: Directory;
+  readonly #checksum: Checksum;
+  readonly #extents: ChunkedArray<Extent>;
+  #newest: Extent | null = null;
+  /** The extent that was read last, up to `end`. Sequential reads often continue in it. */
+  #cached: { readonly extent: Extent; readonly end: number; readonly rows: ReadonlyMap<number, Row> } | null = null;
+
+  constructor(directory: Directory, checksum: Checksum, snapshotIndex: number) {
+    this.#directory = directory;
+    this.#checksum = checksum;
+    this.#extents = new ChunkedArray(snapshotIndex);
+  }
+
+  /** Records that `written` holds the entries of these writes. */
+  note(written: Extent, writes: readonly StorageWrite[]): void {
+    let extent = this.#newest;
+    const isAdjacent = extent?.sequence === written.sequence && extent.end === written.start;
+    if (extent !== null && isAdjacent && extent.end - extent.start < EXTENT_BYTES) extent.end = written.end;
+    else extent = this.#newest = written;
+    for (const { snapshot, isForeign } of writes) if (isForeign && snapshot !== null) this.forget(snapshot.index);
+    for (const { firstIndex, rows } of writes) {
+      for (let i = Math.max(0, this.#extents.base + 1 - firstIndex); i < rows.length; i++)
+        if (rows[i] !== undefined) this.#extents.set(firstIndex + i, extent);
+    }
+  }
+
+  /** Forgets the entries up to `index`. Call it before their segments are removed. */
+  forget(index: number): void {
+    if (index > this.#extents.base) this.#extents.drop(index);
+  }
+
+  /**
+   * Returns the stored rows from `from` to `to` inclusive. One that is not stored, or has been compacted, is undefined.
+   * @throws CorruptLogError, which is also noted as damage; DiskFullError if the process is out of files; the disk's own error
+   */
+  async read(from: number, to: number): Promise<(Row | undefined)[]> {
+    const rows: (Row | undefined)[] = [];
+    for (let index = from; index <= to; index++) {
+      const extent = this.#extents.at(index);
+      let found = this.#cached;
+      if (extent !== undefined && (found?.extent !== extent || found.end !== extent.end)) {
+        const { end } = extent;
+        found = this.#cached = { extent, end, rows: await this.#load(extent, index) };
+      }
+      rows.push(extent && found?.rows.get(index));
+    }
+    return rows;
+  }
+
+  async #load(extent: Extent, index: number): Promise<Map<number, Row>> {
+    const name = segmentName(extent.sequence);
+    const path = this.#directory.pathOf(name);
+    try {
+      return await this.#decode(path, extent);
+    } catch (error) {
+      // Compaction may have removed the segment meanwhile.
+      if (index <= this.#extents.base) return new Map();
+      const { code } = error as NodeJS.ErrnoException;
+      const isLost = isUnreadable(error) || code === "ENOENT";
+      const problem = isLost ? new CorruptLogError(path, extent.start, `it cannot be read (${code})`) : error;
+      if (problem instanceof CorruptLogError) this.#directory.noteDamage(name, problem);
+      throw problem;
+    }
+  }
+
+  async #decode(path: string, { salt, start, end }: Extent): Promise<Map<number, Row>> {
+    const file = await this.#directory.retryable(() => this.#directory.disk.open(path, "read"));
+    const bytes = await readAt(file, start, end - start).finally(() => file.close());
+    const found = new Map<number, Row>();
+    for (let at = 0; at < end - start;) {
+      const frame = decodeFrame(bytes, at, salt, this.#checksum, start);
+      if (typeof frame === "string") throw new CorruptLogError(path, start + at, frame);
+      for (const { firstIndex, rows } of decodeRecord(frame.payload)?.changes ?? [])
+        for (const [i, row] of rows.entries()) found.set(firstIndex + i, row as Row);
+      at = frame.end;
+    }
+    return found;
+  }
+}

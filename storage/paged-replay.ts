@@ -1,0 +1,39 @@
+import { sizeOf } from "./contents.js";
+import type { LogReader } from "./log-reader.js";
+import { PagedBytes } from "./paging.js";
+import type { Field, PagingOptions, Row, StoredState } from "./types.js";
+
+/** Decides which payloads stay in memory while a log is replayed: the first ones, which are also applied first. */
+export class PagedReplay {
+  readonly reader: LogReader;
+  readonly #options: PagingOptions;
+  #bytes = 0;
+
+  constructor(options: PagingOptions, reader: LogReader) {
+    this.#options = options;
+    this.reader = reader;
+  }
+
+  /** Returns what to keep of a row, which no longer refers to the bytes of its segment. */
+  keep(row: Row): Row {
+    this.#bytes += sizeOf(row);
+    const isPaged = this.#bytes > this.#options.memoryBytes && this.#options.isPageable(row);
+    return isPaged ? row.with(-1, new PagedBytes(payloadOf(row).length) as unknown as Field) : detached(row);
+  }
+
+  /** Reads back the payloads that the engine needs in memory. Only the last hard state says which those are. */
+  async finish(state: StoredState): Promise<StoredState> {
+    const first = (state.snapshot?.index ?? 0) + 1;
+    const rows = [...state.rows];
+    for (let i = Math.max(0, this.#options.residentFrom(state.head) - first); i < rows.length; i++) {
+      if (!(rows[i]?.at(-1) instanceof PagedBytes)) continue;
+      const [row] = await this.reader.read(first + i, first + i);
+      rows[i] = detached(row as Row);
+    }
+    return { ...state, rows };
+  }
+}
+
+const payloadOf = (row: Row): Uint8Array => row.at(-1) as Uint8Array;
+
+const detached = (row: Row): Row => row.map((field) => (field instanceof Uint8Array ? new Uint8Array(field) : field));
