@@ -2,7 +2,6 @@
  * An online backup of a large store under writes: its speed, its cost in memory, and its elections. Three `kvraft serve` processes
  * with synced disks on loopback, and this process as the reader. See --help.
  */
-import { readFileSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
@@ -10,6 +9,7 @@ import { parseArgs } from "node:util";
 import { readParts } from "../server/backup/format.js";
 import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
+import { residentOf } from "./resident.js";
 import { fillState, runSteadyLoad } from "./steady-load.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
@@ -31,15 +31,6 @@ const { values: options } = parseArgs({
     help: { type: "boolean", default: false },
   },
 });
-
-/** Returns the resident memory of a process in bytes, or NaN on a system without /proc. */
-function residentOf(pid: number): number {
-  try {
-    return Number(/VmRSS:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "latin1"))?.[1]) * 1024;
-  } catch {
-    return NaN;
-  }
-}
 
 async function measure(): Promise<Finding[]> {
   const bytes = Number(options.megabytes) * MB;

@@ -32,6 +32,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "an online backup of 1 GB under writes",
     programs: [new URL("./backup.js", import.meta.url)],
   },
+  capacity: {
+    about: "memory, CPU time, pauses and restarts with 8 GB, beside etcd",
+    programs: [new URL("./capacity.js", import.meta.url)],
+  },
   integrity: {
     about: "the cost of scrubbing and comparing 1 GB",
     programs: [new URL("./integrity.js", import.meta.url)],

@@ -1,0 +1,124 @@
+/** Fills nodes with gigabytes of 4 KB values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help. */
+import { loadavg, totalmem } from "node:os";
+import { parseArgs } from "node:util";
+
+import { measureEtcd, measureKvraft, type Capacity } from "./capacity/one-node.js";
+import { VALUE_BYTES, type ValueKind } from "./capacity/puts.js";
+import { MAX_PEAK, measureCluster } from "./capacity/three-nodes.js";
+import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
+import { grouped, markdownTable } from "./figures.js";
+import { finding, findingsTable, type Finding } from "./goals.js";
+import { watchHost } from "./sides.js";
+
+const GB = 1e9;
+const MAX_MEMORY = 1.5;
+const MAX_COST = 1.5;
+const MAX_PAUSE_MS = 150;
+const PARTS = ["kvraft", "etcd", "cluster"];
+
+const HELP = `npm run bench -- capacity [options]
+
+  --parts ${PARTS.join()}   one node of kvraft; one of etcd, which needs Debian's ${PACKAGES};
+                                three nodes that restart, and a fourth that joins
+  --gigabytes 0.8,8             the sizes of the single node; it needs twice the largest in memory, and six times on disk
+  --cluster-gigabytes 2         the size of each node of the cluster
+  --overwrite 0.1               the fraction of its keys that the full node writes again; from 1 on, that includes a snapshot
+  --values bytes                or text
+  --dir build/bench             where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    parts: { type: "string", default: PARTS.join() },
+    gigabytes: { type: "string", default: "0.8,8" },
+    "cluster-gigabytes": { type: "string", default: "2" },
+    overwrite: { type: "string", default: "0.1" },
+    values: { type: "string", default: "bytes" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+const parts = options.parts.split(",");
+const sizes = options.gigabytes.split(",").map(Number);
+const kind = options.values as ValueKind;
+const keysIn = (gigabytes: number): number => Math.ceil((gigabytes * GB) / VALUE_BYTES);
+
+interface Run extends Capacity {
+  readonly name: string;
+  readonly gigabytes: number;
+}
+
+const inGb = (bytes?: number): string => (bytes === undefined ? "" : `${(bytes / GB).toFixed(2)} GB`);
+const inMs = (ms?: number): string => (ms === undefined ? "" : `${grouped(ms)} ms`);
+
+const ROWS: Readonly<Record<string, (run: Run) => string>> = {
+  "memory at rest": ({ restBytes }) => inGb(restBytes),
+  "peak while filling": ({ fill }) => inGb(fill.peakBytes),
+  "peak while overwriting": ({ overwrite }) => inGb(overwrite.peakBytes),
+  "peak of a restart": ({ restartPeakBytes }) => inGb(restartPeakBytes),
+  "peak of a backup": ({ backupPeakBytes }) => inGb(backupPeakBytes),
+  "CPU time of a put, new key": ({ fill }) => `${grouped(fill.cpuMicros)} µs`,
+  "CPU time of a put, overwrite": ({ overwrite }) => `${grouped(overwrite.cpuMicros)} µs`,
+  "puts a second, new keys": ({ fill }) => grouped(fill.perSecond),
+  "slowest put": ({ fill, overwrite }) => inMs(Math.max(fill.slowestMs, overwrite.slowestMs)),
+  "longest pause": ({ pause }) => inMs(pause?.ownMs),
+  "  with waits for a core": ({ pause }) => inMs(pause?.ms),
+  "  without garbage collection": ({ pause }) => inMs(pause?.withoutGcMs),
+  "  during the restart": ({ restartPause }) => inMs(restartPause?.ownMs),
+  restart: ({ restartMs }) => `${(restartMs / 1000).toFixed(1)} s`,
+};
+
+function goalsOf(small: Run, large: Run): Finding[] {
+  const ratio = (what: string, value: number, most: number): Finding =>
+    finding(what, value.toFixed(2), `at most ${most}`, value <= most);
+  const pauseMs = large.pause?.ownMs ?? NaN;
+  return [
+    ratio(`memory at rest / data, at ${large.gigabytes} GB`, large.restBytes / (large.gigabytes * GB), MAX_MEMORY),
+    ratio("peak of a restart / at rest", large.restartPeakBytes / large.restBytes, MAX_PEAK),
+    ratio("peak of a backup / at rest", (large.backupPeakBytes ?? NaN) / large.restBytes, MAX_PEAK),
+    ratio(`put of a new key / at ${small.gigabytes} GB`, large.fill.cpuMicros / small.fill.cpuMicros, MAX_COST),
+    ratio(`overwrite / at ${small.gigabytes} GB`, large.overwrite.cpuMicros / small.overwrite.cpuMicros, MAX_COST),
+    finding("longest pause", inMs(pauseMs), `at most ${MAX_PAUSE_MS} ms`, pauseMs <= MAX_PAUSE_MS),
+  ];
+}
+
+async function main(): Promise<void> {
+  const describeHost = watchHost();
+  const runs: Run[] = [];
+  for (const name of parts.filter((part) => part !== "cluster")) {
+    for (const gigabytes of sizes) {
+      console.error(`${name}, ${gigabytes} GB`);
+      const measure = name === "etcd" ? measureEtcd : measureKvraft;
+      const keys = keysIn(gigabytes);
+      const overwrites = Math.ceil(keys * Number(options.overwrite));
+      runs.push({ name, gigabytes, ...(await measure({ folder: options.dir, keys, overwrites, kind })) });
+    }
+  }
+  const header = ["", ...runs.map(({ name, gigabytes }) => `${name}, ${gigabytes} GB`)];
+  const rows = Object.entries(ROWS).map(([what, cell]) => [what, ...runs.map(cell)]);
+  if (runs.length > 0) console.log(`${markdownTable([header, ...rows])}\n`);
+  const own = runs.filter(({ name }) => name === "kvraft");
+  if (own.length > 1) console.log(`${findingsTable(goalsOf(own[0] as Run, own.at(-1) as Run))}\n`);
+  if (parts.includes("cluster")) {
+    const findings = await measureCluster(options.dir, keysIn(Number(options["cluster-gigabytes"])), kind);
+    console.log(`${findingsTable(findings)}\n`);
+  }
+  console.log(`${describeHost()}; load ${(loadavg()[0] as number).toFixed(1)}; ${inGb(totalmem())} of memory`);
+}
+
+async function problemWithOptions(): Promise<string | null> {
+  if (!parts.every((part) => PARTS.includes(part))) return `--parts takes ${PARTS.join(", ")}, not "${options.parts}"`;
+  if (![...sizes, Number(options["cluster-gigabytes"]), Number(options.overwrite)].every((size) => size > 0))
+    return "the sizes and --overwrite must be numbers above 0";
+  if (kind !== "bytes" && kind !== "text") return `--values takes bytes or text, not "${options.values}"`;
+  return parts.includes("etcd") && !(await hasEtcd()) ? `install ${PACKAGES}, or leave etcd out of --parts` : null;
+}
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
+const problem = options.help ? null : await problemWithOptions();
+if (options.help) console.log(HELP);
+else if (problem === null) await main();
+else {
+  console.error(problem);
+  process.exitCode = 2;
+}
