@@ -257,6 +257,11 @@ export class Leases {
   }
 
   checkpoint(term: number, clockMs: number, renewed: readonly Int64[]): void {
+    runToEnd(this.checkpointInSteps(term, clockMs, renewed));
+  }
+
+  /** @internal */
+  *checkpointInSteps(term: number, clockMs: number, renewed: readonly Int64[]): Steps {
     // Ignore a checkpoint from an earlier term: Paxos can choose an earlier leader's entry after those of a later one.
     if (term < this.term) return;
     this.clockMs = Math.max(this.clockMs, clockMs);
@@ -271,6 +276,7 @@ export class Leases {
     }
     for (const epoch of this.#closing) epoch.startMs = Pending.closing;
     for (const id of renewed) {
+      if (mustPause()) yield;
       const moved = this.take(id)?.movedTo(this.#renewing);
       if (moved === undefined) continue;
       this.#insert(moved);

@@ -135,7 +135,7 @@ export class Writer {
         }
         return this.#revision;
       case OpKind.checkpoint:
-        leases.checkpoint(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
+        yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;

@@ -1,0 +1,122 @@
+// Servers whose entries pause: the work of a turn is bounded, and no reader sees half an entry.
+import { describe, expect, test } from "vitest";
+
+import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
+import { makePaxos } from "../../paxos/index.js";
+import { makeRaft } from "../../raft/index.js";
+import { poll, SLICE_WORK, type Runtime } from "../../runtime/index.js";
+import { NO_LIMITS, type MakeLog } from "../../service/index.js";
+import { simulate } from "../../sim/index.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { mostWorkPerTurn } from "../harness/turns.js";
+
+const SMALL = { work: 500, pauseMs: 5 };
+const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
+
+interface Scene {
+  readonly runtime: Runtime;
+  readonly server: KVServer;
+  readonly clerk: () => Clerk;
+  /** Resolves once the server has paused within an entry. */
+  readonly paused: () => Promise<unknown>;
+}
+
+function withServer(engine: MakeLog, applySlice: Runtime["applySlice"], tell: (scene: Scene) => Promise<void>) {
+  return simulate({ seed: 1, limitMs: 60_000 }, (runtime) => {
+    const limits = { ...NO_LIMITS, historyBytes: 1e8 };
+    let server!: KVServer;
+    const cluster = new ServiceCluster<KVServer>(runtime, 1, (context) => {
+      const own = { clock: runtime.clock, random: runtime.random, applySlice };
+      return (server = startKVServer({ ...context, maxRaftState: 1e9, limits, runtime: own, engine }));
+    });
+    const paused = () => poll(runtime.clock, { intervalMs: 1 }, () => !server.isReadable);
+    return tell({ runtime, server, paused, clerk: () => makeClerk(cluster.clientEnds(), { runtime }) });
+  });
+}
+
+const fill = (clerk: Clerk, folders: number, keys: number): Promise<unknown> =>
+  Promise.all(
+    times(folders, (i) =>
+      clerk.compare(
+        [],
+        times(keys, (n) => ["put", `f${i}/${n}`, "v"] as const),
+      ),
+    ),
+  );
+const deletes = (folders: number) => times(folders, (i) => ["deleteRange", `f${i}/`] as const);
+
+describe.each([
+  ["Raft", makeRaft],
+  ["Paxos", makePaxos],
+])("with %s", (_, engine) => {
+  test("many commands in one entry share the budget of a turn", () =>
+    withServer(engine, SMALL, async ({ clerk }) => {
+      const writer = clerk();
+      await fill(writer, 50, 20);
+      const most = await mostWorkPerTurn(() => Promise.all(times(50, (i) => writer.deleteRange(`f${i}/`))));
+      expect(most).toBeLessThan(2 * SMALL.work);
+    }));
+
+  test("reads, watches and snapshots do not see the writes of a transaction that is then refused", () =>
+    withServer(engine, SMALL, async ({ clerk, paused, server }) => {
+      const [writer, reader] = [clerk(), clerk()];
+      await fill(writer, 10, 100);
+      await writer.put("bytes", new Uint8Array(1));
+      const { revision } = server.status();
+      const watch = reader.watch("", { from: revision + 1 })[Symbol.asyncIterator]();
+      const change = watch.next();
+      const refused = writer.compare([], [...deletes(10), ["append", "bytes", "text"]]).catch(({ code }) => code);
+      await paused();
+      const seen = await Promise.all([
+        reader.get("f0/0"),
+        reader.list("f0/", { at: revision }).then(({ entries }) => entries.length),
+        server.read(() => server.store.size),
+        server.snapshot().then(() => server.isReadable),
+        server.status().revision,
+      ]);
+      expect([...seen, await refused]).toEqual(["v", 100, 1001, true, revision, "NOT_TEXT"]);
+      await writer.put("next", "");
+      expect((await change).value).toMatchObject({ revision: revision + 1, changes: [{ entry: { key: "next" } }] });
+    }));
+
+  test("a series of large entries starves neither reads nor keep-alives", () =>
+    withServer(engine, SMALL, async ({ clerk, runtime }) => {
+      const holder = clerk();
+      const lock = await holder.lock("a", { ttlMs: 1500 });
+      const endMs = runtime.clock.now() + 2000;
+      const load = times(2, async () => {
+        for (const writer = clerk(); runtime.clock.now() < endMs;) await fill(writer, 1, 500);
+      });
+      while (runtime.clock.now() < endMs) await holder.get("a", { timeoutMs: 500 });
+      await Promise.all(load);
+      expect(lock.signal.aborted).toBe(false);
+    }));
+
+  test("a server that is stopped within an entry fails its readers, and applies no more", () =>
+    withServer(engine, SMALL, async ({ clerk, paused, runtime, server }) => {
+      const writer = clerk();
+      await fill(writer, 10, 100);
+      const { revision } = server.status();
+      writer.compare([], deletes(10), [], { timeoutMs: 100 }).catch(() => {});
+      await paused();
+      const snapshot = server.snapshot().catch(({ code }) => code);
+      server.kill();
+      await runtime.clock.sleep(500);
+      expect([await snapshot, server.status().revision]).toEqual(["STOPPED", revision]);
+    }));
+});
+
+test("lists at an earlier revision skip newer keys in slices, before their first row and after it", () =>
+  withServer(makeRaft, undefined, async ({ clerk, server }) => {
+    const reader = clerk();
+    await Promise.all(["f2", "g"].map((key) => reader.put(key, "old")));
+    const { revision } = server.status();
+    await fill(reader, 20, 1000);
+    const keys: string[] = [];
+    const most = await mostWorkPerTurn(async () => {
+      const lists = await Promise.all(times(4, () => reader.list("", { at: revision })));
+      keys.push(...lists.flatMap(({ entries }) => entries.map(({ key }) => key)));
+    });
+    expect(keys).toEqual(times(4, () => ["f2", "g"]).flat());
+    expect(most).toBeLessThan(4 * SLICE_WORK);
+  }));

@@ -1,0 +1,37 @@
+import { expect, test, vi } from "vitest";
+
+import { KvStore, OpKind, QueryKind, type TransactionOp } from "../../kvraft/index.js";
+import { KeyMap, MAX_HASHED_LENGTH, SeededRandom } from "../../runtime/index.js";
+import { NO_LIMITS } from "../../service/index.js";
+
+const long = (name: string | number): string => String(name).padStart(MAX_HASHED_LENGTH + 1, "x");
+
+test("a KeyMap behaves as a Map, with short and long keys", () => {
+  const random = new SeededRandom(1);
+  const [map, model] = [new KeyMap<number>(), new Map<string, number>()];
+  for (let i = 0; i < 1000; i++) {
+    const key = (random.next() < 0.5 ? long : String)(random.int(0, 15));
+    if (random.next() < 0.6) for (const each of [map, model]) each.set(key, i);
+    else expect(map.delete(key)).toBe(model.delete(key));
+    expect([map.size, map.has(key), map.get(key)]).toEqual([model.size, model.has(key), model.get(key)]);
+  }
+  expect([[...map], [...map.keys()], [...map.values()]]).toEqual([[...model], [...model.keys()], [...model.values()]]);
+});
+
+test("a store puts no long key into a Map or a Set", () => {
+  const spies = [vi.spyOn(Map.prototype, "set"), vi.spyOn(Set.prototype, "add")];
+  const store = new KvStore();
+  const keys = ["\uffee", "locks/a/", `locks/${long("")}/`].flatMap((prefix) => [prefix + long(1), prefix + long(2)]);
+  const transact = (rules: number, opOf: (key: string) => TransactionOp) =>
+    store.apply([OpKind.transaction, [], keys.map(opOf), []], { rules, limits: { ...NO_LIMITS, historyBytes: 1e8 } });
+  for (const rules of [1, 2]) transact(rules, (key) => [OpKind.append, key, "a"]);
+  store.history.index();
+  const [, rows] = store.query([QueryKind.list, "", "", "", 0, false, 1]) as [number, unknown[][]];
+  const values = keys.map((key) => store.query(key)?.[0]);
+  transact(2, (key) => [OpKind.delete, key]);
+  const isLong = ([key]: unknown[]): boolean => typeof key === "string" && key.length > MAX_HASHED_LENGTH;
+  const misplaced = spies.flatMap((spy) => spy.mock.calls.filter(isLong)).length;
+  vi.restoreAllMocks();
+  expect([misplaced, store.size]).toEqual([0, 0]);
+  expect([rows.map(([, value]) => value), values]).toEqual([keys.map(() => "a"), keys.map(() => "aa")]);
+});

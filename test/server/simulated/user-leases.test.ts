@@ -1,0 +1,71 @@
+import { expect, test } from "vitest";
+
+import type { KvClient } from "../../../server/index.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { nodeStory, withNodes } from "../../harness/sim/node-story.js";
+import { folderAt, shardedStory } from "../../harness/sim/sharded-nodes.js";
+
+const CENTURY_MS = 95 * 365 * 86_400_000;
+const ALL = { read: [""], write: [""] };
+
+const storeOn = (net: NodeCluster, id: number) => net.node(id).groupOf("kv").kv!.status();
+
+test(
+  "a user without write access can store nothing",
+  nodeStory(async (net, leader) => {
+    const { clerk } = net.connect({ secret: await net.connect().users.set("viewer", { read: [""] }) });
+    const { bytes } = storeOn(net, leader);
+    await expect(clerk.lease()).rejects.toMatchObject({ code: "NOT_PERMITTED", maybeApplied: false });
+    await expect(clerk.lease()).rejects.toThrow('user "viewer" may not open a lease, because it may write no key');
+    await expect(clerk.tryLock("a")).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+    expect(await clerk.compare([], [["get", "k"]])).toMatchObject({ ok: true });
+    expect(storeOn(net, leader)).toMatchObject({ bytes, leases: 0 });
+  }),
+);
+
+test.each([2, 3])(
+  "a removed user's leases expire at their TTL, or at once if they have no keys, in cluster version %i",
+  (maxClusterVersion) =>
+    withNodes(
+      async (net) => {
+        const { clock } = net.runtime;
+        await net.startAll();
+        const operator = net.connect();
+        const clerkOf = async (name: string) => net.connect({ secret: await operator.users.set(name, ALL) }).clerk;
+        const [removed, demoted, kept] = [await clerkOf("removed"), await clerkOf("demoted"), await clerkOf("kept")];
+        for (const clerk of [removed, demoted, kept, operator.clerk]) await clerk.lease({ ttlMs: CENTURY_MS });
+        await removed.put("short", "", { lease: await removed.lease({ ttlMs: 6000 }) });
+        await removed.put("long", "", { lease: await removed.lease({ ttlMs: CENTURY_MS }) });
+        await operator.users.set("demoted", { read: [""] });
+        await operator.users.remove("removed");
+        await clock.sleep(1000);
+        const { id } = await net.leader();
+        expect(storeOn(net, id)).toMatchObject({ leases: 4, keys: 2 });
+        // The next leader has not seen the removal happen.
+        net.crash(id);
+        await operator.clerk.delete("long");
+        await clock.sleep(8000);
+        expect(storeOn(net, (await net.leader()).id)).toMatchObject({ leases: 2, keys: 0 });
+      },
+      { settings: { maxClusterVersion } },
+    ),
+);
+
+test(
+  "in a sharded store a reader gets no lease, and a removed user's empty leases end",
+  shardedStory(async (nodes) => {
+    const operator = await nodes.startStore();
+    const clientOf = async (name: string, rights: typeof ALL): Promise<KvClient> =>
+      nodes.connect([1], { secret: await operator.users.set(name, rights) });
+    const [viewer, app] = [await clientOf("viewer", { ...ALL, write: [] }), await clientOf("app", ALL)];
+    const folder = await folderAt(operator, "east");
+    await expect(viewer.clerk.lease({ folder })).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+    await app.clerk.lease({ folder, ttlMs: CENTURY_MS });
+    await app.clerk.put(`${folder}/k`, "", { lease: await app.clerk.lease({ folder, ttlMs: CENTURY_MS }) });
+    await nodes.sleep(1000);
+    expect(storeOn(nodes.machines, 2).leases).toBe(2);
+    await operator.users.remove("app");
+    await nodes.sleep(1000);
+    expect(storeOn(nodes.machines, 2).leases).toBe(1);
+  }),
+);
