@@ -36,7 +36,7 @@ test.each([2, 3])(
         for (const clerk of [removed, demoted, kept, operator.clerk]) await clerk.lease({ ttlMs: CENTURY_MS });
         await removed.put("short", "", { lease: await removed.lease({ ttlMs: 6000 }) });
         await removed.put("long", "", { lease: await removed.lease({ ttlMs: CENTURY_MS }) });
-        await operator.users.set("demoted", { read: [""] });
+        await operator.users.set("demoted", { write: [] });
         await operator.users.remove("removed");
         await clock.sleep(1000);
         const { id } = await net.leader();
