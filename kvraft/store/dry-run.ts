@@ -3,7 +3,7 @@
 //
 // In the dry run each deleteRange deletes only the keys that the transaction names. The other operations cannot tell the
 // difference, so if the dry run is refused, the transaction would be too. Only the store's total limits depend on the other keys,
-// so the dry run ignores those limits.
+// so the dry run ignores those limits. It can change which refusal a transaction gets, so all replicas must run it.
 
 import { charge, someInSteps, type Steps } from "../../runtime/index.js";
 import { DeleteRangeAt, leaseOfPut, OpKind, type TransactionOp } from "../commands.js";

@@ -252,7 +252,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       const results = new Array<Result>(slots.length);
       for (let i = 0; i < slots.length; i++) {
         const command = slots[i] as C | null;
-        if (firstSeq + i <= last) results[i] = cached[firstSeq + i - 1 - last + cached.length] ?? null;
+        const seq = firstSeq + i;
+        if (seq <= last) results[i] = cached[seq - 1 - last + cached.length] ?? null;
         else if (command === null) results[i] = null;
         else {
           if (mustPause() && machine.stepsOf !== undefined) yield;

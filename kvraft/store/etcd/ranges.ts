@@ -1,7 +1,7 @@
 // Ranges and comparisons with etcd's semantics.
 //
 // Each function is a generator that yields the work it has done, counted in keys. A read on a replica uses that to pause between
-// slices (reads.ts), and `apply` to refuse a transaction that would block the thread (writes.ts). The work must therefore
+// slices (reads.ts), and `apply` to refuse a transaction that would hold up the log (writes.ts). The work must therefore
 // depend only on the visible keys, and not on how a replica's blocks are laid out or on which garbage it has collected.
 
 import { mustPause } from "../../../runtime/index.js";

@@ -94,7 +94,7 @@ const leaseMutants: readonly Mutant[] = [
     "a rewritten key is deleted when its first lease expires",
     400,
     [KEYSPACE, "      this.leases.detachStored(own.lease, own.key);\n", ""],
-    [WRITER, "item?.lease === lease", "item !== undefined"],
+    [WRITER, "item?.lease === id", "item !== undefined"],
   ),
   seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [
     KEYSPACE,
@@ -143,8 +143,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
     READS,
-    "if (then !== null) yield then;",
-    "if (then !== null && now !== undefined) yield then;",
+    "yield itemAt(view, key, now, revision) ?? key;",
+    "yield (now && itemAt(view, key, now, revision)) ?? key;",
   ]),
   seen("past-of-the-last-change", "a list of an earlier revision shows what keys were before their last change", 1500, [
     HISTORY,

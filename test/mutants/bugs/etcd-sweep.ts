@@ -17,7 +17,7 @@ const found = (name: string, bug: string, sweep: number, edit: Edit): Mutant => 
 export const etcdSweepMutants: readonly Mutant[] = [
   found("etcd-failure-keeps-writes", "a transaction that fails midway keeps its earlier steps", 200, [
     WRITES,
-    "      undo();\n",
+    "      yield* undo();\n",
     "",
   ]),
   found("etcd-ignore-lease-detaches", "a put with ignore_lease detaches the key from its lease", 100, [

@@ -22,10 +22,10 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("reply-names-the-newest-revision", "a retried write returns the newest revision instead of its own", 400, [
     SESSIONS,
-    "if (seq <= last) return cached[seq - 1 - last + cached.length] ?? null;",
-    "if (seq <= last) {\n" +
+    "results[i] = cached[seq - 1 - last + cached.length] ?? null;",
+    "{\n" +
       "        const own = cached[seq - 1 - last + cached.length] ?? null;\n" +
-      "        return typeof own === 'number' ? (this.#machine as never as { revision: number }).revision : own;\n" +
+      "        results[i] = typeof own === 'number' ? (machine as never as { revision: number }).revision : own;\n" +
       "      }",
   ]),
   told("read-names-the-last-change", "a read names the revision that last changed its key, not the one it saw", 40, [
@@ -62,7 +62,7 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("expiry-without-a-revision", "a key's expiry reuses the revision of the last write", 40, [
     WRITER,
-    "    const revision = this.#next();\n    for (const item of items)",
-    "    const revision = this.#revision;\n    for (const item of items)",
+    "=== id) this.#delete(item, this.#next(), context);",
+    "=== id) this.#delete(item, this.#revision, context);",
   ]),
 ];

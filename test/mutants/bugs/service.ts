@@ -152,7 +152,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "no-dedup",
     bug: "a retried write is applied again",
-    edits: [[SESSIONS, "if (seq <= last) return cached", "if (seq < 0) return cached"]],
+    edits: [[SESSIONS, "if (seq <= last) results[i] = cached", "if (seq < 0) results[i] = cached"]],
     scripts: [...store, ...clerks],
     sweep: 200,
   },

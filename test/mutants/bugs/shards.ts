@@ -37,7 +37,7 @@ export const shardMutants: readonly Mutant[] = [
   {
     name: "shard-copy-unchecked",
     bug: "the target installs a part that fails its checksum",
-    edits: [["shards/server/group-store.ts", "arrival.add(bytes, checksum)", "arrival.add(bytes)"]],
+    edits: [["shards/server/group-store.ts", "arrival.addInSteps(bytes, checksum)", "arrival.addInSteps(bytes)"]],
     scenario: "shards",
     sweep: 1000,
     scripts: ["test/shards/live-moves.test.ts"],

@@ -160,7 +160,7 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       [
         RSM,
-        "    this.#lastApplied = message.index;\n    if (this.#waiters.size > 0)",
+        "    this.#lastApplied = message.index;\n      if (this.#waiters.size > 0)",
         "    if (this.#waiters.size > 0)",
       ],
       [

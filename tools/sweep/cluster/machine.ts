@@ -1,4 +1,4 @@
-import { assert, concatBytes, runToEnd, type Steps } from "../../../runtime/index.js";
+import { assert, concatBytes, getOrMake, runToEnd, type Steps } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";
 import {
   BatchAt,
@@ -39,6 +39,8 @@ export interface MachineContext extends MembersContext {
   readonly network: LinkNetwork;
   /** The program to run, or null for the bare key/value server. */
   readonly program: Program | null;
+  /** When the first server began to apply each entry, in a plan whose entries pause. */
+  readonly begunAtMs: Map<number, number>;
   /** Starts the bare server in place of `startKVServer`. */
   readonly startServer?: ((options: KVServerOptions, machine: KvMachine) => KVServer) | undefined;
   /** Called when a server has created its consensus core. */
@@ -369,7 +371,7 @@ export class KvMachine extends Machine {
   }
 
   #watchService(process: Process, state: Replicated<KvEntry, Results>): Replicated<KvEntry, Results> {
-    const { hub, plan, runtime } = this.#context;
+    const { begunAtMs, hub, plan, runtime } = this.#context;
     const { number: server, processor } = this;
     const { boot } = process;
     this.#service = state;
@@ -383,11 +385,12 @@ export class KvMachine extends Machine {
       if (entryMs > 0) this.#work(entryMs, entry);
       if (this.boot !== boot) return;
       runtime.note(index);
-      hub.emit("applied", { server, index, term, entry, answers });
+      hub.emit("applied", { server, index, term, entry, answers, begunAtMs: begunAtMs.get(index) });
       if (index % HASH_EVERY === 0) hub.emit("stateHash", { server, index, hash: hashBytes(this.stateBytes()) });
     };
     function* applyInSteps(entry: KvEntry, place: LogPosition): Steps<Results> {
       taking?.beforeChange();
+      if (plan.applySlice !== undefined) getOrMake(begunAtMs, place.index, () => runtime.clock.now());
       isApplying = true;
       const answers = yield* stepsOfEntry(state, entry, place);
       isApplying = false;

@@ -67,6 +67,8 @@ export interface ClusterEvents {
     readonly term: number;
     readonly entry: KvEntry;
     readonly answers: Results;
+    /** When the first server began to apply it, if entries pause. */
+    readonly begunAtMs?: number | undefined;
   };
   /** `isWhole` is true if no write that was applied while the chunks were taken leaked into the snapshot. */
   snapshotTaken: {

@@ -75,6 +75,7 @@ export class SimulatedCluster implements ClusterState {
       hub: this.hub,
       network,
       program,
+      begunAtMs: new Map<number, number>(),
       startServer: sharding?.startServer.bind(sharding),
       desiredAt: (server: number) => this.operator?.desiredAt(server) ?? null,
       machineOf: (server: number) => this.cluster.machine(server),

@@ -64,7 +64,7 @@ export class ReferenceModel extends FastClocks implements StoreModel {
     if (state.role === "leader" && !this.#terms.has(state.term)) this.#terms.set(state.term, atMs);
   }
 
-  applied({ index, term, entry, answers, atMs, server }: ClusterEventOf<"applied">): void {
+  applied({ index, term, entry, answers, atMs, begunAtMs = atMs, server }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     const op = entry[0] === EntryKind.plain ? (entry[PlainEntryAt.command] as WriteOp | LeaderOp) : undefined;
@@ -75,7 +75,7 @@ export class ReferenceModel extends FastClocks implements StoreModel {
       this.#fail("storeTruth", `server ${server} answers entry ${index} with ${show(answers)}, and not ${show(own)}`);
     }
     for (const [lease, { ttlMs }] of this.store.leases) {
-      if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs, ttlMs });
+      if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs: begunAtMs, ttlMs });
     }
     // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
     const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);

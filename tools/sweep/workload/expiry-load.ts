@@ -115,7 +115,9 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     for (const { after } of revisions.slice(this.#lastRevision)) {
       for (const [key, item] of after) {
         if (item === null || !key.startsWith(EXPIRING)) continue;
-        this.#deadlines.set(item.lease, `${index} ${leases.get(item.lease)?.ttlMs}`);
+        // The TTLs of one entry begin together, unless it pauses between them.
+        const start = this.#sim.plan.applySlice === undefined ? index : key;
+        this.#deadlines.set(item.lease, `${start} ${leases.get(item.lease)?.ttlMs}`);
       }
     }
     this.#lastRevision = revision;

@@ -1,9 +1,9 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
-import type { KvClient } from "../../../server/index.js";
-import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { nodeStory, withNodes } from "../../harness/sim/node-story.js";
-import { folderAt, shardedStory } from "../../harness/sim/sharded-nodes.js";
+import type { KvClient } from "../../server/index.js";
+import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 
 const CENTURY_MS = 95 * 365 * 86_400_000;
 const ALL = { read: [""], write: [""] };
@@ -23,9 +23,8 @@ test(
   }),
 );
 
-test.each([2, 3])(
-  "a removed user's leases expire at their TTL, or at once if they have no keys, in cluster version %i",
-  (maxClusterVersion) =>
+describe("a removed user's leases expire at their TTL, or at once if they have no keys", () => {
+  test.each([2, 3])("in cluster version %i", (maxClusterVersion) =>
     withNodes(
       async (net) => {
         const { clock } = net.runtime;
@@ -49,23 +48,24 @@ test.each([2, 3])(
       },
       { settings: { maxClusterVersion } },
     ),
-);
+  );
 
-test(
-  "in a sharded store a reader gets no lease, and a removed user's empty leases end",
-  shardedStory(async (nodes) => {
-    const operator = await nodes.startStore();
-    const clientOf = async (name: string, rights: typeof ALL): Promise<KvClient> =>
-      nodes.connect([1], { secret: await operator.users.set(name, rights) });
-    const [viewer, app] = [await clientOf("viewer", { ...ALL, write: [] }), await clientOf("app", ALL)];
-    const folder = await folderAt(operator, "east");
-    await expect(viewer.clerk.lease({ folder })).rejects.toMatchObject({ code: "NOT_PERMITTED" });
-    await app.clerk.lease({ folder, ttlMs: CENTURY_MS });
-    await app.clerk.put(`${folder}/k`, "", { lease: await app.clerk.lease({ folder, ttlMs: CENTURY_MS }) });
-    await nodes.sleep(1000);
-    expect(storeOn(nodes.machines, 2).leases).toBe(2);
-    await operator.users.remove("app");
-    await nodes.sleep(1000);
-    expect(storeOn(nodes.machines, 2).leases).toBe(1);
-  }),
-);
+  test(
+    "in a sharded store, where a reader gets no lease either",
+    shardedStory(async (nodes) => {
+      const operator = await nodes.startStore();
+      const clientOf = async (name: string, rights: typeof ALL): Promise<KvClient> =>
+        nodes.connect([1], { secret: await operator.users.set(name, rights) });
+      const [viewer, app] = [await clientOf("viewer", { ...ALL, write: [] }), await clientOf("app", ALL)];
+      const folder = await folderAt(operator, "east");
+      await expect(viewer.clerk.lease({ folder })).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+      await app.clerk.lease({ folder, ttlMs: CENTURY_MS });
+      await app.clerk.put(`${folder}/k`, "", { lease: await app.clerk.lease({ folder, ttlMs: CENTURY_MS }) });
+      await nodes.sleep(1000);
+      expect(storeOn(nodes.machines, 2).leases).toBe(2);
+      await operator.users.remove("app");
+      await nodes.sleep(1000);
+      expect(storeOn(nodes.machines, 2).leases).toBe(1);
+    }),
+  );
+});
