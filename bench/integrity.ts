@@ -69,14 +69,6 @@ async function measurePhase(nodes: Nodes, client: KvClient): Promise<Phase> {
   return { idleShare, pauseMs: Math.max(...pauses.map(({ ownMs }) => ownMs)), putsPerSecond };
 }
 
-/** Shortens a node's log, so that no phase has to take a snapshot. That may take longer than one request may. */
-async function compact(client: KvClient, id: number): Promise<void> {
-  const storeNow = async () => (await client.status()).find((each) => each.id === id)?.status?.groups["kv"];
-  const index = (await storeNow())?.appliedIndex ?? 0;
-  client.snapshot(id, { timeoutMs: 600_000 }).catch(() => {});
-  while (((await storeNow())?.disk?.snapshotIndex ?? 0) < index) await sleep(1000);
-}
-
 async function measure(): Promise<Finding[]> {
   let verifyInterval = 0;
   const flags = ["--max-old-space-size=4096", "--import", PROBE];
@@ -86,7 +78,8 @@ async function measure(): Promise<Finding[]> {
   await nodes.startAll();
   await using client = nodes.connect();
   await fillState([client.clerk], plan);
-  await Promise.all(nodes.ids.map((id) => compact(client, id)));
+  // This shortens the logs, so that no phase has to take a snapshot.
+  await Promise.all(nodes.ids.map((id) => client.snapshot(id, { timeoutMs: 600_000 })));
   const restarted = async (intervalMs: number): Promise<Phase> => {
     await nodes.terminate(...nodes.ids);
     verifyInterval = intervalMs;

@@ -10,8 +10,6 @@ import { Links } from "./links.js";
 const TMPFS = 0x01021994;
 const WAIT_MS = 60_000;
 const POLL_MS = 10;
-/** A snapshot of a large state takes a long time. */
-const RPC_TIMEOUT_MS = 120_000;
 /** The unit of the CPU times in /proc, which is the same on every Linux. */
 const TICK_MS = 10;
 
@@ -68,7 +66,7 @@ export class Nodes extends LocalCluster {
   }
 
   connect(): KvClient {
-    return connect({ nodes: this.nodes, limits: { rpcTimeoutMs: RPC_TIMEOUT_MS } });
+    return connect({ nodes: this.nodes });
   }
 
   /** Returns each node's CPU time so far in milliseconds, in the order of the ids. Null if a node is down, or without /proc. */

@@ -39,6 +39,10 @@ export class SentRequest {
     return HEAD_BYTES + this.route.length + this.payload.length;
   }
 
+  get method(): string {
+    return Buffer.from(this.route).toString("utf8", Uint16Array.BYTES_PER_ELEMENT);
+  }
+
   resolve(reply: unknown): void {
     this.#onSettled?.();
     this.#resolve(reply);
@@ -268,6 +272,7 @@ export class Connection implements DialOwner {
         this.#rpcTimer = this.#clock.setTimeout(this.#onRpcTimeout, call.deadlineMs - nowMs);
         return;
       }
+      if (this.#target.isUntimed?.(call.method)) continue;
       this.#calls.delete(id);
       call.resolve(null);
     }

@@ -34,6 +34,8 @@ export interface DialTarget extends Endpoint {
   readonly onBehalfOf?: ClaimedCaller;
   /** A calling node's own address. */
   readonly advertised?: string | undefined;
+  /** See `ConnectOptions.isUntimed`. */
+  readonly isUntimed?: ((method: string) => boolean) | undefined;
 }
 
 /** The server, as its challenge describes it. */

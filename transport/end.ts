@@ -27,6 +27,8 @@ export interface ConnectOptions extends EndpointOptions {
    * make the caller resend a lot of data. By default, only a request's size selects the connection.
    */
   isBulk?: (method: string) => boolean;
+  /** @internal Selects methods that have no RPC timeout, because they may be slow and their caller has a deadline of its own. */
+  isUntimed?: (method: string) => boolean;
   /** Called when the main connection has become ready, and when it is lost or an attempt has failed. */
   onChange?: () => void;
 }
@@ -304,7 +306,7 @@ function closed(): DisconnectedError {
  * @throws InvalidArgumentError for invalid options.
  */
 export function connectTo(options: ConnectOptions): NodeEnd {
-  const { host, port, as, expectNodeId = "" } = options;
+  const { host, port, as, expectNodeId = "", isUntimed } = options;
   if (as !== "client") checkName("as.nodeId", as.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
@@ -316,7 +318,7 @@ export function connectTo(options: ConnectOptions): NodeEnd {
       ? ({ role: "client", name: user?.name ?? "" } as const)
       : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
   const credential = credentialOf(endpoint.secret, user);
-  return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId }, options);
+  return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId, isUntimed }, options);
 }
 
 /** Picks the caller's credential. A caller that has both secrets uses the node secret, which grants every permission. */

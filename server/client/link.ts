@@ -11,6 +11,7 @@ import {
 import type { SeedAddress } from "../config/seeds.js";
 import { groupEnd } from "../protocol/group-routes.js";
 import type { Membership } from "../protocol/members.js";
+import { isSlowAdminCall } from "../protocol/admin.js";
 
 export type LinkOptions = Omit<ConnectOptions, "host" | "port" | "as" | "expectNodeId" | "onChange">;
 
@@ -55,7 +56,15 @@ export class Link {
       if (!this.isReady) this.list = null;
       onChange(this);
     };
-    this.end = connectTo({ ...options, host, port, as: "client", expectNodeId: String(id ?? ""), onChange: changed });
+    this.end = connectTo({
+      ...options,
+      host,
+      port,
+      as: "client",
+      expectNodeId: String(id ?? ""),
+      isUntimed: isSlowAdminCall,
+      onChange: changed,
+    });
   }
 
   get isUsable(): boolean {

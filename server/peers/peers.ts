@@ -14,6 +14,7 @@ import { groupEnd } from "../protocol/group-routes.js";
 import type { Membership } from "../protocol/members.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
 import type { PeerStatus } from "../protocol/status.js";
+import { isSlowAdminCall } from "../protocol/admin.js";
 import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
 import { refusalOf } from "./local-end.js";
 
@@ -97,6 +98,7 @@ export class Peers {
       secret,
       tls,
       isBulk,
+      isUntimed: isSlowAdminCall,
       onChange,
     });
     this.#update();

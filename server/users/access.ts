@@ -12,6 +12,8 @@ export class BusyError extends errorOf("BUSY") {}
 const COOLDOWN_FACTOR = 9;
 const MIN_COOLDOWN_MS = 100;
 const MAX_COOLDOWN_MS = 5000;
+/** A command holds the queue at most this long, so that the snapshot of a large state does not block all others for minutes. */
+const MAX_HOLD_MS = 3000;
 const MAX_WAITING = 16;
 const CATCH_UP_TIMEOUT_MS = 3000;
 const CATCH_UP_POLL_MS = 20;
@@ -84,6 +86,7 @@ export class Access {
       throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
     const end = await this.#acquire();
     const startedAt = this.#clock.now();
+    const timer = this.#clock.setTimeout(end, MAX_HOLD_MS);
     try {
       const result = await act();
       this.#audit("info", caller, what);
@@ -95,6 +98,7 @@ export class Access {
       const now = this.#clock.now();
       const busyMs = isCheap ? 0 : now - startedAt;
       this.#cooldownUntilMs = now + Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
+      this.#clock.clearTimeout(timer);
       end();
     }
   }

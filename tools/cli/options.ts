@@ -59,6 +59,8 @@ export interface ClientContext {
   readonly client: KvClient;
   readonly group: string;
   readonly limits: { readonly timeoutMs: number };
+  /** The timeout for a call whose duration grows with the state. It is an hour, unless --timeout is given. */
+  readonly slowLimits: { readonly timeoutMs: number };
 }
 
 /** Connects to the cluster that the flags name, calls `use`, and closes the connections. */
@@ -86,7 +88,12 @@ export async function withClient(
       if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
       throw error;
     });
-    return await use({ client, group, limits: { timeoutMs } });
+    return await use({
+      client,
+      group,
+      limits: { timeoutMs },
+      slowLimits: { timeoutMs: typed === "" ? MAX_TIMEOUT_MS : timeoutMs },
+    });
   } catch (error) {
     if (error instanceof KvraftError) error.message = forThisCluster(error.message, texts);
     throw error;

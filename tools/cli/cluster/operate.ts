@@ -71,11 +71,11 @@ export function operateCommands(program: Command, outside: Outside): void {
   add(
     "snapshot [node]",
     "take a snapshot on this node (default: on all nodes)",
-    async ({ client, group, limits }, [text]) => {
+    async ({ client, group, slowLimits }, [text]) => {
       const node = idOf(text);
       const taken: { node: number; index: number }[] = [];
       for (const id of node === undefined ? client.nodes : [node]) {
-        const { groups } = await client.snapshot(id, limits);
+        const { groups } = await client.snapshot(id, slowLimits);
         taken.push({ node: id, index: groups[group]?.snapshotIndex ?? 0 });
       }
       const lines = taken.map((each) => `node ${each.node} has a snapshot up to entry ${each.index}`);

@@ -1,0 +1,3 @@
+import { testLargeLogs } from "./large-log.shared.js";
+
+testLargeLogs("paxos");
