@@ -21,6 +21,7 @@ const CONNECT_OPTIONS = [
   "as",
   "expectNodeId",
   "isBulk",
+  "isUntimed",
   "onChange",
   "group",
   "advertised",

@@ -24,4 +24,4 @@ export { Persister } from "./persister.js";
 export type { LogWitness } from "./open.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 export * from "./types.js";
-export { readStored } from "./read.js";
+export { openStored, readStored, type OpenedState } from "./read.js";

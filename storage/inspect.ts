@@ -6,9 +6,17 @@ import { nodeDisk } from "./node-disk.js";
 import { decodeRecord } from "./records.js";
 import { unsealedFrom, type ScannedSegment } from "./replay.js";
 import { survey, type Found } from "./survey.js";
-import type { Row, StoredSnapshot } from "./types.js";
+import type { PagingOptions, Row, StoredSnapshot } from "./types.js";
 
 type Range = readonly [first: number, last: number];
+
+/** An inspection shows no data, so it keeps none in memory. */
+const NO_PAYLOADS: PagingOptions = {
+  memoryBytes: 0,
+  streamsSnapshot: true,
+  isPageable: (row) => row.at(-1) instanceof Uint8Array,
+  residentFrom: () => Infinity,
+};
 
 /** Describes an engine's stored data for display. */
 export interface Describer {
@@ -78,14 +86,17 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
   } catch (cause) {
     throw new InvalidArgumentError(`${dir} cannot be read as a data directory: ${(cause as Error).message}`);
   }
-  const found = await survey(new Directory(dir, disk), checksum);
+  const inspected: InspectedSegment[] = [];
+  const found = await survey(new Directory(dir, disk), checksum, NO_PAYLOADS, (each) =>
+    inspected.push(inspectSegment(each)),
+  );
   await found.close();
   const { names, snapshots, oldSegments, segments, log, problem } = found;
   const findings: Findings & Sealing = {
     dir,
     engine: describer?.engine ?? null,
     term: describer?.term ?? "term",
-    segments: [...oldSegments, ...segments].map(inspectSegment),
+    segments: inspected,
     snapshots: snapshots.map(inspectSnapshot),
     temporary: names.temporary,
     unsealed: log && unsealedIn(segments.at(-1)),

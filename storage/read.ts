@@ -6,14 +6,55 @@ import { Directory } from "./files.js";
 import { checksum, segmentName } from "./format.js";
 import { nodeDisk } from "./node-disk.js";
 import { salvage } from "./salvage.js";
-import { survey } from "./survey.js";
-import { EMPTY, type StoredState } from "./types.js";
+import { survey, type Survey } from "./survey.js";
+import { EMPTY, type PagingOptions, type Row, type StoredState } from "./types.js";
 import { readVersion1 } from "./version-1.js";
 
 export interface SalvageOptions {
   /** The number of the newest segment that the server has ever created, or 0 if that is unknown. */
   readonly newestSegment: number;
   readonly onDamage: (error: CorruptLogError) => void;
+}
+
+/** A stopped server's state, whose large parts are still on disk. */
+export interface OpenedState {
+  readonly state: StoredState;
+  /** Returns whole rows in place of paged ones. See `LogReader.read`. */
+  read(from: number, to: number): Promise<(Row | undefined)[]>;
+  close(): Promise<void>;
+}
+
+/** Like `readStored` without salvaging, but it pages. Close the result. @throws the same errors */
+export async function openStored(
+  dir: string,
+  upgrade: (old: StoredState) => StoredState,
+  paging: PagingOptions,
+): Promise<OpenedState> {
+  const directory = new Directory(dir, nodeDisk);
+  let found: Survey | undefined;
+  try {
+    await checkUnlocked(dir);
+    found = await survey(directory, checksum, paging);
+    // The server may have started meanwhile.
+    await checkUnlocked(dir);
+    const { close, log } = found;
+    const read = async (from: number, to: number): Promise<(Row | undefined)[]> =>
+      (await log?.reader?.read(from, to)) ?? [];
+    return { state: await stateOf(directory, found, upgrade), read, close };
+  } catch (error) {
+    await found?.close();
+    throw error instanceof KvraftError ? error : new DiskFailedError(dir, error);
+  }
+}
+
+async function stateOf(
+  directory: Directory,
+  found: Survey,
+  upgrade: (old: StoredState) => StoredState,
+): Promise<StoredState> {
+  if (found.problem !== null) throw found.problem;
+  if (found.log !== null) return found.log.state;
+  return found.oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
 }
 
 /**
@@ -46,9 +87,7 @@ export async function readStored(
     }
     // An unreadable sector at the end of the log looks like a torn tail, but may hold acknowledged writes.
     if (unreadable !== undefined) salvaging?.onDamage(unreadable);
-    if (found.problem !== null) throw found.problem;
-    if (found.log !== null) return found.log.state;
-    return found.oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
+    return await stateOf(directory, found, upgrade);
   } catch (error) {
     throw error instanceof KvraftError ? error : new DiskFailedError(dir, error);
   }

@@ -28,7 +28,7 @@ export async function scrub(directory: Directory, wal: Wal, snapshots: Snapshots
     const damage = await examine(directory, name, (path, file) => checkSegment(path, file, segment, pace));
     // Compaction may have removed the file, or be about to.
     const isCovered = wal.segments.some(
-      ({ sequence, start }) => sequence > segment.sequence && start <= snapshotIndex(),
+      ({ sequence, start }) => sequence > segment.sequence && start <= wal.droppableTo(snapshotIndex()),
     );
     if (damage !== null && !isCovered) directory.noteDamage(name, damage);
   }

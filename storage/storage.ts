@@ -143,7 +143,6 @@ export class WalStorage implements DurableStorage {
   async scrub(pace: Pace): Promise<void> {
     if (this.#closing !== null || this.#health.state === "failed") return;
     // A scrub skips the segments that the snapshot covers, but a start reads them. One remains if it was closed after the snapshot.
-    this.#wal.endRetention();
     await this.#cleanUp().catch((error: unknown) => this.#fail(error));
     await scrub(this.#directory, this.#wal, this.#snapshots, pace);
   }

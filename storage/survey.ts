@@ -49,9 +49,14 @@ export interface Survey {
 
 /**
  * Reads and checks everything in a data directory, and changes nothing. With `paging` it streams: of the segments in the current
- * format, only the last two keep their `bytes` and frames.
+ * format, only the last two keep their `bytes` and frames. `onSegment` sees each segment whole.
  */
-export async function survey(directory: Directory, check: Checksum, paging?: PagingOptions): Promise<Survey> {
+export async function survey(
+  directory: Directory,
+  check: Checksum,
+  paging?: PagingOptions,
+  onSegment?: (segment: Found<ScannedSegment>) => void,
+): Promise<Survey> {
   const names = parseNames(await directory.disk.list(directory.path));
   const snapshots: Omit<Found<StoredSnapshot>, "bytes">[] = [];
   const files: DataFile[] = [];
@@ -78,6 +83,7 @@ export async function survey(directory: Directory, check: Checksum, paging?: Pag
       throw new CorruptLogError(directory.pathOf(segmentName(expected)), 0, "the file is missing");
     };
     const segment = await examine(directory, segmentName(sequence), sequence, parse);
+    onSegment?.(segment);
     if (segment.content?.version === 1) {
       oldSegments.push(...segments.splice(0), segment);
       replay = beginReplay();

@@ -142,12 +142,17 @@ export class Wal {
     this.#releasedTo = this.#end.lastIndex;
   }
 
+  /** Returns the index up to which compaction may remove entries, given that of the newest snapshot. */
+  droppableTo(snapshotIndex: number): number {
+    return Math.min(snapshotIndex, Math.max(this.retainedAfter, this.#releasedTo));
+  }
+
   /**
    * Compacts the log: removes the oldest segments that a durable snapshot up to `snapshotIndex` covers, unless they are retained.
    * @throws DiskFullError if some remain; retry later.
    */
   async dropCovered(snapshotIndex: number): Promise<void> {
-    const index = Math.min(snapshotIndex, Math.max(this.retainedAfter, this.#releasedTo));
+    const index = this.droppableTo(snapshotIndex);
     while (this.segments.length > 1 && (this.segments.at(1) as Segment).start <= index) {
       this.reader?.forget((this.segments.at(1) as Segment).start);
       await this.#directory.remove([segmentName((this.segments[0] as Segment).sequence)]);

@@ -6,6 +6,7 @@
 import { readdir, readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 
+import { pagingOf } from "../../consensus/index.js";
 import {
   boolean,
   checkOptions,
@@ -16,7 +17,8 @@ import {
   refusal,
   watchDeadline,
 } from "../../runtime/index.js";
-import { CorruptLogError, readStored, withAdvice, type Row, type StoredState } from "../../storage/index.js";
+import { CorruptLogError, openStored, PagedBytes, readStored, withAdvice } from "../../storage/index.js";
+import type { OpenedState, Row, StoredState } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import { RELEASE } from "../config/release.js";
 import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../config/settings.js";
@@ -63,6 +65,8 @@ const NODE_FILE = "node.json";
 const NODE_FORMATS: readonly unknown[] = [1, 2];
 const UNKNOWN_NODE: NodeFile = { format: 1, clusterId: "kvraft" };
 const HOPELESS = "Nothing can be salvaged; keep the directory, and use another node or an earlier backup";
+/** The bytes of a group that stay in memory after they have been checked. The rest is read again when it is written. */
+const MEMORY_BYTES = 1 << 20;
 const names = listOf(nonEmpty, "group names");
 
 /**
@@ -105,10 +109,11 @@ async function* partsOf(
   };
   check();
   const stopWatching = watchDeadline(realRuntime().clock, "backup", options, (limit) => (cancelled = limit(false)));
+  const opened: OpenedState[] = [];
   try {
     // All groups are read first, so that a damaged one is reported before any byte is written.
     const clusters: StoredCluster[] = [];
-    for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check, options.salvage === true));
+    for (const dir of dirs) clusters.push(await readCluster(dir, kinds, check, options.salvage === true, opened));
     const losses = clusters.flatMap(({ groups, ownLoss = [] }) => [...ownLoss, ...groups.flatMap(lossOf)]);
     for (const loss of losses) options.onLoss?.(loss);
     const total = clusters
@@ -125,21 +130,37 @@ async function* partsOf(
         groups: groups.map(({ name }) => name),
       };
       yield { type: "header", header: i === 0 && clusters.length > 1 ? { ...header, isSharded: true } : header };
-      for (const { name, snapshot, entries } of groups) {
+      for (const { name, snapshot, entries, files } of groups) {
         const index = snapshot?.index ?? 0;
         const term = (snapshot?.about[0] as number | undefined) ?? 0;
         const group = { name, kind: kinds.get(name) as GroupKind, index, term };
+        let next = index + 1;
         for await (const part of partsOfGroup({ ...group, snapshot: snapshot?.data ?? null, entries })) {
           check();
           if (part.type === "snapshot") progress(name, part.bytes.length, total);
-          if (part.type === "entries") progress(name, bytesOf(part.entries), total);
-          yield part;
+          if (part.type !== "entries") yield part;
+          else {
+            progress(name, bytesOf(part.entries), total);
+            yield { ...part, entries: await withData(part.entries, next, files) };
+            next += part.entries.length;
+          }
         }
       }
     }
   } finally {
     stopWatching?.();
+    for (const each of opened) await each.close();
   }
+}
+
+/** Reads the data of paged entries. `first` is the index of the first entry. */
+async function withData(
+  entries: readonly BackupEntry[],
+  first: number,
+  files?: OpenedState,
+): Promise<readonly BackupEntry[]> {
+  if (files === undefined || !entries.some(([, , data]) => data instanceof PagedBytes)) return entries;
+  return entriesOf({ rows: await files.read(first, first + entries.length - 1) });
 }
 
 interface StoredCluster {
@@ -155,6 +176,8 @@ interface StoredGroup {
   readonly name: string;
   readonly snapshot: StoredState["snapshot"];
   readonly entries: BackupEntry[];
+  /** The open files, from which the snapshot and paged entries are read. A salvage holds everything in memory. */
+  readonly files?: OpenedState | undefined;
   /** Set if the group was salvaged. */
   readonly damage: CorruptLogError | undefined;
 }
@@ -174,6 +197,7 @@ async function readCluster(
   kinds: ReadonlyMap<string, GroupKind>,
   check: () => void,
   salvages: boolean,
+  opened: OpenedState[],
 ): Promise<StoredCluster> {
   const dir = await nodeDirectory(given);
   const found = await readNodeFile(dir, salvages);
@@ -196,23 +220,28 @@ async function readCluster(
     }
     let damage: CorruptLogError | undefined;
     const onDamage = (error: CorruptLogError): void => void (damage = error);
-    const salvaging = salvages ? { onDamage, newestSegment: node.groups?.[name] ?? 0 } : undefined;
-    const state = await readStored(join(dir, name), upgrade, salvaging).catch((error: unknown) => {
+    const advise = (error: unknown): never => {
       throw withAdvice(error, salvages ? HOPELESS : "Use another node, or add --salvage to save what is intact");
-    });
+    };
+    const path = join(dir, name);
+    const files = salvages ? undefined : await openStored(path, upgrade, pagingOf(MEMORY_BYTES, true)).catch(advise);
+    if (files !== undefined) opened.push(files);
+    const salvaging = { onDamage, newestSegment: node.groups?.[name] ?? 0 };
+    const state = files?.state ?? (await readStored(path, upgrade, salvaging).catch(advise));
     // Only the hard state of Paxos has three fields.
     if (found === null && state.head?.length === 3) engine = "paxos";
     groups.push({
       name,
       snapshot: state.snapshot,
       entries: entriesOf(damage === undefined ? state : withoutStale(state)),
+      files,
       damage,
     });
   }
   // An empty backup must not look like a success.
-  const withData = groups.filter(({ name }) => name !== USERS_GROUP);
+  const stores = groups.filter(({ name }) => name !== USERS_GROUP);
   const isLost = (group: StoredGroup): boolean => group.damage !== undefined && lastIndexOf(group) === 0;
-  if (withData.length > 0 && withData.every(isLost)) throw withAdvice(withData[0]?.damage, HOPELESS);
+  if (stores.length > 0 && stores.every(isLost)) throw withAdvice(stores[0]?.damage, HOPELESS);
   const unknown = `the cluster's name and identity are unknown, and so is whether the newest log files are missing`;
   const ownLoss = found === null ? [`${join(dir, NODE_FILE)} is missing or damaged: ${unknown}`] : [];
   return {
@@ -232,7 +261,7 @@ function withoutStale(state: StoredState): StoredState {
 }
 
 /** Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry. */
-function entriesOf({ rows }: StoredState): BackupEntry[] {
+function entriesOf({ rows }: Pick<StoredState, "rows">): BackupEntry[] {
   const hole = rows.findIndex((row) => row === undefined);
   // Paxos stores the ballot of the vote before the entry's three fields.
   return (hole < 0 ? rows : rows.slice(0, hole)).map((row) => (row as Row).slice(-3) as unknown as BackupEntry);

@@ -1,4 +1,4 @@
-// Cuts a group that is in memory into the parts of a backup.
+// Cuts a group into the parts of a backup.
 
 import { PIECE_BYTES } from "./capture.js";
 import type { BackupEntry, BackupGroup, BackupPart } from "./format.js";

@@ -120,6 +120,18 @@ test("a Paxos log is taken up to its first hole", async () => {
   expect(entries.map(([term, type, data]) => [term, type, ...data].join())).toEqual(["5,0,1", "5,0,2"]);
 });
 
+test("a directory whose snapshot and log are read back from their files is taken whole", async () => {
+  const dataDir = scratch();
+  const store = await openStore({ dataDir });
+  const contents = Object.fromEntries([..."abcdefgh"].map((key) => [key, key.repeat(500_000)]));
+  for (const [key, value] of Object.entries(contents)) {
+    await store.put(key, value);
+    if (key === "c") await store.node.snapshot("kv");
+  }
+  await store.close();
+  expect(await contentsOf(backupFromDirectory(dataDir))).toEqual(contents);
+});
+
 test("a directory that is ambiguous, incomplete or damaged is refused", async () => {
   expect(await failureOf(backupFromDirectory(`${OLD}/raft`))).toMatch(/^CONFIG .* several nodes/);
   expect(await failureOf(backupFromDirectory(join(scratch(), "none")))).toMatch(/^CONFIG .*ENOENT/);
