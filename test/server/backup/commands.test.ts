@@ -122,13 +122,15 @@ test("a Paxos log is taken up to its first hole", async () => {
 
 test("a directory whose snapshot and log are read back from their files is taken whole", async () => {
   const dataDir = scratch();
-  const store = await openStore({ dataDir });
+  const store = await openStore({ dataDir, maxRaftState: 2_000_000 });
   const contents = Object.fromEntries([..."abcdefgh"].map((key) => [key, key.repeat(500_000)]));
-  for (const [key, value] of Object.entries(contents)) {
-    await store.put(key, value);
-    if (key === "c") await store.node.snapshot("kv");
-  }
+  const entries = Object.entries(contents);
+  for (const [key, value] of entries.slice(0, 4)) await store.put(key, value);
+  await expect.poll(() => readdirSync(join(dataDir, "node-1", "kv")).join()).toMatch(/snapshot-\d+\.data(,|$)/);
   await store.close();
+  const again = await openStore({ dataDir });
+  for (const [key, value] of entries.slice(4)) await again.put(key, value);
+  await again.close();
   expect(await contentsOf(backupFromDirectory(dataDir))).toEqual(contents);
 });
 
