@@ -236,7 +236,14 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     } catch (error) {
       return Promise.reject(error);
     }
-    const { id, promise } = this.#reads.calls.open(options);
+    return this.#read(this.#reads.calls.open(options));
+  }
+
+  confirmLeadership(): Promise<void> {
+    return this.#read(this.#reads.openUnapplied());
+  }
+
+  #read({ id, promise }: ReturnType<ReadCalls["openUnapplied"]>): Promise<void> {
     if (!this.#reads.calls.has(id)) return promise;
     if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.calls.reject(id, this.#notLeader());
     else this.#loop.scheduleFlush();

@@ -8,6 +8,7 @@ export class ReadCalls {
   readonly #channel: ApplyChannel;
   /** Confirmed reads that wait for the service to apply their read index, in ascending order of that index. */
   readonly #waits: { read: number; index: number }[] = [];
+  readonly #unapplied = new Set<number>();
 
   constructor(clock: Clock, channel: ApplyChannel) {
     this.calls = new Pending(clock, "read barrier", false);
@@ -17,10 +18,19 @@ export class ReadCalls {
     channel.onApplied = this.#release;
   }
 
+  /** Opens a read that needs only the confirmation of leadership. */
+  openUnapplied(): ReturnType<Pending<void>["open"]> {
+    const call = this.calls.open({});
+    const forget = (): void => void this.#unapplied.delete(call.id);
+    this.#unapplied.add(call.id);
+    call.promise.then(forget, forget);
+    return call;
+  }
+
   /** Resolves `reads` as soon as entry `index` is applied. */
   confirm(reads: readonly number[], index: number): void {
     for (const read of reads) {
-      if (index <= this.#channel.appliedIndex) this.calls.resolve(read, undefined);
+      if (index <= this.#channel.appliedIndex || this.#unapplied.has(read)) this.calls.resolve(read, undefined);
       else this.#waits.push({ read, index });
     }
   }

@@ -166,7 +166,10 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
 
   async #renew(id: Int64): Promise<M.LeaseResponse> {
     const replica = this.#replica;
-    await this.#call.rights.checkLease("write", id, this.#call);
+    const { rights } = this.#call;
+    // The check of a lease's keys waits for the backlog. Its owner has passed that check for each key when it was attached.
+    if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) rights.checkGrant();
+    else await rights.checkLease("write", id, this.#call);
     // The header is taken first, so that it never names a revision at which the lease had already ended.
     const header = replica.header(replica.store.revision || 1);
     return { header, id, ttl: secondsOf(await replica.query<number>([QueryKind.renewLease, id || 0], true)) };

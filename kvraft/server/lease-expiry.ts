@@ -101,6 +101,11 @@ export class LeaseExpiry implements LeaseListener {
     return unlogged.length === 0 ? null : expiry.renew(unlogged);
   }
 
+  /** Whether this leader has applied the entries of earlier terms, and a keep-alive for the lease needs no entry. */
+  isRenewing(lease: Granted): boolean {
+    return this.#expiry !== null && this.#options.leases().isRenewing(lease, this.#expiry.term);
+  }
+
   /** Returns the milliseconds until a lease expires. A new leader that has not scheduled it yet goes by the lease clock. */
   remainingMs(lease: Granted): number {
     const { clock, leases } = this.#options;

@@ -215,6 +215,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return (queries.some(isProbe) ? this.beginLog() : null) ?? this.#host.prepare(queries);
   }
 
+  protected override answerEarly(query: Query): QueryResult | undefined {
+    return this.#host.answerEarly(query);
+  }
+
   protected override isUrgent(query: Query): boolean {
     return typeof query !== "string" && query[0] === QueryKind.renewLease;
   }

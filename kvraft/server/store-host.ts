@@ -92,6 +92,20 @@ export class StoreHost {
     return [...(result as ChangesResult), HAS_STREAMS, ...(version >= CLUSTER_VERSION_3 ? [version] : [])] as never;
   }
 
+  /**
+   * Serves a keep-alive while entries wait to be applied, and otherwise returns undefined. If one of them ends the lease, this leader
+   * has not acknowledged it yet, so the keep-alive comes first.
+   */
+  answerEarly(query: Query): number | undefined {
+    if (typeof query === "string" || query[0] !== QueryKind.renewLease) return undefined;
+    const { items, leases } = this.store.view;
+    const lease = leases.get(query[RenewLeaseQueryAt.lease]);
+    if (lease === undefined || !this.#expiry.isRenewing(lease)) return undefined;
+    // A dedicated lease has ended with its key, unless a rollback brings that back.
+    if (lease.isOwn && items.get(lease.keyFrom("") ?? "")?.lease !== lease.id) return undefined;
+    return leases.keep(lease.id);
+  }
+
   /** Answers a list with a page of about `maxPageBytes` at most. */
   listPage(query: ListQuery, maxPageBytes: number): QueryResult {
     const [, prefix, from, to, limit, keysOnly, at] = this.#shortened(query);

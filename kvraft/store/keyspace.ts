@@ -7,7 +7,7 @@
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
 import { charge, KeySet, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, type ApplyContext } from "../../service/internal.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -17,7 +17,6 @@ import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from ".
 import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import type { SortedList } from "./ordered-map.js";
-import type { WriteContext } from "./refusals.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import type { StoredValue } from "./stored-value.js";
 
@@ -99,7 +98,10 @@ export class Keyspace {
   }
 
   /** Collects garbage until the store can grow by `bytes`, or none is left. `hasCapacity` then has nothing to collect. */
-  *makeRoom(bytes: number, { limits: { stateBytes, heapBytes = Infinity }, rules }: WriteContext): Steps {
+  *makeRoom(
+    bytes: number,
+    { limits: { stateBytes, heapBytes = Infinity }, rules }: Pick<ApplyContext, "limits" | "rules">,
+  ): Steps {
     while (this.bytesIn(rules) + bytes > stateBytes || this.heapBytes + bytes > heapBytes) {
       if (!this.collect(1)) return;
       if (mustPause()) yield;

@@ -3,17 +3,25 @@
 // An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half changed, and its
 // readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot starve them.
 
-import { runSlice, SLICE_WORK, TimeSlicer, type Runtime, type Steps } from "../../runtime/index.js";
+import { runSlice, SLICE_WORK, TimeSlicer, type Clock, type Runtime, type Steps } from "../../runtime/index.js";
+import type { ReplicatedLog } from "../../consensus/index.js";
 import { StoppedError } from "../errors.js";
+
+/** The loop has a backlog once it has used up its slices for this long. */
+const BACKLOG_MS = 200;
 
 export class ApplySlices {
   /** Resolves when the entry that has paused is applied, and rejects if the server stops first. Null between two entries. */
   applying: Promise<void> | null = null;
   readonly #slicer: TimeSlicer;
-  readonly #isStopped: () => boolean;
+  readonly #status: ReplicatedLog["status"];
+  readonly #clock: Clock;
+  /** The time of the first pause since the loop last had nothing to apply. */
+  #busySinceMs = Infinity;
 
-  constructor({ clock, applySlice = { work: SLICE_WORK, pauseMs: 0 } }: Runtime, isStopped: () => boolean) {
-    this.#isStopped = isStopped;
+  constructor({ clock, applySlice = { work: SLICE_WORK, pauseMs: 0 } }: Runtime, status: ReplicatedLog["status"]) {
+    this.#status = status;
+    this.#clock = clock;
     this.#slicer = new TimeSlicer(applySlice.work, (run) => {
       const timer = clock.setTimeout(run, applySlice.pauseMs);
       return () => clock.clearTimeout(timer);
@@ -25,10 +33,23 @@ export class ApplySlices {
     return this.#slicer.isSpent;
   }
 
+  /** Whether a read barrier is likely to take long. */
+  get isBacklogged(): boolean {
+    return this.#busySinceMs !== Infinity && this.#clock.now() - this.#busySinceMs >= BACKLOG_MS;
+  }
+
+  /** Call it after each run of entries. The channel also ends a run in order to yield, so the loop may still be behind. */
+  onRunEnded(lastApplied: number): void {
+    if (this.#busySinceMs === Infinity) return;
+    const { appliedIndex, commitIndex } = this.#status();
+    if (Math.max(lastApplied, appliedIndex) >= commitIndex) this.#busySinceMs = Infinity;
+  }
+
   /** Resolves in the next turn. @throws StoppedError */
   async pause(): Promise<void> {
+    this.#busySinceMs = Math.min(this.#busySinceMs, this.#clock.now());
     await new Promise<void>((resolve) => this.#slicer.defer(resolve));
-    if (this.#isStopped()) throw new StoppedError("this server was stopped");
+    if (this.#status().killed) throw new StoppedError("this server was stopped");
   }
 
   /** Applies an entry, and calls `onApplied` in the same step as its last change. Returns a promise only if the entry has paused. */
@@ -37,7 +58,8 @@ export class ApplySlices {
     if (first.done === true) {
       // Renew the budget when half of it is spent, so that a steady load of small entries never waits for that.
       if (this.#slicer.spent >= this.#slicer.left) this.#slicer.defer(doNothing);
-      return void onApplied(first.value);
+      onApplied(first.value);
+      return undefined;
     }
     return (this.applying = this.#resume(steps, onApplied));
   }

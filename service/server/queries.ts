@@ -19,6 +19,10 @@ export interface Leader<Q, A> {
    * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the refusal.
    */
   confirm(): Promise<Reply | null>;
+  /** Resolves once a majority has confirmed the leader. Returns undefined if the log cannot do that without a read barrier. */
+  confirmLeadership(): Promise<void> | undefined;
+  /** See `ReplicatedService.answerEarly`. */
+  queryEarly(query: Q): A | undefined;
   /** Returns null if the state machine can answer these queries now, or else a promise after which they are retried. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   /** Returns whether a query may overtake the leader's backlog of queries. */
@@ -68,6 +72,24 @@ export class QueryHandler<Q, A> {
     return (isHistorical ? this.#trusted() : this.#confirmed()).then(
       (refusal) => refusal ?? this.#answerInTurn(queries, isLongPoll, caller),
     );
+  }
+
+  /**
+   * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases to expire.
+   * Null means that they must take the ordinary way.
+   */
+  handleEarly(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Promise<Reply | null> | null {
+    const leader = this.#leader;
+    const answer = (): Reply | null => {
+      if (!leader.isReady() || leader.authorize(queries, caller) !== null) return null;
+      const results = queries.map((query) => leader.queryEarly(query));
+      const open = results.flatMap((result, i) => (result === undefined ? i : []));
+      // The client resends each unanswered query as a long poll, where it holds up no other.
+      if (isLongPoll && open.length > 0) return null;
+      return [Status.ok, leader.id, results.map((result) => copyResult(result ?? null)), open];
+    };
+    const confirmed = queries.every(this.#isUrgent) ? leader.confirmLeadership() : undefined;
+    return confirmed?.then(answer, () => null) ?? null;
   }
 
   /** Answers now if the state is whole and the time slice has budget left, and otherwise as soon as that is so. */

@@ -89,7 +89,7 @@ export class Rsm<E, R> {
     }
     this.#machine = machine;
     this.#runtime = options.runtime;
-    this.#slices = new ApplySlices(this.#runtime, () => this.log.status().killed);
+    this.#slices = new ApplySlices(this.#runtime, () => this.log.status());
     this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
     this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
     const { isFull } = this.#compaction;
@@ -127,6 +127,11 @@ export class Rsm<E, R> {
   /** @internal See `ApplySlices.applying`. The state machine must not be read while this is not null. */
   get applying(): Promise<void> | null {
     return this.#slices.applying;
+  }
+
+  /** @internal See `ApplySlices.isBacklogged`. */
+  get isBacklogged(): boolean {
+    return this.#slices.isBacklogged;
   }
 
   /** @internal See `rebuild`. */
@@ -260,6 +265,7 @@ export class Rsm<E, R> {
               : this.#install({ index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) });
           if (unfinished !== undefined) await unfinished;
         }
+        this.#slices.onRunEnded(this.#lastApplied);
         this.#compaction.snapshotIfCaughtUp();
         this.onApplied?.();
       }

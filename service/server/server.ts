@@ -35,7 +35,6 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
 
-type Handler = (args: unknown, caller?: Caller) => Reply | Promise<Reply>;
 type StateView = "snapshot" | "hasStableSnapshots" | "canonicalSnapshot" | "isComparable" | "onCompare";
 
 /** One server of a replicated service. */
@@ -114,29 +113,38 @@ export class ReplicatedService<C, R, Q, A> {
       isApplying: () => this.#rsm.applying !== null,
       afterEntry: (reply) => this.#afterEntry(reply),
       confirm: () => (readMode === "log" ? proposer.propose([EntryKind.pass], () => null) : proposer.passBarrier()),
+      confirmLeadership: () => this.raft.confirmLeadership?.(),
+      queryEarly: (query) => this.answerEarly?.(query),
       prepare: (queries) => this.prepare?.(queries) ?? null,
       query: (query, caller) => this.answerQuery(query, caller),
       isHistorical: (query) => this.isHistoricalQuery(query),
       isUrgent: (query) => this.isUrgent?.(query) === true,
       authorize: (queries, caller) => this.#authorize(queries, caller, false),
     });
+    const write = (args: unknown, caller: Caller | undefined): Reply | Promise<Reply> => {
+      if (this.#guardMustWait) return this.#afterEntry(() => write(args, caller));
+      const request = parseRequest<C>(args, isCommand);
+      // Only the leader authorizes commands: a follower may not have applied the caller's latest permissions.
+      const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
+      if (refusal !== null) return refusal;
+      const [session, token, firstSeq, sent] = request;
+      this.#registrar.shares.note(session, token, caller?.name ?? "");
+      const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
+      const propose = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
+      const submit = (): Promise<Reply> => this.throttle?.(slots)?.then(propose) ?? propose();
+      return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
+    };
+    const ask = (queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Reply | Promise<Reply> => {
+      if (this.#guardMustWait) return this.#afterEntry(() => ask(queries, isLongPoll, caller));
+      const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(queries, caller, false);
+      return refusal ?? queryHandler.handle(queries, isLongPoll, caller);
+    };
     this.service = makeService(name, {
       [Method.register]: (args, caller) => {
         const [token] = parseFields(args, REGISTER) as [string];
         return proposer.refuseUnlessLeader() ?? this.#registrar.register(token, caller?.name ?? "");
       },
-      [Method.request]: this.#guarded((args, caller) => {
-        const request = parseRequest<C>(args, isCommand);
-        // Only the leader authorizes commands: a follower may not have applied the caller's latest permissions.
-        const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
-        if (refusal !== null) return refusal;
-        const [session, token, firstSeq, sent] = request;
-        this.#registrar.shares.note(session, token, caller?.name ?? "");
-        const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
-        const propose = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
-        const submit = (): Promise<Reply> => this.throttle?.(slots)?.then(propose) ?? propose();
-        return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
-      }),
+      [Method.request]: write,
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
         // A client's probe for the leader needs no log entry: see failover.ts.
@@ -147,12 +155,14 @@ export class ReplicatedService<C, R, Q, A> {
         this.#registrar.queue.callNext();
         return reply;
       },
-      [Method.ask]: this.#guarded((args, caller) => {
-        const [list, isLongPoll] = Array.isArray(args) ? (args as unknown[]) : [];
+      [Method.ask]: (args, caller) => {
+        const [list, flag] = Array.isArray(args) ? (args as unknown[]) : [];
         const queries = parseList(list, isQuery) as readonly Q[];
-        const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(queries, caller, false);
-        return refusal ?? queryHandler.handle(queries, isLongPoll === true, caller);
-      }),
+        const isLongPoll = flag === true;
+        const mayBeEarly = this.#rsm.isBacklogged && proposer.refuseUnlessLeader() === null;
+        const early = mayBeEarly ? queryHandler.handleEarly(queries, isLongPoll, caller) : null;
+        return early?.then((reply) => reply ?? ask(queries, isLongPoll, caller)) ?? ask(queries, isLongPoll, caller);
+      },
       [Method.rules]: (args) => {
         const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
         return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
@@ -199,6 +209,11 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal Whether the state may be read: no snapshot is being restored, and no entry is half applied. */
   get isReadable(): boolean {
     return !this.#rsm.isRestoring && this.#rsm.applying === null;
+  }
+
+  /** @internal See `ApplySlices.isBacklogged`. */
+  get isBacklogged(): boolean {
+    return this.#rsm.isBacklogged;
   }
 
   /** @internal If an entry is half applied, returns true and calls `resume` after it, unless the server stops first. */
@@ -279,6 +294,9 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
   protected isUrgent?(query: Q): boolean;
 
+  /** @internal Answers an urgent query from a state that may be behind the log and half changed, or returns undefined. */
+  protected answerEarly?(query: Q): A | undefined;
+
   /** @internal A hook with which the leader rewrites a caller's authorized commands before they go into the log. */
   protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
 
@@ -300,10 +318,8 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   /** A guard may read the state, so its requests wait while an entry is half applied. */
-  #guarded(handle: Handler): Handler {
-    if (this.#guard === undefined) return handle;
-    return (args, caller) =>
-      this.#rsm.applying === null ? handle(args, caller) : this.#afterEntry(() => handle(args, caller));
+  get #guardMustWait(): boolean {
+    return this.#guard !== undefined && this.#rsm.applying !== null;
   }
 
   /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */

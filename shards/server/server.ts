@@ -270,6 +270,13 @@ export class ShardServer extends KVServerBase {
     return super.isUrgent((query[0] === ShardKind.routed ? query[RoutedAt.inner] : query) as Query);
   }
 
+  protected override answerEarly(query: AnyQuery): QueryResult | undefined {
+    if (!isShardCall(query)) return super.answerEarly(query as Query);
+    return query[0] === ShardKind.routed
+      ? this.#hostedAt(query)?.host.answerEarly(query[RoutedAt.inner] as Query)
+      : undefined;
+  }
+
   protected override answerQuery(query: AnyQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
     if (!isShardCall(query)) return super.answerQuery(query, caller);
     // The base class declares only the results of plain queries.

@@ -3,7 +3,8 @@ import { VirtualClock } from "../../sim/clock.js";
 
 /** Returns the most work that this process charges in one turn while `act` runs. In a simulation, a turn is one event. */
 export async function mostWorkPerTurn(act: () => Promise<unknown>, { isSimulated = true } = {}): Promise<number> {
-  let [last, most] = [workDone(), 0];
+  let last = workDone();
+  let most = 0;
   const endTurn = (): void => {
     most = Math.max(most, workDone() - last);
     last = workDone();

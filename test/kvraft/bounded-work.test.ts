@@ -35,7 +35,7 @@ interface Case {
   readonly limits?: Partial<StateLimits>;
 }
 
-const afterGarbage = (op: unknown): Case => ({ before: [...puts(), ALL as WriteOp], op, limits: { stateBytes: 1 } });
+const afterGarbage = (op: unknown): Case => ({ before: [...puts(), ALL], op, limits: { stateBytes: 1 } });
 
 /** The costly cases of each kind of command. A kind without one does a constant amount of work. */
 const CASES: Record<Exclude<keyof typeof OpKind, "read" | "get">, Record<string, Case>> = {
@@ -128,7 +128,8 @@ test("every kind of command has its cases", () => {
 
 describe.each(Object.entries(CASES).filter(([, cases]) => Object.keys(cases).length > 0))("%s", (_, cases) => {
   test.each(Object.entries(cases))("%s pauses", (_name, { before, op, rules = 3, limits }) => {
-    const [paused, whole] = [storeAfter(before, rules), storeAfter(before, rules)];
+    const paused = storeAfter(before, rules);
+    const whole = storeAfter(before, rules);
     const context = { index: 1, term: 1, ...contextOf(rules, limits) };
     const { result, most, total } = inSlices(paused.stepsOf(op as WriteOp, context)!);
     expect(total).toBeGreaterThan(2 * MAX_WORK);
@@ -139,7 +140,8 @@ describe.each(Object.entries(CASES).filter(([, cases]) => Object.keys(cases).len
 });
 
 test("the change of the key order pauses", () => {
-  const [paused, whole] = [storeAfter(puts("\uffee"), 1), storeAfter(puts("\uffee"), 1)];
+  const paused = storeAfter(puts("\uffee"), 1);
+  const whole = storeAfter(puts("\uffee"), 1);
   const { most, total } = inSlices(paused.prepareRules(2));
   expect([most < MAX_WORK, total > 10 * MAX_WORK]).toEqual([true, true]);
   for (const store of [paused, whole]) store.onRules(2);
@@ -148,7 +150,8 @@ test("the change of the key order pauses", () => {
 });
 
 test("a write to a full group pauses while it collects the garbage of other shards", () => {
-  const [store, other] = [storeAfter([], 3), storeAfter([...puts(), ALL as WriteOp], 3)];
+  const store = storeAfter([], 3);
+  const other = storeAfter([...puts(), ALL], 3);
   const usage = new Usage();
   for (const each of [store, other]) usage.add(each);
   const { result, most, total } = inSlices(
@@ -159,10 +162,12 @@ test("a write to a full group pauses while it collects the garbage of other shar
 
 test.each([1, 3])("random writes have the same results and history at every pause, in cluster version %i", (rules) => {
   const random = new SeededRandom(rules);
-  const [paused, whole] = [storeAfter([], rules), storeAfter([], rules)];
+  const paused = storeAfter([], rules);
+  const whole = storeAfter([], rules);
   const context = contextOf(rules, { valueBytes: 200, stateBytes: 150_000 });
   for (const op of times(250, () => randomWrites(random)).flat()) {
-    const [result, expected] = [inSlices(paused.applyInSteps(op, context), 1).result, whole.apply(op, context)];
+    const result = inSlices(paused.applyInSteps(op, context), 1).result;
+    const expected = whole.apply(op, context);
     if (JSON.stringify(result) !== JSON.stringify(expected)) expect(result, JSON.stringify(op)).toEqual(expected);
     if (random.next() < 0.01) paused.work();
   }

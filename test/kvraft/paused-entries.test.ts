@@ -59,7 +59,8 @@ describe.each([
 
   test("reads, watches and snapshots do not see the writes of a transaction that is then refused", () =>
     withServer(engine, SMALL, async ({ clerk, paused, server }) => {
-      const [writer, reader] = [clerk(), clerk()];
+      const writer = clerk();
+      const reader = clerk();
       await fill(writer, 10, 100);
       await writer.put("bytes", new Uint8Array(1));
       const { revision } = server.status();
@@ -72,7 +73,7 @@ describe.each([
         reader.list("f0/", { at: revision }).then(({ entries }) => entries.length),
         server.read(() => server.store.size),
         server.snapshot().then(() => server.isReadable),
-        server.status().revision,
+        Promise.resolve(server.status().revision),
       ]);
       expect([...seen, await refused]).toEqual(["v", 100, 1001, true, revision, "NOT_TEXT"]);
       await writer.put("next", "");
@@ -90,6 +91,26 @@ describe.each([
       while (runtime.clock.now() < endMs) await holder.get("a", { timeoutMs: 500 });
       await Promise.all(load);
       expect(lock.signal.aborted).toBe(false);
+    }));
+
+  test("locks and leases outlive an entry that takes twice their TTL, and an ended one is not renewed", () =>
+    withServer(engine, { work: 500, pauseMs: 300 }, async ({ clerk, runtime, server }) => {
+      const writer = clerk();
+      const holder = clerk();
+      await fill(writer, 20, 100);
+      const ttlMs = 4000;
+      const held = [
+        await holder.lock("a", { ttlMs }),
+        await holder.lease({ ttlMs }),
+        await holder.lock("b", { ttlMs }),
+      ];
+      await runtime.clock.sleep(ttlMs / 2);
+      await writer.deleteRange("locks/b/");
+      const startMs = runtime.clock.now();
+      await writer.compare([], deletes(20));
+      expect(runtime.clock.now() - startMs).toBeGreaterThan(2 * ttlMs);
+      await runtime.clock.sleep(1000);
+      expect([held.map(({ signal }) => signal.aborted), server.status().leases]).toEqual([[false, false, true], 2]);
     }));
 
   test("a server that is stopped within an entry fails its readers, and applies no more", () =>

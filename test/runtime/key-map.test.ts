@@ -8,7 +8,8 @@ const long = (name: string | number): string => String(name).padStart(MAX_HASHED
 
 test("a KeyMap behaves as a Map, with short and long keys", () => {
   const random = new SeededRandom(1);
-  const [map, model] = [new KeyMap<number>(), new Map<string, number>()];
+  const map = new KeyMap<number>();
+  const model = new Map<string, number>();
   for (let i = 0; i < 1000; i++) {
     const key = (random.next() < 0.5 ? long : String)(random.int(0, 15));
     if (random.next() < 0.6) for (const each of [map, model]) each.set(key, i);

@@ -31,7 +31,9 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
         await net.startAll();
         const operator = net.connect();
         const clerkOf = async (name: string) => net.connect({ secret: await operator.users.set(name, ALL) }).clerk;
-        const [removed, demoted, kept] = [await clerkOf("removed"), await clerkOf("demoted"), await clerkOf("kept")];
+        const removed = await clerkOf("removed");
+        const demoted = await clerkOf("demoted");
+        const kept = await clerkOf("kept");
         for (const clerk of [removed, demoted, kept, operator.clerk]) await clerk.lease({ ttlMs: CENTURY_MS });
         await removed.put("short", "", { lease: await removed.lease({ ttlMs: 6000 }) });
         await removed.put("long", "", { lease: await removed.lease({ ttlMs: CENTURY_MS }) });
@@ -56,7 +58,8 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
       const operator = await nodes.startStore();
       const clientOf = async (name: string, rights: typeof ALL): Promise<KvClient> =>
         nodes.connect([1], { secret: await operator.users.set(name, rights) });
-      const [viewer, app] = [await clientOf("viewer", { ...ALL, write: [] }), await clientOf("app", ALL)];
+      const viewer = await clientOf("viewer", { ...ALL, write: [] });
+      const app = await clientOf("app", ALL);
       const folder = await folderAt(operator, "east");
       await expect(viewer.clerk.lease({ folder })).rejects.toMatchObject({ code: "NOT_PERMITTED" });
       await app.clerk.lease({ folder, ttlMs: CENTURY_MS });

@@ -68,13 +68,7 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "read-not-waiting-for-apply",
     bug: "a confirmed read is answered before the service has applied what was committed",
-    edits: [
-      [
-        "consensus/read-calls.ts",
-        "if (index <= this.#channel.appliedIndex) this.calls.resolve(read, undefined);",
-        "if (index >= 0) this.calls.resolve(read, undefined);",
-      ],
-    ],
+    edits: [["consensus/read-calls.ts", "if (index <= this.#channel.appliedIndex ||", "if (index >= 0 ||"]],
     scripts: ["test/consensus/driver-leadership.quick.test.ts", ...store],
     sweep: 100,
     scenario: "restoring",

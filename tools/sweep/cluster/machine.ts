@@ -381,11 +381,12 @@ export class KvMachine extends Machine {
     const entryMs = plan.processor?.entryMs ?? 0;
     const { snapshotPartMs = 0 } = plan.kv;
     let isApplying = false;
-    const onApplied = (entry: KvEntry, { index, term }: LogPosition, answers: Results): void => {
+    const onApplied = (entry: KvEntry, place: LogPosition, answers: Results): void => {
+      ({ index } = place);
       if (entryMs > 0) this.#work(entryMs, entry);
       if (this.boot !== boot) return;
       runtime.note(index);
-      hub.emit("applied", { server, index, term, entry, answers, begunAtMs: begunAtMs.get(index) });
+      hub.emit("applied", { server, index, term: place.term, entry, answers, begunAtMs: begunAtMs.get(index) });
       if (index % HASH_EVERY === 0) hub.emit("stateHash", { server, index, hash: hashBytes(this.stateBytes()) });
     };
     function* applyInSteps(entry: KvEntry, place: LogPosition): Steps<Results> {
@@ -394,7 +395,6 @@ export class KvMachine extends Machine {
       isApplying = true;
       const answers = yield* stepsOfEntry(state, entry, place);
       isApplying = false;
-      ({ index } = place);
       onApplied(entry, place, answers);
       return answers;
     }
