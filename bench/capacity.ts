@@ -1,9 +1,9 @@
-/** Fills nodes with gigabytes of 4 KB values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help. */
+/** Fills nodes with gigabytes of values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help. */
 import { loadavg, totalmem } from "node:os";
 import { parseArgs } from "node:util";
 
 import { measureEtcd, measureKvraft, type Capacity } from "./capacity/one-node.js";
-import { VALUE_BYTES, type ValueKind } from "./capacity/puts.js";
+import type { Data } from "./capacity/puts.js";
 import { MAX_PEAK, measureCluster } from "./capacity/three-nodes.js";
 import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { grouped, markdownTable } from "./figures.js";
@@ -23,6 +23,7 @@ const HELP = `npm run bench -- capacity [options]
   --gigabytes 0.8,8             the sizes of the single node; it needs twice the largest in memory, and six times on disk
   --cluster-gigabytes 2         the size of each node of the cluster
   --overwrite 0.1               the fraction of its keys that the full node writes again; from 1 on, that includes a snapshot
+  --value-bytes 4096            the size of each value
   --values bytes                or text
   --dir build/bench             where the data are, on a disk; removed afterwards
 `;
@@ -33,6 +34,7 @@ const { values: options } = parseArgs({
     gigabytes: { type: "string", default: "0.8,8" },
     "cluster-gigabytes": { type: "string", default: "2" },
     overwrite: { type: "string", default: "0.1" },
+    "value-bytes": { type: "string", default: "4096" },
     values: { type: "string", default: "bytes" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
@@ -40,8 +42,9 @@ const { values: options } = parseArgs({
 });
 const parts = options.parts.split(",");
 const sizes = options.gigabytes.split(",").map(Number);
-const kind = options.values as ValueKind;
-const keysIn = (gigabytes: number): number => Math.ceil((gigabytes * GB) / VALUE_BYTES);
+const kind = options.values as Data["kind"];
+const valueBytes = Number(options["value-bytes"]);
+const dataOf = (gigabytes: number): Data => ({ keys: Math.ceil((gigabytes * GB) / valueBytes), valueBytes, kind });
 
 interface Run extends Capacity {
   readonly name: string;
@@ -89,9 +92,9 @@ async function main(): Promise<void> {
     for (const gigabytes of sizes) {
       console.error(`${name}, ${gigabytes} GB`);
       const measure = name === "etcd" ? measureEtcd : measureKvraft;
-      const keys = keysIn(gigabytes);
-      const overwrites = Math.ceil(keys * Number(options.overwrite));
-      runs.push({ name, gigabytes, ...(await measure({ folder: options.dir, keys, overwrites, kind })) });
+      const data = dataOf(gigabytes);
+      const overwrites = Math.ceil(data.keys * Number(options.overwrite));
+      runs.push({ name, gigabytes, ...(await measure({ folder: options.dir, data, overwrites })) });
     }
   }
   const header = ["", ...runs.map(({ name, gigabytes }) => `${name}, ${gigabytes} GB`)];
@@ -100,7 +103,7 @@ async function main(): Promise<void> {
   const own = runs.filter(({ name }) => name === "kvraft");
   if (own.length > 1) console.log(`${findingsTable(goalsOf(own[0] as Run, own.at(-1) as Run))}\n`);
   if (parts.includes("cluster")) {
-    const findings = await measureCluster(options.dir, keysIn(Number(options["cluster-gigabytes"])), kind);
+    const findings = await measureCluster(options.dir, dataOf(Number(options["cluster-gigabytes"])));
     console.log(`${findingsTable(findings)}\n`);
   }
   console.log(`${describeHost()}; load ${(loadavg()[0] as number).toFixed(1)}; ${inGb(totalmem())} of memory`);
@@ -108,7 +111,9 @@ async function main(): Promise<void> {
 
 async function problemWithOptions(): Promise<string | null> {
   if (!parts.every((part) => PARTS.includes(part))) return `--parts takes ${PARTS.join(", ")}, not "${options.parts}"`;
-  if (![...sizes, Number(options["cluster-gigabytes"]), Number(options.overwrite)].every((size) => size > 0))
+  if (
+    ![...sizes, valueBytes, Number(options["cluster-gigabytes"]), Number(options.overwrite)].every((size) => size > 0)
+  )
     return "the sizes and --overwrite must be numbers above 0";
   if (kind !== "bytes" && kind !== "text") return `--values takes bytes or text, not "${options.values}"`;
   return parts.includes("etcd") && !(await hasEtcd()) ? `install ${PACKAGES}, or leave etcd out of --parts` : null;

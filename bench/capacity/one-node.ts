@@ -13,16 +13,15 @@ import type { Pause } from "../probe.js";
 import { residentOf, takePeakOf } from "../resident.js";
 import { keyOf } from "../steady-load.js";
 import { prepareNodes, REST_MS, report, SLOW_CALL, untilRested } from "./nodes.js";
-import { CALLERS, putEach, VALUE_BYTES, type ValueKind } from "./puts.js";
+import { callersOf, putEach, type Data } from "./puts.js";
 
 const ETCD_QUOTA_BYTES = 32 * 2 ** 30;
 
 export interface Plan {
   readonly folder: string;
-  readonly keys: number;
+  readonly data: Data;
   /** The number of keys that are written again once the server is full. */
   readonly overwrites: number;
-  readonly kind: ValueKind;
 }
 
 export interface Puts {
@@ -64,7 +63,7 @@ async function measurePuts(
   return { cpuMicros: ((cpuMs() - before) * 1000) / puts, perSecond, slowestMs, peakBytes: takePeakOf(pid) };
 }
 
-export async function measureKvraft({ folder, keys, overwrites, kind }: Plan): Promise<Capacity> {
+export async function measureKvraft({ folder, data, overwrites }: Plan): Promise<Capacity> {
   await using nodes = await prepareNodes(folder, 1, serving());
   let { pid } = await nodes.start(1);
   await using client = nodes.connect();
@@ -72,10 +71,10 @@ export async function measureKvraft({ folder, keys, overwrites, kind }: Plan): P
     measurePuts(
       pid,
       puts,
-      () => putEach(client.clerk, keys, kind, puts),
+      () => putEach(client.clerk, data, puts),
       () => untilRested(nodes, 1),
     );
-  const fill = report("filled", await put(keys));
+  const fill = report("filled", await put(data.keys));
   const restBytes = report("at rest", residentOf(pid));
   const overwrite = report("overwritten", await put(overwrites));
   const pause = report("pause", await ask(nodes, 1, "pause"));
@@ -90,12 +89,12 @@ export async function measureKvraft({ folder, keys, overwrites, kind }: Plan): P
   takePeakOf(pid);
   let backupBytes = 0;
   for await (const { length } of client.backup()) backupBytes += length;
-  if (backupBytes < keys * VALUE_BYTES) throw new Error(`the backup has only ${backupBytes} bytes`);
+  if (backupBytes < data.keys * data.valueBytes) throw new Error(`the backup has only ${backupBytes} bytes`);
   const backupPeakBytes = takePeakOf(pid);
   return { fill, restBytes, overwrite, restartMs, restartPeakBytes, backupPeakBytes, pause, restartPause };
 }
 
-export async function measureEtcd({ folder, keys, overwrites }: Plan): Promise<Capacity> {
+export async function measureEtcd({ folder, data, overwrites }: Plan): Promise<Capacity> {
   mkdirSync(folder, { recursive: true });
   const program = await compileGo("bench/etcd/fill.go", folder);
   // This cluster only provides the directory and an address.
@@ -113,7 +112,10 @@ export async function measureEtcd({ folder, keys, overwrites }: Plan): Promise<C
       "--log-level=error",
     ]);
   const run = async (puts: number): Promise<number> => {
-    const { stdout } = await promisify(execFile)(program, [url, puts, keys, VALUE_BYTES, CALLERS].map(String));
+    const { stdout } = await promisify(execFile)(
+      program,
+      [url, puts, data.keys, data.valueBytes, callersOf(data)].map(String),
+    );
     return Number(stdout);
   };
   let etcd = start();
@@ -126,7 +128,7 @@ export async function measureEtcd({ folder, keys, overwrites }: Plan): Promise<C
     );
   try {
     await run(0);
-    const fill = report("filled", await put(keys));
+    const fill = report("filled", await put(data.keys));
     const restBytes = report("at rest", residentOf(etcd.pid));
     const overwrite = report("overwritten", await put(overwrites));
     await etcd.kill();

@@ -3,19 +3,27 @@ import { randomBytes } from "node:crypto";
 import type { Clerk } from "../../kvraft/index.js";
 import { keyOf } from "../steady-load.js";
 
-export const VALUE_BYTES = 4096;
-/** The number of puts in flight. */
-export const CALLERS = 256;
+/** The puts in flight have about this many bytes. */
+const IN_FLIGHT_BYTES = 1 << 20;
 /** This prime scatters the puts, and reaches each key once before it repeats one. */
 const STRIDE = 7_368_787;
 
-export type ValueKind = "bytes" | "text";
+/** The contents of a full store. */
+export interface Data {
+  readonly keys: number;
+  readonly valueBytes: number;
+  readonly kind: "bytes" | "text";
+}
+
+/** Returns the number of puts in flight. */
+export const callersOf = ({ valueBytes }: Data): number => Math.ceil(IN_FLIGHT_BYTES / valueBytes);
 
 const keyAt = (i: number, keys: number): string => keyOf((i * STRIDE) % keys);
 
 /** Writes `puts` values, by default one for each key, in a closed loop. Resolves to the duration of the slowest put in milliseconds. */
-export async function putEach(clerk: Clerk, keys: number, kind: ValueKind, puts = keys): Promise<number> {
-  const value = kind === "text" ? "v".repeat(VALUE_BYTES) : randomBytes(VALUE_BYTES);
+export async function putEach(clerk: Clerk, data: Data, puts = data.keys): Promise<number> {
+  const { keys, kind, valueBytes } = data;
+  const value = kind === "text" ? "v".repeat(valueBytes) : randomBytes(valueBytes);
   let next = 0;
   let slowestMs = 0;
   const caller = async (): Promise<void> => {
@@ -25,6 +33,6 @@ export async function putEach(clerk: Clerk, keys: number, kind: ValueKind, puts 
       slowestMs = Math.max(slowestMs, performance.now() - begun);
     }
   };
-  await Promise.all(Array.from({ length: CALLERS }, caller));
+  await Promise.all(Array.from({ length: callersOf(data) }, caller));
   return slowestMs;
 }

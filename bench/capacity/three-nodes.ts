@@ -7,11 +7,11 @@ import { isLeader, type ArgumentsOf } from "../nodes.js";
 import { residentOf, takePeakOf } from "../resident.js";
 import { runSteadyLoad } from "../steady-load.js";
 import { prepareNodes, report, SLOW_CALL, untilRested } from "./nodes.js";
-import { putEach, VALUE_BYTES, type ValueKind } from "./puts.js";
+import { putEach, type Data } from "./puts.js";
 
 const FOUNDERS = [1, 2, 3];
 const JOINER = 4;
-const PUTS_PER_SECOND = 500;
+const BYTES_PER_SECOND = 2e6;
 const POLL_MS = 200;
 export const MAX_PEAK = 1.25;
 
@@ -21,11 +21,11 @@ const argumentsOf: ArgumentsOf = (id, nodes) => {
   return ["serve", "--config", nodes.configOf(id)];
 };
 
-export async function measureCluster(folder: string, keys: number, kind: ValueKind): Promise<Finding[]> {
+export async function measureCluster(folder: string, data: Data): Promise<Finding[]> {
   await using nodes = await prepareNodes(folder, JOINER, argumentsOf);
   await Promise.all(FOUNDERS.map((id) => nodes.start(id)));
   await using client = nodes.connect();
-  const filled = await countElections(nodes, client, () => putEach(client.clerk, keys, kind));
+  const filled = await countElections(nodes, client, () => putEach(client.clerk, data));
   await Promise.all(FOUNDERS.map((id) => untilRested(nodes, id)));
   const { id: leader } = await nodes.until(client, isLeader);
   const follower = FOUNDERS.find((id) => id !== leader) as number;
@@ -38,7 +38,7 @@ export async function measureCluster(folder: string, keys: number, kind: ValueKi
   /** Runs `step` under the load, until node `id` has caught up. `planned` is the number of elections that the step asks for. */
   const measure = async (what: string, id: number, planned: number, step: () => Promise<unknown>) => {
     let isOver = false;
-    const plan = { keys, valueBytes: VALUE_BYTES, putsPerSecond: PUTS_PER_SECOND, seconds: SLOW_CALL.timeoutMs / 1000 };
+    const plan = { ...data, putsPerSecond: BYTES_PER_SECOND / data.valueBytes, seconds: SLOW_CALL.timeoutMs / 1000 };
     const load = runSteadyLoad([client.clerk], plan, () => isOver);
     const begun = performance.now();
     const { elections } = await countElections(nodes, client, async () => {
