@@ -31,7 +31,7 @@ import { record, rowsOf } from "./revisions.js";
 import { encodeChunks, headerOf, RestoredState } from "./store-snapshot.js";
 import { fromStored } from "./stored-value.js";
 import { Watchers } from "./watchers.js";
-import { Writer, type KeyWrite } from "./writer.js";
+import { Writer, type QuickWrite } from "./writer.js";
 
 /** Follows the changes of one replica. It is called inside `apply`, so it must not throw. */
 export interface StoreListener {
@@ -229,7 +229,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   apply(op: WriteOp, context: WriteContext): WriteResult {
     if (!this.isQuick(op)) return runToEnd(this.applyInSteps(op, context));
     this.onRules(context.rules);
-    return this.#writer.applyQuickly(op as KeyWrite, context);
+    const result = this.#writer.applyQuickly(op as QuickWrite, context);
+    this.#revision = this.#writer.revision;
+    return result;
   }
 
   /** @internal A subclass that overrides `apply` must see every command, so its commands do not pause. */

@@ -25,7 +25,7 @@ import {
 import type { LeaderOp, Refusal, SimpleOp, Span, Value, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { removalOf, type Step } from "./changeset.js";
-import { applyEtcd, type EtcdTarget } from "./etcd/writes.js";
+import { applyEtcd, applyEtcdPut, isEtcdPut, type EtcdPut, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
 import { copyOf, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
@@ -40,7 +40,8 @@ import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
 /** A write of one key, whose work its own size bounds if the store has no garbage. */
-export type KeyWrite = Exclude<SimpleOp, DeleteRange> | Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
+type KeyWrite = Exclude<SimpleOp, DeleteRange> | Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
+export type QuickWrite = KeyWrite | EtcdPut;
 type DeleteRange = Extract<SimpleOp, { readonly 0: typeof OpKind.deleteRange }>;
 type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
 
@@ -83,19 +84,22 @@ export class Writer {
   }
 
   /** Whether a command needs no steps. A write to a store with garbage may have to collect it to find out whether it fits. */
-  isQuick(op: WriteOp | LeaderOp): op is KeyWrite {
-    const [kind] = op;
+  isQuick(op: WriteOp | LeaderOp): op is QuickWrite {
+    const kind = op[0];
     const isOfKey =
       kind === OpKind.put ||
       kind === OpKind.putIf ||
       kind === OpKind.append ||
       kind === OpKind.delete ||
       kind === OpKind.increment;
-    return isOfKey && !this.#keys.hasGarbage;
+    return (isOfKey || (op[0] === OpKind.etcdTxn && isEtcdPut(op))) && !this.#keys.hasGarbage;
   }
 
-  applyQuickly(op: KeyWrite, context: WriteContext): WriteResult {
-    const result = this.#applyToKey(storedCommand(op, this.#keys.encodeKey) as KeyWrite, context);
+  applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
+    const result =
+      op[0] === OpKind.etcdTxn
+        ? applyEtcdPut(op, context, this.#forEtcd())
+        : this.#applyToKey(storedCommand(op, this.#keys.encodeKey) as KeyWrite, context);
     const rest = this.#commit(context);
     if (rest !== undefined) runToEnd(rest);
     return result;
@@ -118,9 +122,7 @@ export class Writer {
       case OpKind.compact:
       case OpKind.etcdGrant:
       case OpKind.etcdRevoke:
-        // To etcd's clients an empty store is at revision 1, and revision 0 means "absent".
-        this.#revision ||= 1;
-        return yield* applyEtcd(op, context, this.#etcdTarget);
+        return yield* applyEtcd(op, context, this.#forEtcd());
       case OpKind.grant:
         return yield* this.#grant(op[GrantAt.lease], op[GrantAt.ttlMs], op[GrantAt.owner], context);
       case OpKind.revoke:
@@ -154,6 +156,12 @@ export class Writer {
         yield* this.#makeRoom(op, context);
         return this.#applyToKey(op, context);
     }
+  }
+
+  #forEtcd(): EtcdTarget {
+    // To etcd's clients an empty store is at revision 1, and revision 0 means "absent".
+    this.#revision ||= 1;
+    return this.#etcdTarget;
   }
 
   #applyToKey(op: KeyWrite, context: WriteContext): WriteResult {

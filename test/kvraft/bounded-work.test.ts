@@ -81,6 +81,12 @@ const CASES: Record<Exclude<keyof typeof OpKind, "read" | "get">, Record<string,
     },
   },
   etcdTxn: {
+    "that puts into a store that is full of garbage": afterGarbage([
+      OpKind.etcdTxn,
+      [],
+      [[StepKind.put, "a", "", 0, 0]],
+      [],
+    ]),
     "whose range crosses a lease that is being purged": {
       before: [...leased(1), ...times(50, (i): WriteOp => [OpKind.put, `${keyOf(50 * i)}+`, ""]), [OpKind.revoke, 1]],
       op: [OpKind.etcdTxn, [], [[StepKind.range, "k/", "k0", 0, 0, 0, 0, 0, 0, 0, 0, 0]], []],

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+import { DENIED, scene } from "./etcd.shared.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 
 const CENTURY_MS = 95 * 365 * 86_400_000;
@@ -10,18 +11,29 @@ const ALL = { read: [""], write: [""] };
 
 const storeOn = (net: NodeCluster, id: number) => net.node(id).groupOf("kv").kv!.status();
 
-test(
-  "a user without write access can store nothing",
-  nodeStory(async (net, leader) => {
-    const { clerk } = net.connect({ secret: await net.connect().users.set("viewer", { read: [""] }) });
-    const { bytes } = storeOn(net, leader);
-    await expect(clerk.lease()).rejects.toMatchObject({ code: "NOT_PERMITTED", maybeApplied: false });
-    await expect(clerk.lease()).rejects.toThrow('user "viewer" may not open a lease, because it may write no key');
-    await expect(clerk.tryLock("a")).rejects.toMatchObject({ code: "NOT_PERMITTED" });
-    expect(await clerk.compare([], [["get", "k"]])).toMatchObject({ ok: true });
-    expect(storeOn(net, leader)).toMatchObject({ bytes, leases: 0 });
-  }),
-);
+describe("a user without write access can store nothing", () => {
+  test(
+    "on the native port",
+    nodeStory(async (net, leader) => {
+      const { clerk } = net.connect({ secret: await net.connect().users.set("viewer", { read: [""] }) });
+      const { bytes } = storeOn(net, leader);
+      await expect(clerk.lease()).rejects.toMatchObject({ code: "NOT_PERMITTED", maybeApplied: false });
+      await expect(clerk.lease()).rejects.toThrow('user "viewer" may not open a lease, because it may write no key');
+      await expect(clerk.tryLock("a")).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+      expect(await clerk.compare([], [["get", "k"]])).toMatchObject({ ok: true });
+      expect(storeOn(net, leader)).toMatchObject({ bytes, leases: 0 });
+    }),
+  );
+
+  test("on the etcd port", async () => {
+    const { client, owner, root, web } = await scene();
+    const viewer = client();
+    await viewer.login("viewer", (await owner.users.set("viewer", { read: [""] }))!);
+    await expect(viewer.call("leaseGrant", { ttl: 60 })).rejects.toMatchObject(DENIED);
+    const { id } = await web.call("leaseGrant", { ttl: 60 });
+    expect((await root.call("leaseLeases", {})).leases).toEqual([{ id }]);
+  });
+});
 
 describe("a removed user's leases expire at their TTL, or at once if they have no keys", () => {
   test.each([2, 3])("in cluster version %i", (maxClusterVersion) =>

@@ -75,6 +75,30 @@ export function* applyEtcd(
   }
 }
 
+/** The transaction of etcd's Put call. */
+export type EtcdPut = readonly [
+  kind: typeof EtcdKind.etcdTxn,
+  compares: readonly [],
+  success: readonly [PutStep],
+  failure: readonly EtcdStep[],
+];
+
+export function isEtcdPut(op: readonly [kind: number, ...Branches]): op is EtcdPut {
+  const [, compares, success] = op;
+  return compares.length === 0 && success.length === 1 && success[0]?.[0] === StepKind.put;
+}
+
+/** Like `applyEtcd`, without steps. A put that fails has changed nothing, so it needs no undo. */
+export function applyEtcdPut([, , [step]]: EtcdPut, context: WriteContext, store: EtcdTarget): EtcdTxnResult | Failed {
+  try {
+    const result = new Txn(store, context).put(step);
+    return [store.revision(), true, [result]];
+  } catch (error) {
+    if (!(error instanceof Abort)) throw error;
+    return { failure: error.failure };
+  }
+}
+
 type SimpleStep = Exclude<EtcdStep, TxnStep>;
 /** A key that a dry run has put. */
 type Written = Pick<Item, "bytes" | "lease">;
@@ -89,7 +113,7 @@ class Abort {
 }
 
 function abort(failure: Failure): never {
-  // eslint-disable-next-line typescript/only-throw-error -- `Txn.apply` catches it
+  // eslint-disable-next-line typescript/only-throw-error -- `Txn.apply` and `applyEtcdPut` catch it
   throw new Abort(failure);
 }
 
@@ -194,7 +218,7 @@ class Txn {
     this.#bytes = bytes;
   }
 
-  /** Checks and charges a put as `#put` would after the earlier steps, and returns what it would write. */
+  /** Checks and charges a put as `put` would after the earlier steps, and returns what it would write. */
   #dryPut([, key, value, lease, flags]: PutStep, untouched: UntouchedKeys, written: KeyMap<Written>): Written {
     const stateOf = (other: string): Written | undefined => written.get(other) ?? untouched.get(other);
     const old = stateOf(key);
@@ -219,7 +243,7 @@ class Txn {
       if (step[0] === StepKind.put) {
         if (this.#keys.hasGarbage)
           yield* this.#keys.makeRoom(maxGrowthOf(step[PutStepAt.key], step[PutStepAt.value]), this.#context);
-        results.push(this.#put(step));
+        results.push(this.put(step));
       } else if (step[0] === StepKind.txn) results.push(yield* this.#run(branchesOf(step), path));
       else if (step[0] === StepKind.delete) results.push(yield* this.#delete(step));
       else if (step[RangeStepAt.revision] > 0) results.push([this.#store.revision(), null, false, 0]);
@@ -229,7 +253,7 @@ class Txn {
     return [this.#store.revision(), succeeded, results.slice()];
   }
 
-  #put(step: PutStep): StepResult {
+  put(step: PutStep): StepResult {
     const [, key, value, lease, flags] = step;
     // An earlier step may have deleted the key, or the only key of a dedicated lease.
     this.#checkPut(step);
