@@ -1,12 +1,27 @@
 // Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait queue.
 //
 // The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have
-// the highest creation revision, so insertion order is queue order.
+// the highest creation revision, so insertion order is queue order. A long queue is read in slices from a copy-on-write view, and
+// its changes wait until that is done.
 
-import { getOrMake, KeyMap, KeySet } from "../../runtime/index.js";
+import {
+  charge,
+  getOrMake,
+  KeyMap,
+  KeySet,
+  mustPause,
+  runSlice,
+  runToEnd,
+  SLICE_WORK,
+  WorkBudget,
+  type Steps,
+} from "../../runtime/index.js";
 import { isInQueue, KeyValueAt, type RevisionRow } from "../commands.js";
+import { SortTarget } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
+import { sortItems } from "../store/etcd/ranges.js";
 import type { Subscriber } from "../store/fanout.js";
+import type { VisibleItems } from "../store/item-map.js";
 import type { Item } from "../store/items.js";
 import type { KvStore } from "../store/kv-store.js";
 import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
@@ -15,6 +30,8 @@ import { EventKind } from "../stream-protocol.js";
 /** The index of a wait queue with up to this many keys is dropped with its last waiter, because it is cheap to read again. */
 const MAX_REREAD_KEYS = 32;
 const IDLE_INDEX_MS = 2000;
+/** A wait queue with more keys than this is read in slices. */
+const MAX_KEYS_AT_ONCE = 1024;
 
 /** The keys of one wait queue, divided into those that hold a permit and those that wait. */
 class QueueIndex implements Subscriber {
@@ -25,14 +42,20 @@ class QueueIndex implements Subscriber {
   readonly waiters = new KeyMap<LockWaiter[]>();
   /** The number of keys read to load this wait queue that have not been counted yet toward the work limit per event loop turn. */
   steps = 0;
+  /** The rest of the work of reading a long queue. */
+  loading: Steps | undefined;
   readonly #store: KvStore;
+  readonly #onLoading: (index: QueueIndex) => void;
+  /** The changes that have arrived while the queue is being read. */
+  #missed: RevisionRow[] = [];
   readonly #holding = new KeySet();
   readonly #waiting = new KeySet();
   /** An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted keys. */
   #head: Iterator<string> | undefined;
 
-  constructor(store: KvStore, prefix: string, permits: number) {
+  constructor(store: KvStore, prefix: string, permits: number, onLoading: (index: QueueIndex) => void) {
     this.#store = store;
+    this.#onLoading = onLoading;
     this.prefix = prefix;
     this.permits = permits;
     this.#load();
@@ -47,7 +70,13 @@ class QueueIndex implements Subscriber {
     return this.#holding.has(key);
   }
 
-  onChanges([revision, ...rows]: RevisionRow): void {
+  onChanges(changes: RevisionRow): void {
+    if (this.loading === undefined) this.#follow(changes);
+    else this.#missed.push(changes);
+  }
+
+  #follow([revision, ...rows]: RevisionRow): void {
+    charge(rows.length);
     for (const row of rows) {
       const isCreated = row.length > 1 && row[KeyValueAt.created] === revision;
       if (!isInQueue(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
@@ -60,7 +89,6 @@ class QueueIndex implements Subscriber {
 
   onTooLarge(): void {
     this.#load();
-    for (const key of this.waiters.keys()) if (!this.#waiting.has(key)) this.#notify(key, false);
   }
 
   #cancel(key: string): boolean {
@@ -70,24 +98,60 @@ class QueueIndex implements Subscriber {
   }
 
   #load(): void {
-    const { queues, view } = this.#store;
-    const items = queues.keysOf(view.encodeKey(this.prefix)).map((key) => view.items.get(key) as Item);
-    this.steps += items.length;
+    const { queues, revision, view } = this.#store;
+    const keys = queues.keysOf(view.encodeKey(this.prefix));
+    this.steps += Math.min(keys.length, MAX_KEYS_AT_ONCE);
     this.#holding.clear();
     this.#waiting.clear();
     this.#head = undefined;
-    for (const { key } of items.sort((a, b) => a.created - b.created)) this.#waiting.add(fromByteString(key));
-    this.next = this.#store.revision + 1;
-    this.#admit();
+    this.#missed = [];
+    this.next = revision + 1;
+    const isLong = keys.length > MAX_KEYS_AT_ONCE;
+    this.loading = this.#read(keys, isLong ? view.items.copy(revision) : view.items, [...this.waiters.keys()]);
+    if (isLong) this.#onLoading(this);
+    else runToEnd(this.loading);
+  }
+
+  /** Builds the queue, and notifies the waiters of each `awaited` key that is gone. */
+  *#read(keys: readonly string[], view: VisibleItems, awaited: readonly string[]): Steps {
+    const items: Item[] = [];
+    for (const key of keys) {
+      items.push(view.get(key) as Item);
+      if (mustPause()) yield;
+    }
+    const sorting = sortItems(items, SortTarget.created, 1, Infinity);
+    let next = sorting.next();
+    for (; next.done !== true; next = sorting.next()) {
+      charge(Math.ceil(next.value));
+      if (mustPause()) yield;
+    }
+    for (const item of next.value) {
+      charge(1);
+      const key = fromByteString(item.key);
+      if (this.#holding.size < this.permits) this.#hold(key);
+      else this.#waiting.add(key);
+      if (mustPause()) yield;
+    }
+    for (const key of awaited) if (!this.#waiting.has(key)) this.#notify(key, false);
+    for (const changes of this.#missed) {
+      this.#follow(changes);
+      if (mustPause()) yield;
+    }
+    this.#missed = [];
+    this.loading = undefined;
   }
 
   #admit(): void {
     while (this.#holding.size < this.permits && this.#waiting.size > 0) {
       const key = (this.#head ??= this.#waiting.values()).next().value as string;
       this.#waiting.delete(key);
-      this.#holding.add(key);
-      this.#notify(key, true);
+      this.#hold(key);
     }
+  }
+
+  #hold(key: string): void {
+    this.#holding.add(key);
+    this.#notify(key, true);
   }
 
   #notify(key: string, isAdmitted: boolean): void {
@@ -101,10 +165,27 @@ export class QueueIndexes {
   readonly #indexes = new KeyMap<QueueIndex>();
   /** Wait queue indexes without waiters, with the time at which they became idle, oldest first. */
   readonly #idle = new Map<QueueIndex, number>();
+  readonly #loading = new Set<QueueIndex>();
+  readonly #onLoading: (index: QueueIndex) => void;
   #now = 0;
 
-  constructor(store: KvStore) {
+  /** `onWork` is called when a long queue waits for `work`. */
+  constructor(store: KvStore, onWork: () => void) {
     this.#store = store;
+    this.#onLoading = (index) => {
+      this.#loading.add(index);
+      onWork();
+    };
+  }
+
+  /** Reads one slice of a long queue, and returns whether there was one. Queues take turns. */
+  work(): boolean {
+    const [index] = this.#loading;
+    if (index === undefined) return false;
+    this.#loading.delete(index);
+    if (index.loading !== undefined && runSlice(index.loading, new WorkBudget(SLICE_WORK / 2)).done !== true)
+      this.#loading.add(index);
+    return true;
   }
 
   get size(): number {
@@ -115,7 +196,7 @@ export class QueueIndexes {
     const index = getOrMake(
       this.#indexes,
       nameOf({ prefix, permits }),
-      () => new QueueIndex(this.#store, prefix, permits),
+      () => new QueueIndex(this.#store, prefix, permits, this.#onLoading),
     );
     this.#idle.delete(index);
     return index;
@@ -147,6 +228,7 @@ export class QueueIndexes {
 
   #drop(index: QueueIndex): void {
     this.#indexes.delete(nameOf(index));
+    this.#loading.delete(index);
     this.#store.fanout.delete(index);
   }
 }

@@ -115,7 +115,7 @@ export class StreamHub implements StreamHost {
     this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
     const fittingStreams = Math.ceil((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_STREAM);
     this.#streamShares = new Shares(Math.min(MAX_STREAMS, fittingStreams));
-    this.#queues = new QueueIndexes(store);
+    this.#queues = new QueueIndexes(store, () => this.#schedule());
   }
 
   get size(): number {
@@ -296,6 +296,7 @@ export class StreamHub implements StreamHost {
       if (this.#slicer.isSpent) break;
       this.#serve(stream);
     }
+    if (this.#queues.work()) this.#slicer.spend(Math.max(0, this.#slicer.left));
     this.#isScheduled = this.#slicer.isSpent;
     if (this.#isScheduled) this.#slicer.defer(this.#work);
   };

@@ -9,6 +9,7 @@ import { bytesOf, toCachedResult, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
 import { restoreInto, snapshotOf } from "../deprecated-machine.js";
 import {
+  BatchAt,
   BundleEntryAt,
   clusterTag,
   CompareEntryAt,
@@ -242,8 +243,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     const machine = this.#machine;
     const all: Results[] = [];
     for (let at = 0; at < batches.length; at++) {
-      const [, id, token, firstSeq, slots] = batches[at] as Batch<C>;
-      const session = this.#touch(id, token);
+      const batch = batches[at] as Batch<C>;
+      const firstSeq = batch[BatchAt.firstSeq];
+      const slots = batch[BatchAt.slots];
+      const session = this.#touch(batch[BatchAt.session], batch[BatchAt.token]);
       if (session === undefined) {
         all.push(null);
         continue;

@@ -166,7 +166,7 @@ const SORT_NUMBERS: Record<number, number> = {
  * Bottom-up merge sort, which can pause unlike `Array.sort`. It is stable, so ties stay in key order. Each merge keeps only the
  * first `limit` items, so a small limit takes linear time. The result's items beyond `limit` have no meaning.
  */
-function* sortItems(items: Item[], target: number, sign: number, limit: number): Work<Item[]> {
+export function* sortItems(items: Item[], target: number, sign: number, limit: number): Work<Item[]> {
   if (target === SortTarget.key) return items.reverse();
   const number = SORT_NUMBERS[target] as number;
   let work = 0;
