@@ -3,8 +3,9 @@ import { randomBytes } from "node:crypto";
 import type { Clerk } from "../../kvraft/index.js";
 import { keyOf } from "../steady-load.js";
 
-/** The puts in flight have about this many bytes. */
-const IN_FLIGHT_BYTES = 1 << 20;
+/** This many puts are in flight, unless they would exceed the bytes. */
+const MAX_CALLERS = 256;
+const IN_FLIGHT_BYTES = 16 << 20;
 /** This prime scatters the puts, and reaches each key once before it repeats one. */
 const STRIDE = 7_368_787;
 
@@ -16,7 +17,7 @@ export interface Data {
 }
 
 /** Returns the number of puts in flight. */
-export const callersOf = ({ valueBytes }: Data): number => Math.ceil(IN_FLIGHT_BYTES / valueBytes);
+export const callersOf = ({ valueBytes }: Data): number => Math.min(MAX_CALLERS, Math.ceil(IN_FLIGHT_BYTES / valueBytes));
 
 const keyAt = (i: number, keys: number): string => keyOf((i * STRIDE) % keys);
 
