@@ -18,7 +18,9 @@ export class PagedReplay {
   keep(row: Row): Row {
     this.#bytes += sizeOf(row);
     const isPaged = this.#bytes > this.#options.memoryBytes && this.#options.isPageable(row);
-    return isPaged ? row.with(-1, new PagedBytes(payloadOf(row).length) as unknown as Field) : detached(row);
+    return isPaged
+      ? row.with(row.length - 1, new PagedBytes(payloadOf(row).length) as unknown as Field)
+      : detached(row);
   }
 
   /** Reads back the payloads that the engine needs in memory. Only the last hard state says which those are. */

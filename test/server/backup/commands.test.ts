@@ -123,7 +123,7 @@ test("a Paxos log is taken up to its first hole", async () => {
 test("a directory whose snapshot and log are read back from their files is taken whole", async () => {
   const dataDir = scratch();
   const store = await openStore({ dataDir, maxRaftState: 2_000_000 });
-  const contents = Object.fromEntries([..."abcdefgh"].map((key) => [key, key.repeat(500_000)]));
+  const contents = Object.fromEntries(Array.from("abcdefgh").map((key) => [key, key.repeat(500_000)]));
   const entries = Object.entries(contents);
   for (const [key, value] of entries.slice(0, 4)) await store.put(key, value);
   await expect.poll(() => readdirSync(join(dataDir, "node-1", "kv")).join()).toMatch(/snapshot-\d+\.data(,|$)/);
