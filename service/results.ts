@@ -1,4 +1,4 @@
-import { decode, encodeBriefly, EncodeError, isWellFormed, utf8Length } from "../runtime/index.js";
+import { chargeBytes, decode, encodeBriefly, EncodeError, isWellFormed, utf8Length } from "../runtime/index.js";
 import type { Field } from "../storage/index.js";
 
 // A state machine's result may alias its state and change with it, so every result is copied at once.
@@ -12,8 +12,11 @@ export type Result = number | Uint8Array | null;
 /** Arrays nested deeper than this are encoded instead of copied, which also detects circular references. */
 const MAX_COPIED_DEPTH = 5;
 
-/** Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much larger. */
-const MAX_REPLY_BYTES = 4 << 20;
+/**
+ * Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much larger. A request
+ * is applied only this far, so all replicas must agree on it.
+ */
+export const MAX_REPLY_BYTES = 4 << 20;
 
 const LONG_STRING = 1024;
 
@@ -78,7 +81,9 @@ export function decodeResult(result: unknown): unknown {
 /** Copies a command's result for the session's cache. Returns null if it cannot be encoded. */
 export function toCachedResult(result: unknown): Result {
   try {
-    return encodeResult(result);
+    const encoded = encodeResult(result);
+    if (typeof encoded !== "number") chargeBytes(encoded.length);
+    return encoded;
   } catch (error) {
     if (error instanceof EncodeError) return null;
     throw error;

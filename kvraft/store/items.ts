@@ -1,4 +1,4 @@
-import { InvariantError, utf8Length } from "../../runtime/index.js";
+import { chargeBytes, InvariantError, utf8Length } from "../../runtime/index.js";
 import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
@@ -85,9 +85,10 @@ export function rowOf(item: Item, unknown: UnknownRevision, keysOnly = false): K
 
 function isSameValue(stored: StoredValue, other: Value): boolean {
   if (stored.length !== other.length) return false;
+  chargeBytes(other.length);
   const one = fromStored(stored);
   if (typeof one === "string" || typeof other === "string") return one === other;
-  return one.every((byte, i) => byte === other[i]);
+  return Buffer.compare(one, other) === 0;
 }
 
 /** Evaluates a condition against its key's item, which is undefined if the key is absent. */

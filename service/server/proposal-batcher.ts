@@ -58,7 +58,12 @@ export class ProposalBatcher<C> {
 
   async #proposeTogether(waiters: readonly Waiter<C>[]): Promise<void> {
     const refusal = await this.#propose([EntryKind.bundle, waiters.map(({ batch }) => batch)], (results) => {
-      waiters.forEach(({ resolve }, i) => resolve(this.#replyTo(results?.[i] as Results)));
+      waiters.forEach((waiter, i) => {
+        const own = results?.[i] as Results;
+        // The results of the earlier requests have filled the entry.
+        if (own?.length === 0) this.#proposeEach([waiter]);
+        else waiter.resolve(this.#replyTo(own));
+      });
       return null;
     });
     // If the log refuses the combined entry, it may still accept most of the requests one by one.

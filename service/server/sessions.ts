@@ -5,8 +5,9 @@
 // are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
 
 import { charge, decode, encode, InvariantError, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
-import { bytesOf, toCachedResult, type Result } from "../results.js";
+import { bytesOf, MAX_REPLY_BYTES, toCachedResult, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
+import { allChunks, chunksOf } from "./session-chunks.js";
 import { restoreInto, snapshotOf } from "../deprecated-machine.js";
 import {
   BatchAt,
@@ -33,7 +34,7 @@ import type {
   WrittenLimits,
 } from "../state-machine.js";
 import type { SnapshotChunks } from "../snapshot-chunks.js";
-import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
+import { CLUSTER_VERSION, CLUSTER_VERSION_3, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
 
 /**
  * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because the
@@ -96,10 +97,8 @@ export const SESSION_IDLE_MS = 30_000;
 /** The work of decoding a command and caching its result. */
 const COMMAND_WORK = 2;
 const MAX_RESULT_BYTES = 64 << 20;
-/** Maximum sessions in one snapshot chunk. */
-const SESSIONS_PER_CHUNK = 4096;
-/** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
-const RESULTS_PER_CHUNK = 32_768;
+/** An entry applies no more commands once its results have this size. All replicas must agree on it. */
+const MAX_ENTRY_RESULT_BYTES = 16 << 20;
 
 /**
  * Applies each client command exactly once, for any state machine. The sessions are replicated state: they change only by
@@ -238,10 +237,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /**
    * Applies the commands of requests. A command whose sequence number its session has seen is not applied again, and gets its
    * cached result. If copies of a request differ in which commands are cancelled (null), the first copy in the log decides.
+   *
+   * A small command can have a large result. So from cluster version 3 on, a request ends early once its results fill a reply, and
+   * the client sends the rest again. A request of a bundle may get no results at all, and is then proposed again.
    */
   *#applyBatches(batches: readonly Batch<C>[], context: ApplyContext): Steps<Results[]> {
     const machine = this.#machine;
     const all: Results[] = [];
+    const isBounded = this.#clusterVersion >= CLUSTER_VERSION_3;
+    let bytes = 0;
     for (let at = 0; at < batches.length; at++) {
       const batch = batches[at] as Batch<C>;
       const firstSeq = batch[BatchAt.firstSeq];
@@ -253,7 +257,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       }
       const { last, results: cached } = session;
       const results = new Array<Result>(slots.length);
+      const maxBytes = isBounded ? Math.min(bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES) : Infinity;
       for (let i = 0; i < slots.length; i++) {
+        if (bytes >= maxBytes) {
+          results.length = i;
+          break;
+        }
         const command = slots[i] as C | null;
         const seq = firstSeq + i;
         if (seq <= last) results[i] = cached[seq - 1 - last + cached.length] ?? null;
@@ -264,8 +273,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
           const steps = machine.stepsOf?.(command, context);
           results[i] = toCachedResult(steps === undefined ? machine.apply(command, context) : yield* steps);
         }
+        const result = results[i];
+        if (typeof result === "object" && result !== null) bytes += result.length;
       }
-      this.#cache(session, firstSeq + slots.length - 1, results, context);
+      if (results.length > 0) this.#cache(session, firstSeq + results.length - 1, results, context);
       all.push(results);
     }
     return all;
@@ -407,35 +418,6 @@ const UPGRADE_ADVICE = "run the release that the others run";
 /** The header in the first chunk of a snapshot: the fields that follow the cluster version tag. */
 type Header = [rules: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];
 const OLD_HEADER: Header = [0, 0, 0, 0, 0, 0];
-
-/** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
-type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
-
-function chunksOf(sessions: Iterable<Session>): SavedSession[][] {
-  const chunks: SavedSession[][] = [];
-  let chunk: SavedSession[] = [];
-  let count = Infinity;
-  for (const { id, token, last, usedAtMs, results } of sessions) {
-    if (chunk.length === SESSIONS_PER_CHUNK || count >= RESULTS_PER_CHUNK) {
-      chunks.push((chunk = []));
-      count = 0;
-    }
-    chunk.push([id, token, last, usedAtMs, results]);
-    count += results.length;
-  }
-  return chunks;
-}
-
-function* allChunks(
-  header: Uint8Array,
-  chunks: readonly SavedSession[][],
-  state: Iterable<Uint8Array>,
-): Iterable<Uint8Array> {
-  yield header;
-  for (const chunk of chunks)
-    yield encode(chunk.map(([id, token, last, usedAtMs, results]) => [id, token, last, usedAtMs, ...results]));
-  yield* state;
-}
 
 function isVersionEntry(entry: unknown): boolean {
   return Array.isArray(entry) && entry[0] === EntryKind.rules;

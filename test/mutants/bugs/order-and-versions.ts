@@ -19,7 +19,13 @@ export const orderAndVersionMutants: readonly Mutant[] = [
   {
     name: "queue-in-key-order",
     bug: "a new leader admits lock waiters in the order of their keys",
-    edits: [["kvraft/server/lock-waiters.ts", "(a, b) => a.created - b.created", "(a, b) => (a.key < b.key ? -1 : 1)"]],
+    edits: [
+      [
+        "kvraft/server/lock-waiters.ts",
+        "sortItems(items, SortTarget.created,",
+        "sortItems(items.sort((a, b) => (a.key < b.key ? -1 : 1)), SortTarget.version,",
+      ],
+    ],
     scripts: ["test/kvraft/streams.quick.test.ts"],
     sweep: 300,
   },

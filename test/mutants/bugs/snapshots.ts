@@ -117,7 +117,7 @@ export const snapshotMutants: readonly Mutant[] = [
     bug: "a snapshot holds the sessions, but not which writes they have seen",
     edits: [
       [
-        SESSIONS,
+        "service/server/session-chunks.ts",
         "chunk.push([id, token, last, usedAtMs, results]);",
         "chunk.push([id, token, 0 * last, usedAtMs, []]);",
       ],

@@ -1,0 +1,46 @@
+// The client sessions in a snapshot. They are copied when it begins, and encoded lazily.
+
+import { encode } from "../../runtime/index.js";
+import type { Result } from "../results.js";
+
+/** Maximum sessions in one snapshot chunk. */
+const SESSIONS_PER_CHUNK = 4096;
+/** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
+const RESULTS_PER_CHUNK = 32_768;
+
+interface CopiedSession {
+  readonly id: number;
+  readonly token: string;
+  readonly last: number;
+  readonly usedAtMs: number;
+  readonly results: readonly Result[];
+}
+
+/** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
+type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
+
+export function chunksOf(sessions: Iterable<CopiedSession>): SavedSession[][] {
+  const chunks: SavedSession[][] = [];
+  let chunk: SavedSession[] = [];
+  let count = Infinity;
+  for (const { id, token, last, usedAtMs, results } of sessions) {
+    if (chunk.length === SESSIONS_PER_CHUNK || count >= RESULTS_PER_CHUNK) {
+      chunks.push((chunk = []));
+      count = 0;
+    }
+    chunk.push([id, token, last, usedAtMs, results]);
+    count += results.length;
+  }
+  return chunks;
+}
+
+export function* allChunks(
+  header: Uint8Array,
+  chunks: readonly SavedSession[][],
+  state: Iterable<Uint8Array>,
+): Iterable<Uint8Array> {
+  yield header;
+  for (const chunk of chunks)
+    yield encode(chunk.map(([id, token, last, usedAtMs, results]) => [id, token, last, usedAtMs, ...results]));
+  yield* state;
+}
