@@ -114,6 +114,23 @@ describe("the Lease service", () => {
     }),
   );
 
+  test("during a backlog, renews a lease for its owner without the read barrier of the check of its keys", async () => {
+    const store = new KvStore();
+    const { rights } = restrictedCall({});
+    for (const [id, owner] of [
+      [1, rights.user],
+      [2, "another"],
+    ] as const)
+      store.apply([OpKind.etcdGrant, id, 5000, owner], { rules: 2, limits: NO_LIMITS });
+    const stubs = { store, server: { isBacklogged: true }, header: () => ({}), query: () => 5000 };
+    const out = new RecordedStream<LeaseResponse>();
+    const waiting = restrictedCall({ checkLease: () => new Promise(() => {}) });
+    const stream = leaseService(stubs as unknown as Replica).leaseKeepAlive(out, waiting);
+    for (const id of [1, 2]) stream.onRequest({ id });
+    await new Promise(setImmediate);
+    expect(out.sent).toMatchObject([{ id: 1, ttl: 5 }]);
+  });
+
   test("lists many leases and keys in slices", async () => {
     const store = new KvStore();
     const count = 40_000;

@@ -61,16 +61,19 @@ describe.each([
     withServer(engine, SMALL, async ({ clerk, paused, server }) => {
       const writer = clerk();
       const reader = clerk();
+      const lister = clerk();
       await fill(writer, 10, 100);
       await writer.put("bytes", new Uint8Array(1));
       const { revision } = server.status();
       const watch = reader.watch("", { from: revision + 1 })[Symbol.asyncIterator]();
       const change = watch.next();
+      // After this read barrier, a read at an applied revision needs none.
+      await lister.get("f0/0");
       const refused = writer.compare([], [...deletes(10), ["append", "bytes", "text"]]).catch(({ code }) => code);
       await paused();
       const seen = await Promise.all([
         reader.get("f0/0"),
-        reader.list("f0/", { at: revision }).then(({ entries }) => entries.length),
+        lister.list("f0/", { at: revision }).then(({ entries }) => entries.length),
         server.read(() => server.store.size),
         server.snapshot().then(() => server.isReadable),
         Promise.resolve(server.status().revision),

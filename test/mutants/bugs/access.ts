@@ -59,6 +59,12 @@ export const accessMutants: readonly Mutant[] = [
     scripts: ["test/security/users.test.ts"],
   },
   {
+    name: "reader-opens-leases",
+    bug: "a user without write access can fill the store with leases",
+    edits: [["server/users/access.ts", "user !== undefined && user.write.length > 0", "user !== undefined"]],
+    scripts: ["test/security/leases.test.ts"],
+  },
+  {
     name: "removed-user-stays",
     bug: "the connections of a removed user stay open",
     edits: [["server/users/users.ts", "before !== undefined && !isSame", "false"]],

@@ -74,6 +74,12 @@ export const readMutants: readonly Mutant[] = [
     scenario: "restoring",
   },
   {
+    name: "read-of-half-an-entry",
+    bug: "a read at an applied revision is answered while an entry is paused",
+    edits: [["service/server/server.ts", "isApplying: () => this.#rsm.applying !== null,", "isApplying: () => false,"]],
+    scripts: ["test/kvraft/paused-entries.test.ts"],
+  },
+  {
     name: "lease-from-the-answer",
     bug: "a lease starts when its confirmation arrives, instead of when it was requested",
     edits: [

@@ -70,8 +70,8 @@ export function moving(shards: object = {}, more: object = {}): Plan {
 /** Plants a bug that damages each copy that is not empty, just before it is installed. */
 export function plantInCopy(damage: (copy: RestoredState) => unknown): void {
   const { finish } = Arrival.prototype;
-  vi.spyOn(Arrival.prototype, "finish").mockImplementation(function (this: Arrival) {
-    const copy = finish.call(this)!;
+  vi.spyOn(Arrival.prototype, "finish").mockImplementation(function* (this: Arrival) {
+    const copy = (yield* finish.call(this))!;
     if (copy.revision > 0) damage(copy);
     return copy;
   });
