@@ -2,7 +2,7 @@
 
 import { branchesOf, etcdRowOf, EtcdRowAt, undecoded, StepKind } from "../kvraft/internal.js";
 import type { Branches, DeleteResult, EtcdRow, EtcdStep, EtcdTxnResult, FoundItems } from "../kvraft/internal.js";
-import type { Item, PutResult, RangeResult, RangeStep, StepResult } from "../kvraft/internal.js";
+import type { Item, LocalRangeResult, PutResult, RangeResult, RangeStep, StepResult } from "../kvraft/internal.js";
 import type * as M from "./messages.js";
 
 function keyValueOf(row: EtcdRow): M.KeyValue {
@@ -43,7 +43,10 @@ class FoundKeyValues implements M.LazyKeyValues {
   }
 }
 
-export function rangeResponseOf(header: M.ResponseHeader, [, rows, more, count, found]: RangeResult): M.RangeResponse {
+export function rangeResponseOf(
+  header: M.ResponseHeader,
+  [, rows, more, count, found]: LocalRangeResult,
+): M.RangeResponse {
   return { header, kvs: found === undefined ? (rows ?? []).map(keyValueOf) : new FoundKeyValues(found), more, count };
 }
 

@@ -1,7 +1,6 @@
 // The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction, and leases
 // with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the log format.
 
-import type { Item } from "./store/items.js";
 import type { StoredValue } from "./store/stored-value.js";
 import type { Value } from "./values.js";
 
@@ -122,20 +121,9 @@ export function branchesOf(txn: readonly [kind: number, ...Branches]): Branches 
 
 /**
  * `rows` is null for a range at an earlier revision inside a logged transaction. Servers may differ in their history, so `apply`
- * never reads it, and the caller reads that range afterwards. A local read of many keys has `found` in place of `rows`.
+ * never reads it, and the caller reads that range afterwards.
  */
-export type RangeResult = readonly [
-  revision: number,
-  rows: readonly EtcdRow[] | null,
-  more: boolean,
-  count: number,
-  found?: FoundItems,
-];
-/** The store's own items, which no later write changes. */
-export interface FoundItems {
-  readonly items: readonly Item[];
-  readonly keysOnly: boolean;
-}
+export type RangeResult = readonly [revision: number, rows: readonly EtcdRow[] | null, more: boolean, count: number];
 export const RangeResultAt = { revision: 0, rows: 1, more: 2, count: 3 } as const;
 export type PutResult = readonly [revision: number, previous: EtcdRow | null];
 export type DeleteResult = readonly [revision: number, deleted: number, previous: readonly EtcdRow[]];

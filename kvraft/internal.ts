@@ -14,7 +14,7 @@ export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";
 export { OpKind, QueryKind, VERSION_GATE, type LeaseTtlResult } from "./commands.js";
 export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
-export { MAX_COPIED_ROWS, readTxn, SLICE_WORK } from "./store/etcd/reads.js";
+export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
 export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";
 export { MAX_TTL_MS } from "./values.js";
 export { fromByteString, toByteString } from "./keys.js";

@@ -1,6 +1,6 @@
 import { isWriteOp } from "../../kvraft/command-checks.js";
 import { isFailed, KvStore, OpKind } from "../../kvraft/internal.js";
-import { etcdRowOf, readTxn, type RangeResult } from "../../kvraft/internal.js";
+import { etcdRowOf, readTxn, type LocalRangeResult, type RangeResult } from "../../kvraft/internal.js";
 import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";
 import { NO_LIMITS } from "../../service/index.js";
 
@@ -57,6 +57,6 @@ export function filled(count: number, value = "v"): Store {
 }
 
 /** Converts the items that a large read has found to rows. */
-function withRows([revision, rows, more, count, found]: RangeResult): RangeResult {
+function withRows([revision, rows, more, count, found]: LocalRangeResult): RangeResult {
   return [revision, found?.items.map((item) => etcdRowOf(item, found.keysOnly)) ?? rows, more, count];
 }

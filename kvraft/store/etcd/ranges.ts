@@ -179,7 +179,8 @@ export function* sortItems(items: Item[], target: number, sign: number, limit: n
     );
   };
   const { length } = items;
-  let [runs, merged] = [items, items.slice()];
+  let runs = items;
+  let merged = items.slice();
   for (let width = 1; width < length; width *= 2, [runs, merged] = [merged, runs]) {
     const kept = Math.min(width, limit);
     for (let start = 0; start < length; start += 2 * width) {

@@ -5,13 +5,14 @@
 // A result of many keys is not copied: it refers to the items of such a snapshot.
 
 import { KeyMap, type WorkBudget } from "../../../runtime/index.js";
-import { BranchesAt, branchesOf, Failure, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
+import { BranchesAt, branchesOf, Failure, RangeFlag, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
 import type {
   Branches,
   ByteString,
   EtcdStep,
   EtcdTxnResult,
   Failed,
+  RangeResult,
   RangeStep,
   StepResult,
 } from "../../etcd-commands.js";
@@ -30,6 +31,15 @@ const SCAN_WORK = 1 / 8;
 const SCAN_LUMP = 2048;
 /** One read copies at most this many keys into rows, which spares a small read the snapshot. */
 export const MAX_COPIED_ROWS = 128;
+
+/** The store's own items, which no later write changes. */
+export interface FoundItems {
+  readonly items: readonly Item[];
+  readonly keysOnly: boolean;
+}
+
+/** The result of a range in `readTxn`. If the read has found many keys, it has `found` in place of its rows. */
+export type LocalRangeResult = readonly [...RangeResult, found?: FoundItems];
 
 /** The state that one read sees. */
 interface Source {
@@ -64,7 +74,7 @@ export function* readTxn(
   const changes = first < revision ? history.after(first) : [];
   const source = { keys: keysOf(items), revision, oldest, changes, found: 0 };
   budget?.spend(source.changes.length * SCAN_WORK);
-  const quick = slice(run(source, txn), budget);
+  const quick = isSurelyLarge(items, txn) ? undefined : slice(run(source, txn), budget);
   if (quick !== undefined && source.found <= MAX_COPIED_ROWS) return quick;
   // From here on, a write copies an item before it changes it.
   const snapshot = items.copy(revision);
@@ -74,6 +84,14 @@ export function* readTxn(
     const result = slice(work);
     if (result !== undefined) return result;
   }
+}
+
+/** Whether a transaction is one range that visits more keys than a slice does, so that a try on the live store would be wasted. */
+function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branches): boolean {
+  if (compares.length + others.length > 0 || step?.[0] !== StepKind.range) return false;
+  const [, key, rangeEnd, limit, , , , flags] = step;
+  if (rangeEnd === "" || (limit > 0 && limit <= SLICE_WORK) || (flags & RangeFlag.countOnly) !== 0) return false;
+  return items.countIn(...boundsOfRange(key, rangeEnd)) > SLICE_WORK;
 }
 
 /** Returns a view in which skipping the tombstones of a revoked lease counts as work. */
@@ -136,8 +154,11 @@ function* runBranch(source: Source, [, success, failure]: Branches, path: boolea
     const [items, more, count] = yield* findRange(keys, step);
     const keysOnly = isKeysOnly(step);
     source.found += items.length;
-    if (source.found > MAX_COPIED_ROWS) results.push([revision, null, more, count, { items, keysOnly }]);
-    else results.push([revision, items.map((item) => etcdRowOf(item, keysOnly)), more, count]);
+    const result: LocalRangeResult =
+      source.found > MAX_COPIED_ROWS
+        ? [revision, null, more, count, { items, keysOnly }]
+        : [revision, items.map((item) => etcdRowOf(item, keysOnly)), more, count];
+    results.push(result as RangeResult);
     yield 1;
   }
   return [revision, succeeded, results];
