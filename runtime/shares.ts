@@ -47,10 +47,13 @@ export class Shares {
     return this.#held.get(holder) ?? 0;
   }
 
-  /** Whether a holder may take `amount` now. Only the reserve lets it overtake the waiters of other holders. */
+  /** Whether a holder may take `amount` now. It overtakes only the waiters of holders that hold more, unless it uses the reserve. */
   fits(holder: string, amount: number): boolean {
-    if (this.#waiting.size === 0 && this.#total + amount <= this.limit) return true;
-    return !this.#waiting.has(holder) && this.#fitsReserve(holder, amount);
+    const fitsLimit = this.#total + amount <= this.limit;
+    if (this.#waiting.size === 0) return fitsLimit || this.#fitsReserve(holder, amount);
+    if (this.#waiting.has(holder)) return false;
+    const isFirst = [...this.#waiting.keys()].every((other) => this.heldBy(other) > this.heldBy(holder));
+    return (fitsLimit && isFirst) || this.#fitsReserve(holder, amount);
   }
 
   tryTake(holder: string, amount: number): boolean {

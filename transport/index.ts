@@ -23,7 +23,7 @@ export {
 export { memoryFor, transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
 export { HandshakeLimiter } from "./handshake-limiter.js";
 export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";
-export { holderOf, Memory, Reservation } from "./memory.js";
+export { COVERED_BYTES, holderOf, Memory, Reservation } from "./memory.js";
 export { Passwords } from "./passwords.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName, type TransportTls } from "./settings.js";

@@ -10,10 +10,10 @@ import { Shares } from "../runtime/index.js";
 const CALLS_FRACTION = 1 / 12;
 const REQUESTS_FRACTION = 1 / 16;
 const RESPONSES_FRACTION = 1 / 16;
-/** A caller whose calls and requests take less than this fraction of `maxBytes` is served even while the buffers are full. */
+/** A caller whose requests take less than this fraction of `maxBytes` is served even while the buffers are full. */
 const LIGHT_FRACTION = 1 / 256;
 /** The fixed charge for a call covers a request or response of this size, so that a keep-alive never waits for memory. */
-const COVERED_BYTES = 1024;
+export const COVERED_BYTES = 1024;
 
 /**
  * Returns the name under which a caller's use of the shared limits is counted: its user, or its host if it has none. `user` is
@@ -55,7 +55,7 @@ export class Memory {
   /** Whether a caller may add `bytes`. One that holds little always may, and the excess is then evicted from another. */
   hasRoom(holder: string, bytes: number): boolean {
     if (this.bytes + bytes <= this.maxBytes) return true;
-    return this.calls.heldBy(holder) + this.requests.heldBy(holder) + bytes <= this.maxBytes * LIGHT_FRACTION;
+    return this.requests.heldBy(holder) + bytes <= this.maxBytes * LIGHT_FRACTION;
   }
 }
 

@@ -116,8 +116,8 @@ class Request implements QueuedRequest, Caller {
 }
 
 /**
- * Executes the requests of one connection. Requests from nodes start at once. Those from clients pass the fair queue, and reserve
- * then wait until the heap has room for their arguments. A request beyond a limit gets a `busy` frame, and the client tries again.
+ * Executes the requests of one connection. Requests from nodes start at once. Those from clients pass the fair queue, and then
+ * wait until the heap has room for their arguments. A request beyond a limit gets a `busy` frame, and the client tries again.
  */
 export class Requests {
   readonly #host: RequestHost;
@@ -162,8 +162,7 @@ export class Requests {
     this.#reserveCalls(-this.#flow.queue.length);
     this.#waiting.set(0);
     this.#host.fairQueue.removeFlow(this.#flow);
-    // The newest goes first, because the end of the first wait may admit the next one.
-    for (const request of [...this.#waitingForMemory].reverse()) this.#end(request, 0);
+    for (const request of this.#waitingForMemory) this.#end(request, 0);
   }
 
   /** Accepts a request frame. `body` is valid only during the call. @throws FrameError if it is malformed. */
@@ -233,6 +232,8 @@ export class Requests {
     this.#wait(request, args);
     if (this.#channel.isClosed) return false;
     reservation.wait(bytes, () => {
+      // While `close` ends one wait, the next one may get its memory.
+      if (this.#channel.isClosed) return;
       this.#waitingForMemory.delete(request);
       request.begin?.();
     });

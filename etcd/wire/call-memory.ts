@@ -1,6 +1,6 @@
 // What one call has reserved of the node's memory (transport/memory.ts). All of it is given back when the call ends.
 
-import { Reservation, type Memory } from "../../transport/index.js";
+import { COVERED_BYTES, Reservation, type Memory } from "../../transport/index.js";
 import type { CallMemory } from "../rpc.js";
 
 /** Responses that turn out larger than their estimates may together reach this multiple of the limit. */
@@ -48,7 +48,7 @@ export class ReservedMemory implements CallMemory {
   }
 
   reserveResponse(bytes: number): Promise<void> | undefined {
-    if (this.#reason !== undefined && bytes > this.#response.bytes) return Promise.reject(this.#reason);
+    if (this.#reason !== undefined && bytes > COVERED_BYTES) return Promise.reject(this.#reason);
     if (this.#response.tryResize(bytes)) return undefined;
     return new Promise((resolve, reject) => {
       this.#reject = reject;

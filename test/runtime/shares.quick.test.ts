@@ -34,6 +34,13 @@ describe("shares", () => {
     expect(admitted).toEqual(["heavy 2", "light 6", "heavy 1"]);
   });
 
+  test("let a holder overtake the waiters of one that holds more", () => {
+    const shares = new Shares(10);
+    shares.change("heavy", 5);
+    shares.wait("heavy", 8, () => {});
+    expect([shares.tryTake("heavy", 1), shares.tryTake("light", 5)]).toEqual([false, true]);
+  });
+
   test("admit the next waiter when the first one gives up", () => {
     const shares = new Shares(10);
     shares.change("a", 5);

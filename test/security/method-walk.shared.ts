@@ -114,7 +114,7 @@ export class Walk {
         etcd.call("leaseKeepAlive", { id: lease }).catch((error: unknown) => error),
         end.call("kv/KVServer.Ask", [[[QueryKind.renewLease, lease]], false]),
       ]);
-      expect({ name, renewals }).toMatchObject({ name, renewals: [{ ttl: 600 }, [0, expect.anything(), [600_000]]] });
+      expectRenewed(name, renewals);
       await Promise.race([over, runtime.clock.sleep(50)]);
     } while (!state.isOver);
   }
@@ -151,7 +151,7 @@ export class Walk {
       await this.#request(end!, [[OpKind.transaction, [], puts, []]]);
     }
     const { count } = await this.#root.call("range", { key: FILLED, rangeEnd: "app/g", countOnly: true });
-    expect(count).toBe(keys);
+    if (count !== keys) throw new Error(`the store took ${count} of ${keys} keys`);
   }
 
   *#etcdFloods({ name, token }: Sender, bytes: number): Generator<Flood> {
@@ -220,6 +220,10 @@ export class Walk {
     const reply = await end.call<[number, number, [number]]>("kv/KVServer.Register", [token]);
     return reply?.[0] === 0 ? await end.call("kv/KVServer.Request", [reply[2][0], token, 1, commands]) : reply;
   }
+}
+
+function expectRenewed(name: string, renewals: unknown[]): void {
+  expect({ name, renewals }).toMatchObject({ name, renewals: [{ ttl: 600 }, [0, expect.anything(), [600_000]]] });
 }
 
 function rethrowUnlessRemote(error: Error): void {

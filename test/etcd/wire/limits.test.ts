@@ -76,12 +76,12 @@ describe.each(PROTOCOLS)("limits over %s", (protocol) => {
     expect((await login.ended)?.message).toContain("did not arrive");
   });
 
-  test("refuses a busy caller while others fill the buffers, and serves one that holds little", async () => {
-    const { client, memory, served } = await serve({}, { memory: new Memory(256 * CALL_BYTES) });
+  test("serves a caller that holds little while others fill the buffers, and refuses a busy one", async () => {
+    const { client, memory } = await serve();
     const etcd = client({ protocol });
     memory.change(memory.maxBytes);
-    etcd.stream("watch");
-    await served();
+    await etcd.call("put");
+    memory.requests.change("client 127.0.0.1", 2 << 20);
     await expect(etcd.call("put")).rejects.toMatchObject(TOO_MANY);
     memory.change(-memory.maxBytes);
     await etcd.call("put");

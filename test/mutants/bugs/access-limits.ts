@@ -67,6 +67,12 @@ export const accessLimitMutants: readonly Mutant[] = [
     scripts: ["test/security/clients.test.ts"],
   },
   {
+    name: "no-reserve",
+    bug: "a user that fills the sessions, watches or calls of a node locks the other users out",
+    edits: [["runtime/shares.ts", "const RESERVE_FRACTION = 1 / 4;", "const RESERVE_FRACTION = 0;"]],
+    scripts: ["test/runtime/shares.quick.test.ts", "test/security/shares.test.ts"],
+  },
+  {
     name: "stuck-frame-stays",
     bug: "a client may keep most of a large frame in a node's memory for as long as it likes",
     edits: [["transport/slow-frames.ts", "    return isStuck;\n", "    return false;\n"]],
