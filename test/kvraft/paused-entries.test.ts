@@ -1,49 +1,10 @@
 // Servers whose entries pause: the work of a turn is bounded, and no reader sees half an entry.
 import { describe, expect, test } from "vitest";
 
-import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
 import { makePaxos } from "../../paxos/index.js";
 import { makeRaft } from "../../raft/index.js";
-import { poll, SLICE_WORK, type Runtime } from "../../runtime/index.js";
-import { NO_LIMITS, type MakeLog } from "../../service/index.js";
-import { simulate } from "../../sim/index.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { mostWorkPerTurn } from "../harness/turns.js";
-
-const SMALL = { work: 500, pauseMs: 5 };
-const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
-
-interface Scene {
-  readonly runtime: Runtime;
-  readonly server: KVServer;
-  readonly clerk: () => Clerk;
-  /** Resolves once the server has paused within an entry. */
-  readonly paused: () => Promise<unknown>;
-}
-
-function withServer(engine: MakeLog, applySlice: Runtime["applySlice"], tell: (scene: Scene) => Promise<void>) {
-  return simulate({ seed: 1, limitMs: 60_000 }, (runtime) => {
-    const limits = { ...NO_LIMITS, historyBytes: 1e8 };
-    let server!: KVServer;
-    const cluster = new ServiceCluster<KVServer>(runtime, 1, (context) => {
-      const own = { clock: runtime.clock, random: runtime.random, applySlice };
-      return (server = startKVServer({ ...context, maxRaftState: 1e9, limits, runtime: own, engine }));
-    });
-    const paused = () => poll(runtime.clock, { intervalMs: 1 }, () => !server.isReadable);
-    return tell({ runtime, server, paused, clerk: () => makeClerk(cluster.clientEnds(), { runtime }) });
-  });
-}
-
-const fill = (clerk: Clerk, folders: number, keys: number): Promise<unknown> =>
-  Promise.all(
-    times(folders, (i) =>
-      clerk.compare(
-        [],
-        times(keys, (n) => ["put", `f${i}/${n}`, "v"] as const),
-      ),
-    ),
-  );
-const deletes = (folders: number) => times(folders, (i) => ["deleteRange", `f${i}/`] as const);
+import { deletes, fill, SMALL, times, withServer } from "./paused-entries.shared.js";
 
 describe.each([
   ["Raft", makeRaft],
@@ -129,39 +90,3 @@ describe.each([
       expect([await snapshot, server.status().revision]).toEqual(["STOPPED", revision]);
     }));
 });
-
-test("lists at an earlier revision skip newer keys in slices, before their first row and after it", () =>
-  withServer(makeRaft, undefined, async ({ clerk, server }) => {
-    const reader = clerk();
-    await Promise.all(["f2", "g"].map((key) => reader.put(key, "old")));
-    const { revision } = server.status();
-    await fill(reader, 20, 1000);
-    const keys: string[] = [];
-    const most = await mostWorkPerTurn(async () => {
-      const lists = await Promise.all(times(4, () => reader.list("", { at: revision })));
-      keys.push(...lists.flatMap(({ entries }) => entries.map(({ key }) => key)));
-    });
-    expect(keys).toEqual(times(4, () => ["f2", "g"]).flat());
-    expect(most).toBeLessThan(4 * SLICE_WORK);
-  }));
-
-test("a long wait queue is read in slices, and its waiter follows the changes made meanwhile", () =>
-  withServer(makeRaft, SMALL, async ({ clerk, runtime }) => {
-    const writer = clerk();
-    const keysOf = (batch: number) => times(1000, (i) => ["put", `locks/a/${batch}-${i}`, ""] as const);
-    await Promise.all(times(12, (batch) => writer.compare([], keysOf(batch))));
-    const most = await mostWorkPerTurn(async () => {
-      let isHeld = false;
-      const locked = clerk()
-        .lock("a")
-        .then(() => (isHeld = true));
-      await writer.deleteRange("locks/a/1-");
-      await runtime.clock.sleep(200);
-      for (const batch of [0, 2, 3, 4, 5, 6, 7, 8, 9, 10]) await writer.deleteRange(`locks/a/${batch}-`);
-      await runtime.clock.sleep(200);
-      expect(isHeld).toBe(false);
-      await writer.deleteRange("locks/a/11-");
-      await locked;
-    });
-    expect(most).toBeLessThan(SLICE_WORK);
-  }));
