@@ -192,6 +192,7 @@ test("a client cannot act as a node", async () => {
   const asClient = connectTo({ ...common, as: "client", secret });
   onTestFinished(async () => void (await Promise.all([asNode.close(), asClient.close()])));
   await expect(asNode.ready(LIMIT)).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
+  await asClient.ready(LIMIT);
   for (const method of ["kv/Raft.RequestVote", "kv/Raft.AppendEntries", "node/Peer.Meet", "users/Group.Request"]) {
     await expect(asClient.call(method, [])).rejects.toMatchObject({ code: "UNKNOWN_SERVICE" });
   }
