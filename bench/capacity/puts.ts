@@ -17,7 +17,8 @@ export interface Data {
 }
 
 /** Returns the number of puts in flight. */
-export const callersOf = ({ valueBytes }: Data): number => Math.min(MAX_CALLERS, Math.ceil(IN_FLIGHT_BYTES / valueBytes));
+export const callersOf = ({ valueBytes }: Data): number =>
+  Math.min(MAX_CALLERS, Math.ceil(IN_FLIGHT_BYTES / valueBytes));
 
 const keyAt = (i: number, keys: number): string => keyOf((i * STRIDE) % keys);
 
