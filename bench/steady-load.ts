@@ -50,7 +50,8 @@ export async function runSteadyLoad(
   const value = "w".repeat(plan.valueBytes);
   const count = Math.round(putsPerSecond * seconds);
   const waits: number[] = [];
-  const open: Promise<void>[] = [];
+  const open: Promise<unknown>[] = [];
+  let failed = 0;
   const begun = performance.now();
   const put = async (i: number): Promise<void> => {
     const due = begun + (i * 1000) / putsPerSecond;
@@ -59,10 +60,10 @@ export async function runSteadyLoad(
   };
   while (open.length < count && !isOver()) {
     const due = Math.min(count, ((performance.now() - begun) * putsPerSecond) / 1000);
-    while (open.length < due) open.push(put(open.length));
+    while (open.length < due) open.push(put(open.length).catch(() => failed++));
     await new Promise((resolve) => setTimeout(resolve, TICK_MS));
   }
-  const failed = (await Promise.allSettled(open)).filter(({ status }) => status === "rejected").length;
+  await Promise.all(open);
   const [p50Ms, p99Ms, maxMs] = [0.5, 0.99, 1].map((part) => percentile(waits, part)) as [number, number, number];
   return { puts: open.length, failed, p50Ms, p99Ms, maxMs };
 }
