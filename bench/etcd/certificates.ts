@@ -17,7 +17,8 @@ export function authorityIn(directory: string): (name: string) => TlsFiles {
   const openssl = (...args: string[]): void => void execFileSync("openssl", args, { cwd: directory, stdio: "pipe" });
   openssl("req", "-x509", ...NEW_KEY, "-subj", "/CN=benchmark", "-keyout", "ca.key", "-out", "ca.pem");
   return (name) => {
-    const [certFile, keyFile] = [join(directory, `${name}.pem`), join(directory, `${name}.key`)];
+    const certFile = join(directory, `${name}.pem`);
+    const keyFile = join(directory, `${name}.key`);
     writeFileSync(join(directory, "names"), `subjectAltName=DNS:${name},IP:${LOOPBACK}\n`);
     openssl("req", ...NEW_KEY, "-subj", `/CN=${name}`, "-keyout", keyFile, "-out", "request");
     const signer = ["-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial"];

@@ -117,7 +117,13 @@ export const fleetMutants: readonly Mutant[] = [
   {
     name: "fleet-values-not-compared",
     bug: "replicas with different values have the same digest",
-    edits: [["kvraft/store/canonical.ts", "cells.push(key, fromStored(value), version,", "cells.push(key, typeof value, version,"]],
+    edits: [
+      [
+        "kvraft/store/canonical.ts",
+        "cells.push(key, fromStored(value), version,",
+        "cells.push(key, typeof value, version,",
+      ],
+    ],
     scenario: "fleet",
     steps: ["diverge"],
     sweep: 60,
