@@ -5,6 +5,7 @@ import {
   encodeBriefly,
   EncodeError,
   forkRandom,
+  KvraftError,
   type CallOptions,
   type SnapshotBlob,
   type Runtime,
@@ -220,9 +221,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     try {
       return await reader.read(run);
     } catch (error) {
+      if (run.firstIndex > this.#core.state.snapshotIndex) throw error;
       // Storage need not keep the entries that the snapshot covers. Without them in the log, the peer gets the snapshot.
-      if (run.firstIndex <= this.#core.state.snapshotIndex) this.#core.dropRetained?.();
-      throw error;
+      this.#core.dropRetained?.();
+      throw new KvraftError("BUSY", `entry ${run.firstIndex} has just been compacted; ask again`, { cause: error });
     }
   }
 
