@@ -99,6 +99,9 @@ export class FleetMachine extends Machine {
     this.#context.note(`${nameOf(service)} exits: ${error.message}`);
     this.crash(false);
     if (codes.includes("DISK_FAILED") || codes.includes("DISK_FULL")) return this.#startSoon();
+    // Damage in data that a node has yet to apply stops it. The next start repairs that, as it does any damage.
+    const [, causeCode] = codes;
+    if (causeCode === "CORRUPT_LOG" && service.settings.replaceLostData === true) return this.#startSoon();
     if (!service.hasLostData) return this.#context.fail("noExit", `${nameOf(service)} has exited: ${error.message}`);
     if (!hasLossAdvice(error)) {
       return this.#context.fail(
