@@ -47,8 +47,8 @@ const SLICE_KEYS = 2048;
 /** The key-value state machine, with versioned keys, leases and a history of recent changes. */
 export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
   readonly hasStableSnapshots = true;
-  /** @internal */
-  readonly streamsRestore = true;
+  /** @internal A subclass that overrides `restore` may read its chunks synchronously. */
+  readonly streamsRestore: boolean = this.restore === KvStore.prototype.restore;
   readonly followsClusterVersion = true;
   /** @internal */
   readonly fanout: Fanout;
