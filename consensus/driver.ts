@@ -100,6 +100,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       random: forkRandom(runtime.random, `${engine.name.toLowerCase()} ${me}`),
       stored: this.#storage.load(),
       memoryBytes: this.#storage.paging?.memoryBytes,
+      maxLogEntries: options.maxLogEntries,
       now: runtime.clock.now(),
     };
     const { electionTimeoutMaxMs, maxEntryBytes } = coreOptions.config;

@@ -79,6 +79,8 @@ export interface LogOptions extends MemberOptions {
   readonly onBadSnapshot?: (server: number, index: number) => void;
   /** @internal Backpressure: while this returns true, messages with entries wait. Heartbeats and votes do not. */
   readonly isFull?: () => boolean;
+  /** @internal The most compacted entries to retain for a follower that is away. Each takes heap, even if its data is on disk. */
+  readonly maxLogEntries?: number | undefined;
 }
 
 export interface ReplicaOptions<

@@ -18,6 +18,7 @@ const OPTIONS = [
   "sendsChecksums",
   "onBadSnapshot",
   "isFull",
+  "maxLogEntries",
 ];
 
 /** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */

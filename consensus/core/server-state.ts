@@ -39,6 +39,8 @@ export abstract class ServerState<
   readonly log: L;
   /** @internal See `CoreOptions.memoryBytes`. */
   readonly memoryBytes: number;
+  /** @internal See `CoreOptions.maxLogEntries`. */
+  readonly maxLogEntries: number;
 
   now: number;
   effects: ReplicaEffect<Q, A>[] = [];
@@ -107,6 +109,7 @@ export abstract class ServerState<
     this.config = options.config;
     this.random = options.random;
     this.memoryBytes = options.memoryBytes ?? Infinity;
+    this.maxLogEntries = options.maxLogEntries ?? Infinity;
     this.now = options.now;
     this.#sendsChecksums = options.sendsChecksums;
     [this.term, this.votedFor] = (head ?? [0, null]) as [number, number | null];

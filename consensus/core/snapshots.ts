@@ -133,8 +133,8 @@ export function compactionLimit(
 }
 
 /**
- * Like `compactionLimit`, for a log whose old entries take only disk space. It also retains what a follower lacks that is behind, or
- * has gone silent recently, so that a restart does not cost it a snapshot.
+ * Like `compactionLimit`, for a log whose old entries have their data on disk. It also retains what a follower lacks that is behind, or
+ * has gone silent recently, so that a restart does not cost it a snapshot. That is bounded by the snapshot's size and `maxLogEntries`.
  */
 export function pagedCompactionLimit(
   state: {
@@ -142,13 +142,16 @@ export function pagedCompactionLimit(
     readonly snapshot: Snapshot | null;
     readonly config: ReplicaConfig;
     readonly followers: readonly Progress[];
+    readonly maxLogEntries: number;
     readonly now: number;
   },
   isCatchingUp: boolean,
 ): number {
-  const { log, snapshot, config, followers, now } = state;
+  const { log, snapshot, config, followers, maxLogEntries, now } = state;
   const limit = compactionLimit(log, snapshot, config, isCatchingUp);
   const expected = followers.filter(({ lastReplyAt }) => now - lastReplyAt < RESTART_MS);
   const stored = Math.min(...expected.map(({ matchIndex }) => matchIndex));
-  return stored >= limit ? limit : Math.max(stored, compactionLimit(log, snapshot, config, true));
+  if (stored >= limit) return limit;
+  const byCount = (snapshot?.index ?? 0) - maxLogEntries;
+  return Math.min(limit, Math.max(stored, byCount, compactionLimit(log, snapshot, config, true)));
 }

@@ -52,6 +52,8 @@ export interface CoreOptions {
   readonly stored: StoredState;
   /** @internal If the storage pages: the most bytes of committed entries, and the largest incoming snapshot, to keep in memory. */
   readonly memoryBytes?: number | undefined;
+  /** @internal See `LogOptions.maxLogEntries`. */
+  readonly maxLogEntries?: number | undefined;
   /** The current time in milliseconds, on a monotonic clock. */
   readonly now: number;
 }

@@ -154,6 +154,27 @@ export function testLargeLogs(engine: EngineName): void {
   );
 
   test(
+    "the entries that are kept for a follower that is away fit the heap",
+    story(
+      async (net) => {
+        // With this heap, a snapshot is due after 16 entries.
+        for (const id of net.ids) net.machine(id).heapBytes = 256 << 10;
+        const { clerk, probes } = await begin(net);
+        // Entries are kept only for a snapshot of several messages.
+        await clerk.put("large", new Uint8Array(100_000));
+        await snapshot(net, 1);
+        net.crash(3);
+        await net.runtime.clock.sleep(2000);
+        for (let i = 0; i < 80; i++) await clerk.put("k", "");
+        await snapshot(net, 1);
+        const { log } = probes[0];
+        expect(log.lastIndex - log.lastIncludedIndex).toBeLessThan(60);
+      },
+      { maxStateBytes: 200_000 },
+    ),
+  );
+
+  test(
     "a restart holds neither the snapshot nor the log in memory",
     story(async (net) => {
       const { clerk } = await begin(net);

@@ -29,6 +29,8 @@ export class NodeMachine extends Machine {
   readonly id: number;
   /** The settings that apply from the next start on. */
   settings: NodeSettings;
+  /** The size of the heap from the next start on. Default: no limit. */
+  heapBytes: number | undefined;
   /** The node of this boot, once it has started. */
   node: KvNode | null = null;
   readonly #context: NodeContext;
@@ -61,7 +63,9 @@ export class NodeMachine extends Machine {
     const { founders: nodes, failures } = this.#context;
     const { disk, sockets } = process;
     const secret = this.settings.allowUnauthenticated ? {} : { secret: SECRET };
-    const own = { ...secret, runtime: process, disk, sockets };
+    const { heapBytes } = this;
+    const runtime = heapBytes === undefined ? process : Object.assign(process, { heapBytes });
+    const own = { ...secret, runtime, disk, sockets };
     const node = await startNode({ dataDir: "/data", nodes, myid: this.id, ...this.settings, ...own });
     node.on("error", (error, group) => void failures.push({ id: this.id, group, error }));
     this.node = node;
