@@ -16,7 +16,7 @@ import {
   WorkBudget,
   type Steps,
 } from "../../runtime/index.js";
-import { isInQueue, KeyValueAt, type RevisionRow } from "../commands.js";
+import { isInQueue, KeyValueAt } from "../commands.js";
 import { SortTarget } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
 import { sortItems } from "../store/etcd/ranges.js";
@@ -24,6 +24,7 @@ import type { Subscriber } from "../store/fanout.js";
 import type { VisibleItems } from "../store/item-map.js";
 import type { Item } from "../store/items.js";
 import type { KvStore } from "../store/kv-store.js";
+import type { StoredRevision } from "../store/stored-rows.js";
 import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
 import { EventKind } from "../stream-protocol.js";
 
@@ -47,7 +48,7 @@ class QueueIndex implements Subscriber {
   readonly #store: KvStore;
   readonly #onLoading: (index: QueueIndex) => void;
   /** The changes that have arrived while the queue is being read. */
-  #missed: RevisionRow[] = [];
+  #missed: StoredRevision[] = [];
   readonly #holding = new KeySet();
   readonly #waiting = new KeySet();
   /** An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted keys. */
@@ -70,12 +71,12 @@ class QueueIndex implements Subscriber {
     return this.#holding.has(key);
   }
 
-  onChanges(changes: RevisionRow): void {
+  onChanges(changes: StoredRevision): void {
     if (this.loading === undefined) this.#follow(changes);
     else this.#missed.push(changes);
   }
 
-  #follow([revision, ...rows]: RevisionRow): void {
+  #follow([revision, ...rows]: StoredRevision): void {
     charge(rows.length);
     for (const row of rows) {
       const isCreated = row.length > 1 && row[KeyValueAt.created] === revision;

@@ -5,11 +5,12 @@
 // a quiet one on the same stream out of the history.
 
 import { Queue } from "../../runtime/index.js";
-import { ChangesResultAt, type RevisionRow } from "../commands.js";
+import { ChangesResultAt } from "../commands.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
-import { bytesOfRow, changesFrom } from "../store/reads.js";
-import { EventKind, type StreamEvent } from "../stream-protocol.js";
+import { bytesOfRow, storedChangesFrom } from "../store/reads.js";
+import { decodedRevision, type StoredRevision } from "../store/stored-rows.js";
+import { EVENT_KIND_AT, EventKind, type StreamEvent } from "../stream-protocol.js";
 
 /** The overhead in bytes of each event and each changed key. The CPU budget per event loop turn is measured in these bytes too. */
 export const STEP_BYTES = 100;
@@ -48,8 +49,11 @@ export interface Subscription {
   detach(): void;
 }
 
+/** An event as it is queued. */
+type StoredEvent = StreamEvent | readonly [id: number, kind: typeof EventKind.changes, changes: StoredRevision];
+
 interface QueuedEvent {
-  readonly event: StreamEvent;
+  readonly event: StoredEvent;
   readonly subscription: Subscription;
   readonly bytes: number;
   /** When the event was queued, the watches had been handed every revision before this one. */
@@ -95,7 +99,7 @@ export class ServerStream {
     return queuedBytes < MAX_WATCH_BYTES && this.#bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_GROUP_BYTES;
   }
 
-  push(subscription: Subscription, event: StreamEvent, bytes = STEP_BYTES): void {
+  push(subscription: Subscription, event: StoredEvent, bytes = STEP_BYTES): void {
     if (this.isClosed) return;
     this.#events.push({ event, subscription, bytes, next: this.#nextToDispatch() });
     this.#count(subscription, bytes);
@@ -140,7 +144,7 @@ export class ServerStream {
       queued = this.#events.at(events.length)
     ) {
       const why = check(queued.subscription.prefix);
-      events.push(why === null ? queued.event : [queued.subscription.id, EventKind.denied, why]);
+      events.push(why === null ? decodedEvent(queued.event) : [queued.subscription.id, EventKind.denied, why]);
       bytes += queued.bytes;
     }
     return { events, next: queued?.next ?? this.#nextToDispatch(), bytes };
@@ -187,7 +191,7 @@ export class StreamWatch implements Subscription, Subscriber {
     return weightOf(this.prefix);
   }
 
-  onChanges(changes: RevisionRow, bytes: number): void {
+  onChanges(changes: StoredRevision, bytes: number): void {
     const stream = this.#stream;
     const size = bytes + changes.length * STEP_BYTES;
     if (stream.hasCapacity(this, size)) return stream.push(this, [this.id, EventKind.changes, changes], size);
@@ -211,7 +215,7 @@ export class StreamWatch implements Subscription, Subscriber {
     }
     const stepsBefore = history.steps;
     const bytesBefore = this.queuedBytes;
-    const page = this.next > revision ? ([this.next, []] as const) : changesFrom(view, this.prefix, this.next);
+    const page = this.next > revision ? ([this.next, []] as const) : storedChangesFrom(view, this.prefix, this.next);
     stream.lagging.delete(this);
     if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
     else {
@@ -233,6 +237,12 @@ export class StreamWatch implements Subscription, Subscriber {
   }
 }
 
-function bytesOfRevision([, ...rows]: RevisionRow): number {
+function decodedEvent(event: StoredEvent): StreamEvent {
+  if (event[EVENT_KIND_AT] !== EventKind.changes) return event;
+  const [id, kind, changes] = event;
+  return [id, kind, decodedRevision(changes)];
+}
+
+function bytesOfRevision([, ...rows]: StoredRevision): number {
   return rows.reduce((bytes, row) => bytes + STEP_BYTES + bytesOfRow(row), STEP_BYTES);
 }

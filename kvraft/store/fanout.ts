@@ -3,41 +3,45 @@
 // Revisions are dispatched at once until a budget of steps is used up. After that they wait in order, and `work` continues in slices.
 // Prefixes and rows are the Clerk's text. The dispatcher matches their bytes, which do not depend on the cluster version.
 
-import { WorkBudget } from "../../runtime/index.js";
-import type { ChangeRow, RevisionRow } from "../commands.js";
+import { getOrMake, WorkBudget } from "../../runtime/index.js";
+import type { RevisionRow } from "../commands.js";
 import type { ByteString } from "../etcd-commands.js";
 import { toByteString } from "../keys.js";
 import { Dispatcher, type WatchGroup } from "./dispatcher.js";
 import { prefixEnd } from "./ordered-map.js";
 import { UNBOUNDED, type Range } from "./range-tree.js";
 import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
+import { decodedRevision, type StoredRevision, type StoredRow } from "./stored-rows.js";
+import type { LongText } from "./stored-value.js";
 
 export interface Subscriber {
   readonly prefix: string;
   /** The first revision that the subscriber needs. */
   readonly next: number;
   /** Receives one revision's changes. The array is shared with other subscribers. `bytes` is its size in a reply. */
-  onChanges(changes: RevisionRow, bytes: number): void;
+  onChanges(changes: StoredRevision, bytes: number): void;
   /** Called instead of `onChanges` if the revision's changes are too large for one reply. */
   onTooLarge(revision: number): void;
 }
 
-type Group = WatchGroup<Subscriber, ChangeRow>;
+type Group = WatchGroup<Subscriber, StoredRow>;
 
 interface Published {
   readonly revision: number;
-  readonly rows: Iterable<ChangeRow>;
+  readonly rows: Iterable<StoredRow>;
 }
 
 /** The key lookups and subscriber notifications that may run before yielding to the event loop: a few milliseconds. */
 const SLICE_STEPS = 4096;
-/** Decoding and measuring this much of a value takes about as long as a step. */
+/** Measuring or decoding this much of a value takes about as long as a step. */
 const BYTES_PER_STEP = 2048;
 
-export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
+export class Fanout extends Dispatcher<Subscriber, StoredRow, Published> {
   /** Called when revisions wait for `work`. Without it everything is dispatched at once. */
   onBacklog: (() => void) | undefined;
   readonly #maxReplyBytes: number;
+  /** The texts of the running dispatch that `decoded` has seen. */
+  readonly #texts = new Map<LongText, string>();
   #earlierSteps = 0;
   #size = 0;
 
@@ -73,7 +77,7 @@ export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
   }
 
   /** Dispatches or queues a revision. `rows` may be iterated later, so it must not depend on the store's current state. */
-  publish(revision: number, rows: Iterable<ChangeRow>): void {
+  publish(revision: number, rows: Iterable<StoredRow>): void {
     this.backlog.push({ revision, rows });
     if (this.backlog.length > 1 || !this.drain()) return;
     if (this.onBacklog === undefined) while (this.work());
@@ -87,15 +91,29 @@ export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
     return this.drain();
   }
 
-  protected changesOf({ rows }: Published): Iterable<ChangeRow> {
+  /** Decodes the changes for a subscriber that sends them at once. All such subscribers share the texts. */
+  decoded(changes: StoredRevision): RevisionRow {
+    return decodedRevision(changes, (text) =>
+      getOrMake(this.#texts, text, () => {
+        this.budget.spend(Math.floor(text.byteLength / BYTES_PER_STEP));
+        return text.toString();
+      }),
+    );
+  }
+
+  protected override onDispatched(): void {
+    if (this.#texts.size > 0) this.#texts.clear();
+  }
+
+  protected changesOf({ rows }: Published): Iterable<StoredRow> {
     return rows;
   }
 
-  protected keyOf(row: ChangeRow): ByteString {
+  protected keyOf(row: StoredRow): ByteString {
     return toByteString(row[0]);
   }
 
-  protected bytesOf(row: ChangeRow): number {
+  protected bytesOf(row: StoredRow): number {
     const bytes = bytesOfRow(row);
     this.budget.spend(Math.floor(bytes / BYTES_PER_STEP));
     return bytes;
@@ -111,7 +129,7 @@ export class Fanout extends Dispatcher<Subscriber, ChangeRow, Published> {
   protected *deliver({ revision }: Published, groups: readonly Group[]): Generator<void> {
     for (const { bytes, changes, subscribers } of groups) {
       if (changes === null) continue;
-      const row: RevisionRow = [revision, ...changes];
+      const row: StoredRevision = [revision, ...changes];
       for (const subscriber of subscribers) {
         if (subscriber.next <= revision) subscriber.onChanges(row, bytes);
         if (this.budget.spend(1)) yield;

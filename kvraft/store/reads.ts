@@ -1,6 +1,6 @@
 import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
 import { KeyValueAt } from "../commands.js";
-import type { QueryResult, ChangeRow, ChangesResult, Compacted, RevisionRow, KeyValue, Span } from "../commands.js";
+import type { QueryResult, ChangesResult, Compacted, KeyValue, Span } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { History, Lookup } from "./history.js";
 import type { ItemMap } from "./item-map.js";
@@ -8,6 +8,7 @@ import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./it
 import type { Leases } from "./leases.js";
 import { prefixEnd } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
+import { decodedRevision, storedRowOf, type StoredRevision, type StoredRow } from "./stored-rows.js";
 
 /** A page of a list or of changes ends at about this many bytes. */
 const PAGE_BYTES = 1 << 20;
@@ -43,7 +44,7 @@ export function pageBytesOf(maxReplyBytes: number): number {
 }
 
 /** Returns an upper bound of the bytes that a change takes in a reply. */
-export function bytesOfRow([key, value]: ChangeRow): number {
+export function bytesOfRow([key, value]: StoredRow): number {
   return utf8Length(key) + (value === undefined ? DELETE_ROW_BYTES : PUT_ROW_BYTES + sizeOf(value ?? ""));
 }
 
@@ -150,17 +151,29 @@ function* itemsAt(view: StoreView, revision: number, from: string, to: string): 
 
 /** Reads one page of the changes to keys with this prefix, from revision `from` on. A revision is never split. */
 export function changesFrom(view: StoreView, prefix: string, from: number): ChangesResult | Compacted {
+  const page = storedChangesFrom(view, prefix, from);
+  if (page.length === 1) return page;
+  const [next, revisions] = page;
+  return [next, revisions.map((changes) => decodedRevision(changes))];
+}
+
+/** Like `changesFrom`, without decoding long text. */
+export function storedChangesFrom(
+  view: StoreView,
+  prefix: string,
+  from: number,
+): readonly [next: number, changes: readonly StoredRevision[]] | Compacted {
   const { history, items, maxReplyBytes, unknown } = view;
   if (from < history.oldest) return [history.oldest];
   const pageBytes = pageBytesOf(maxReplyBytes);
   const now: Lookup = (key) => items.get(key);
-  const page: RevisionRow[] = [];
-  let last: [revision: number, ...ChangeRow[]] = [0];
+  const page: StoredRevision[] = [];
+  let last: [revision: number, ...StoredRow[]] = [0];
   let bytes = 0;
   let count = 0;
   for (const [{ key, revision }, after] of history.changesFrom(from, view.encodeKey(prefix), now)) {
     if (revision !== last[0]) page.push((last = [revision]));
-    const row: ChangeRow = after === null ? [fromByteString(key)] : rowOf(after, unknown);
+    const row: StoredRow = after === null ? [fromByteString(key)] : storedRowOf(after, unknown);
     last.push(row);
     bytes += bytesOfRow(row);
     count++;

@@ -2,13 +2,12 @@
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Changeset } from "./changeset.js";
-import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
+import { OpKind, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { Fanout } from "./fanout.js";
 import { pastOf } from "./history.js";
-import { copyOf, rowOf, type Item } from "./items.js";
 import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
-import { LONG_TEXT_BYTES } from "./stored-value.js";
+import { storedRowOf, type StoredRow } from "./stored-rows.js";
 
 /** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;
@@ -51,20 +50,18 @@ export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): W
 }
 
 /** Returns the rows of a revision for `Fanout.publish`. */
-export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): Steps<Iterable<ChangeRow>> {
-  // The store changes items in place, so these are copies. Their text is decoded only when it is dispatched.
-  const changed: (Item | string)[] = [];
+export function* rowsOf(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): Steps<Iterable<StoredRow>> {
+  const rows: StoredRow[] = [];
   for (const { before, key } of changes.pasts.values()) {
     if (mustPause()) yield;
     const after = items.get(key);
-    if (after === undefined) {
-      if (before !== null) changed.push(key);
-    } else if (after.bytes < LONG_TEXT_BYTES || fanout.watches(key)) changed.push(copyOf(after));
+    if (after !== undefined) rows.push(storedRowOf(after, unknown));
+    else if (before !== null) rows.push([fromByteString(key)]);
   }
   const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
-  function* all(): Generator<ChangeRow> {
+  function* all(): Generator<StoredRow> {
     for (const { key } of changes.removed(removals)) yield [fromByteString(key)];
-    for (const each of changed) yield typeof each === "string" ? [fromByteString(each)] : rowOf(each, unknown);
+    yield* rows;
   }
-  return all();
+  return removals.length === 0 ? rows : all();
 }

@@ -1,61 +1,69 @@
 // The form in which the store holds a value. V8 limits its heap to about 4 GB on any machine, and a string lives there. So long
 // text is held as UTF-8 in a buffer, as bytes are, and decoded when it is read. The form shows in no result or snapshot.
 
-import { concatBytes, isWellFormed, utf8Length } from "../../runtime/index.js";
+import { chargeBytes, isWellFormed, utf8Length } from "../../runtime/index.js";
 import type { Value } from "../values.js";
 
 export type StoredValue = Value | LongText;
 
 /** Text of at least this many bytes is held outside the heap. Replicas count their heap with it, so it must never change. */
 export const LONG_TEXT_BYTES = 1024;
-/** An append copies the last part of a text if that is shorter than this, and otherwise starts a new part. */
-const PART_BYTES = 8192;
-/** One UTF-16 code unit takes at most this many bytes in UTF-8. */
-const MAX_BYTES_PER_UNIT = 3;
+/** An append that needs a new buffer leaves room for more, so that a series of them takes linear time. */
+const GROWTH_FACTOR = 9 / 8;
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** Immutable text in UTF-8. It is a persistent list of parts, so an append or a prefix shares the earlier parts. */
+/**
+ * Immutable text in UTF-8. Its bytes are contiguous, so that no reader has to copy them. As with a slice in Go, an append and a prefix
+ * share the buffer, and an append copies it only if there is no room behind the text.
+ */
 export class LongText {
   /** The length in UTF-16 code units, as that of a string. */
   readonly length: number;
-  readonly byteLength: number;
-  readonly #earlier: LongText | undefined;
-  readonly #last: Uint8Array;
+  /** The caller must not change these bytes. */
+  readonly utf8: Uint8Array;
+  /** The bytes behind the text that no other text uses. */
+  #spareBytes: number;
 
-  constructor(length: number, last: Uint8Array, earlier?: LongText) {
+  constructor(length: number, utf8: Uint8Array, spareBytes = 0) {
     this.length = length;
-    this.byteLength = (earlier?.byteLength ?? 0) + last.length;
-    this.#earlier = earlier;
-    this.#last = last;
+    this.utf8 = utf8;
+    this.#spareBytes = spareBytes;
+  }
+
+  get byteLength(): number {
+    return this.utf8.length;
   }
 
   append(text: string): LongText {
-    const length = this.length + text.length;
-    if (this.#last.length >= PART_BYTES) return new LongText(length, encodeAfter(NO_BYTES, text), this);
-    return new LongText(length, encodeAfter(this.#last, text), this.#earlier);
+    const bytes = this.byteLength + utf8Length(text);
+    let { buffer } = this.utf8;
+    let capacity = this.byteLength + this.#spareBytes;
+    if (bytes <= capacity) this.#spareBytes = 0;
+    else {
+      chargeBytes(this.byteLength);
+      capacity = Math.ceil(bytes * GROWTH_FACTOR);
+      buffer = new ArrayBuffer(capacity);
+      new Uint8Array(buffer).set(this.utf8);
+    }
+    const utf8 = new Uint8Array(buffer, 0, bytes);
+    encoder.encodeInto(text, utf8.subarray(this.byteLength));
+    return new LongText(this.length + text.length, utf8, capacity - bytes);
   }
 
-  /** Returns the first `length` code units of `text`, which must not end within a surrogate pair. */
-  static prefix(text: LongText, length: number): LongText {
-    while (text.#earlier !== undefined && text.#earlier.length >= length) text = text.#earlier;
-    const start = text.#earlier?.length ?? 0;
-    const units = length - start;
-    const isAscii = text.#last.length === text.length - start;
-    const bytes = isAscii
-      ? units
-      : utf8Length(decoder.decode(text.#last.subarray(0, MAX_BYTES_PER_UNIT * units)).slice(0, units));
-    return new LongText(length, text.#last.subarray(0, bytes), text.#earlier);
-  }
-
-  /** The text in UTF-8. The caller must not change it. */
-  get utf8(): Uint8Array {
-    if (this.#earlier === undefined) return this.#last;
-    const parts = [this.#last];
-    for (let text: LongText | undefined = this.#earlier; text !== undefined; text = text.#earlier)
-      parts.push(text.#last);
-    return concatBytes(parts.reverse());
+  /** Returns the first `length` code units, which must not end within a surrogate pair. */
+  prefix(length: number): LongText {
+    const { utf8 } = this;
+    if (utf8.length === this.length) return new LongText(length, utf8.subarray(0, length));
+    let end = utf8.length;
+    // Steps back over the characters. Only the first byte of each counts, and one of four bytes is a surrogate pair.
+    for (let units = this.length; units > length;) {
+      const byte = utf8[--end] as number;
+      if ((byte & 0xc0) !== 0x80) units -= byte >= 0xf0 ? 2 : 1;
+    }
+    chargeBytes(utf8.length - end);
+    return new LongText(length, utf8.subarray(0, end));
   }
 
   toString(): string {
@@ -63,20 +71,13 @@ export class LongText {
   }
 }
 
-const NO_BYTES = new Uint8Array(0);
-
-function encodeAfter(start: Uint8Array, text: string, textBytes = utf8Length(text)): Uint8Array {
-  const bytes = new Uint8Array(start.length + textBytes);
-  bytes.set(start);
-  encoder.encodeInto(text, start.length === 0 ? bytes : bytes.subarray(start.length));
-  return bytes;
-}
-
 /** Returns the form in which to store a value of this size. Bytes are copied, because they may be a view of a larger buffer. */
 export function toStored(value: StoredValue, bytes: number): StoredValue {
   if (typeof value !== "string") return value instanceof LongText ? value : new Uint8Array(value);
-  const isLong = bytes >= LONG_TEXT_BYTES && isWellFormed(value);
-  return isLong ? new LongText(value.length, encodeAfter(NO_BYTES, value, bytes)) : value;
+  if (bytes < LONG_TEXT_BYTES || !isWellFormed(value)) return value;
+  const utf8 = new Uint8Array(bytes);
+  encoder.encodeInto(value, utf8);
+  return new LongText(value.length, utf8);
 }
 
 /** Returns a value as it was written. Decoding long text takes time and heap in proportion to its size. */
@@ -104,5 +105,5 @@ export function appended(value: string | LongText, text: string, bytes: number):
 
 /** Returns the text that a value held before an append, when it had this length. */
 export function beforeAppend(value: StoredValue, length: number): StoredValue {
-  return value instanceof LongText ? LongText.prefix(value, length) : value.slice(0, length);
+  return value instanceof LongText ? value.prefix(length) : value.slice(0, length);
 }

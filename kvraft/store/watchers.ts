@@ -1,7 +1,8 @@
 import type { Value } from "../values.js";
-import type { ChangeRow, QueryResult, RevisionRow } from "../commands.js";
+import type { ChangeRow, QueryResult } from "../commands.js";
 import type { Fanout, Subscriber } from "./fanout.js";
 import type { Item } from "./items.js";
+import type { StoredRevision } from "./stored-rows.js";
 
 /** An item and a change as `Watchers.tell` takes them. Their keys are text. */
 type ToldItem = Omit<Item, "base" | "value"> & { readonly value: Value };
@@ -28,8 +29,8 @@ class LongPoll implements Subscriber {
     this.resolve = resolve;
   }
 
-  onChanges(changes: RevisionRow): void {
-    this.#watchers.complete(this, [changes[0] + 1, [changes]]);
+  onChanges(changes: StoredRevision): void {
+    this.#watchers.deliver(this, changes);
   }
 
   onTooLarge(revision: number): void {
@@ -106,6 +107,11 @@ export class Watchers {
 
   #release(poll: LongPoll, next: number): void {
     this.complete(poll, [this.#fanout.firstPending ?? next, []]);
+  }
+
+  /** @internal */
+  deliver(poll: LongPoll, changes: StoredRevision): void {
+    this.complete(poll, [changes[0] + 1, [this.#fanout.decoded(changes)]]);
   }
 
   /** @internal */

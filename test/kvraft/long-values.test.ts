@@ -1,8 +1,10 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { KvStore, OpKind, Refused, type WriteOp } from "../../kvraft/index.js";
 import { QueryKind } from "../../kvraft/internal.js";
-import { appended, beforeAppend, fromStored, LongText, toStored } from "../../kvraft/store/stored-value.js";
+import { ServerStream, StreamWatch } from "../../kvraft/server/server-stream.js";
+import { appended, beforeAppend, fromStored, LongText, toStored, undecoded } from "../../kvraft/store/stored-value.js";
+import { EventKind } from "../../kvraft/stream-protocol.js";
 import { SeededRandom, utf8Length } from "../../runtime/index.js";
 import { resolveNode } from "../../server/config/config.js";
 import { partOfMemory, stateLimitsOf } from "../../server/config/state-limits.js";
@@ -36,6 +38,51 @@ describe("long text", () => {
     expect([stored, restored]).toEqual([expect.any(LongText), expect.any(LongText)]);
     for (const whole of [stored, restored])
       expect(texts.filter((text) => fromStored(beforeAppend(whole, text.length)) !== text)).toEqual([]);
+  });
+
+  test("is unchanged by an append to an earlier text, as after a rollback", () => {
+    const start = appended("x".repeat(2 * KB), "é", 2 * KB + 2).append("-");
+    const texts = [start.append("a"), start.append("b"), start.prefix(2 * KB).append("c"), start];
+    expect(texts.map((text) => String(text).slice(2 * KB))).toEqual(["é-a", "é-b", "c", "é-"]);
+  });
+
+  test("is copied by no reader of its bytes, and by few appends", () => {
+    let stored = toStored("é".repeat(50 * KB), 100 * KB);
+    const buffers = new Set();
+    for (let i = 0; i < 1000; i++) {
+      stored = stored.append("0123456789");
+      for (const each of [stored, beforeAppend(stored, stored.length - 1)]) buffers.add(undecoded(each).buffer);
+    }
+    expect(buffers.size).toBe(1);
+  });
+
+  test("is decoded for a watch stream only when it is sent, and once for all long polls", async () => {
+    const { store, apply } = storeWith({});
+    const text = "é".repeat(2 * KB);
+    const host = { store, queuedBytes: 0, onReady() {}, onEnded() {} };
+    const watch = () => {
+      const stream = new ServerStream(host, "", "", 1);
+      stream.lagging.add(new StreamWatch(stream, 1, "k", 1));
+      stream.catchUp(Infinity);
+      return stream;
+    };
+    const decode = vi.spyOn(LongText.prototype, "toString");
+    onTestFinished(() => decode.mockRestore());
+    const synced = watch();
+    apply(OpKind.put, "key", text);
+    const late = watch();
+    expect(decode).not.toHaveBeenCalled();
+    for (const stream of [synced, late])
+      expect(stream.peek(Infinity, () => null).events).toContainEqual([
+        1,
+        EventKind.changes,
+        [1, ["key", text, 1, 1, 1]],
+      ]);
+    decode.mockClear();
+    const polls = ["k", "ke", "ke"].map((prefix) => store.query([QueryKind.changes, prefix, 2]));
+    apply(OpKind.append, "key", "!");
+    for (const poll of polls) expect(await poll).toEqual([3, [[2, ["key", `${text}!`, 2, 1, 2]]]]);
+    expect(decode).toHaveBeenCalledOnce();
   });
 
   test("is text in every result, in the history and after a snapshot", () => {

@@ -211,7 +211,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "stream-ignores-permissions",
     bug: "a stream delivers changes after the permission to read them has ended",
-    edits: [["kvraft/server/server-stream.ts", "why === null ? queued.event", "why !== undefined ? queued.event"]],
+    edits: [["kvraft/server/server-stream.ts", "why === null ? decodedEvent(", "why !== undefined ? decodedEvent("]],
     scripts: ["test/security/restarts.test.ts"],
   },
   {

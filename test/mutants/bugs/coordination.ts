@@ -37,8 +37,8 @@ const watchMutants: readonly Mutant[] = [
   ]),
   seen("watch-splits-a-revision", "a watch delivers one key per revision, although several have changed", 400, [
     WATCHERS,
-    "[changes[0] + 1, [changes]]",
-    "[changes[0] + 1, [changes.slice(0, 2) as never]]",
+    "this.#fanout.decoded(changes)",
+    "this.#fanout.decoded(changes.slice(0, 2) as never)",
   ]),
   seen("watch-misses-the-whole-key", "a watch whose prefix is a whole key delivers nothing", 400, [
     "kvraft/store/range-tree.ts",

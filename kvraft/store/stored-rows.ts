@@ -1,0 +1,30 @@
+// Changes on their way to the Clerk's watches. Their long text is decoded only when it is sent, because each watch would otherwise
+// queue a copy of its own on the heap.
+
+import { KeyValueAt, type ChangeRow, type RevisionRow } from "../commands.js";
+import { fromByteString } from "../keys.js";
+import type { Item, UnknownRevision } from "./items.js";
+import { LongText, type StoredValue } from "./stored-value.js";
+
+/** A `ChangeRow` whose value has the store's form. */
+export type StoredRow =
+  | readonly [key: string, value: StoredValue | null, version: number, created: number, modified: number]
+  | readonly [key: string];
+export type StoredRevision = readonly [revision: number, ...changes: StoredRow[]];
+
+/** Like `rowOf`, without decoding the value. */
+export function storedRowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): StoredRow {
+  return [fromByteString(key), value, version, created || unknown, modified || unknown];
+}
+
+const hasLongText = (row: number | StoredRow): boolean =>
+  typeof row !== "number" && row[KeyValueAt.value] instanceof LongText;
+
+/** Returns a revision's changes as a client gets them. */
+export function decodedRevision(changes: StoredRevision, decode: (text: LongText) => string = String): RevisionRow {
+  if (!changes.some(hasLongText)) return changes as RevisionRow;
+  const decodedRow = (row: StoredRow): ChangeRow =>
+    row.map((cell) => (cell instanceof LongText ? decode(cell) : cell)) as unknown as ChangeRow;
+  const [revision, ...rows] = changes;
+  return [revision, ...rows.map(decodedRow)];
+}
