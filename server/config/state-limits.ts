@@ -13,7 +13,8 @@ import type { ResolvedNode } from "./config.js";
 type Config = Pick<
   ResolvedNode,
   "groups" | "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxMemoryBytes"
->;
+> &
+  Partial<Pick<ResolvedNode, "enableDataPersistence">>;
 type Heap = Pick<Runtime, "heapBytes" | "memoryBytes">;
 
 /** The heap that is reserved for code, connections and requests in flight. */
@@ -21,6 +22,8 @@ const RESERVED_BYTES = 32 << 20;
 /** The memory that is reserved for those, and for Node.js itself. */
 const RESERVED_MEMORY_BYTES = 128 << 20;
 const MEMORY_FRACTION = 2 / 5;
+/** A node without a disk also holds its log and up to two snapshots in memory, which makes about six times its state. */
+const DISKLESS_FRACTION = 1 / 8;
 const STATE_FRACTION = 1 / 3;
 const HISTORY_FRACTION = 1 / 16;
 const LOG_FRACTION = 1 / 16;
@@ -36,6 +39,13 @@ function shareOf({ groups }: Config, { heapBytes = Infinity }: Heap): number {
 function memoryShareOf({ groups, maxMemoryBytes }: Config, { memoryBytes = Infinity }: Heap): number {
   const bytes = maxMemoryBytes ?? memoryBytes;
   return Math.max(bytes - RESERVED_MEMORY_BYTES, bytes / 2) / Math.max(1, groups.length);
+}
+
+/** Returns the state that a group's share of the memory holds. The lack of a disk lowers it to `heapLimit` at most. */
+function stateByMemory(config: Config, heap: Heap, heapLimit: number): number {
+  const share = memoryShareOf(config, heap);
+  if (config.enableDataPersistence !== false) return share * MEMORY_FRACTION;
+  return Math.min(share * MEMORY_FRACTION, Math.max(share * DISKLESS_FRACTION, heapLimit));
 }
 
 /**
@@ -58,7 +68,7 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   const stateShare = share * STATE_FRACTION;
   const left = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
   const heapBytes = Math.floor(left);
-  const byMemory = Math.floor(memoryShareOf(config, heap) * MEMORY_FRACTION);
+  const byMemory = Math.floor(stateByMemory(config, heap, heapBytes));
   if (maxStateBytes !== undefined || byMemory === Infinity)
     return { valueBytes, stateBytes: maxStateBytes ?? heapBytes, keys, historyBytes };
   return { valueBytes, stateBytes: byMemory, keys, historyBytes, heapBytes };

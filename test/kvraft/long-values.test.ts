@@ -160,6 +160,13 @@ describe("the default limits", () => {
     expect(stateBytes).toBeGreaterThanOrEqual(heapBytes);
   });
 
+  test("leave room for the log and the snapshots of a node without a disk, but not less than the heap holds", () => {
+    const diskless = (runtime) => limitsOf({ enableDataPersistence: false }, runtime);
+    expect(diskless(machine).stateBytes).toBeLessThan(machine.memoryBytes / 7);
+    const { stateBytes, heapBytes } = diskless({ memoryBytes: 4 * GB, heapBytes: 2 * GB });
+    expect(stateBytes).toBe(heapBytes);
+  });
+
   test("give way to a maxStateBytes that is set", () => {
     expect(limitsOf({ maxStateBytes: 20 * GB })).toMatchObject({ stateBytes: 20 * GB });
     expect(limitsOf({ maxStateBytes: 20 * GB }).heapBytes).toBeUndefined();
@@ -173,7 +180,7 @@ test.each([
   "at cluster version %i, a store with a small heap takes %i to %i bytes of long text",
   (maxClusterVersion, ...range) =>
     simulate({ seed: 1 }, async (simulated) => {
-      const runtime = { ...simulated, heapBytes: 8000 * KB, memoryBytes: 8400 * KB };
+      const runtime = { ...simulated, heapBytes: 8000 * KB, memoryBytes: 26_880 * KB };
       await using kv = await openStore({ runtime, maxClusterVersion });
       const value = "x".repeat(20 * KB);
       let stored = 0;
