@@ -39,7 +39,7 @@ export class VisibleItems {
 
   /** Whether any visible key in [from, to) was modified after `revision`. */
   *isModifiedAfter(revision: number, from: string, to: string): Steps<boolean> {
-    for (const items of this.all.modifiedAfter(revision, from, to)) {
+    for (const items of this.all.blocksModifiedAfter(revision, from, to)) {
       if (items.some((item) => !this.isHidden(item))) return true;
       if (mustPause()) yield;
     }

@@ -84,11 +84,13 @@ export class SortedItems<T extends MapItem> {
     return count;
   }
 
-  /**
-   * Yields the items in [from, to) that were modified after `time`, as one list for each block that it has to read. It skips the
-   * blocks that are known to have none.
-   */
-  *modifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
+  /** Yields the items in [from, to) that were modified after `time`. It skips the blocks that are known to have none. */
+  *modifiedAfter(time: number, from: string, to: string): Generator<T, void, undefined> {
+    for (const items of this.blocksModifiedAfter(time, from, to)) yield* items;
+  }
+
+  /** Like `modifiedAfter`, with one list for each block that it has to read, so that the caller can pause between blocks. */
+  *blocksModifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
     const first = this.blockOf(from);
     const last = to === "" ? this.blocks.length - 1 : this.blockOf(to);
     chargeBlocks(Math.max(0, last - first));

@@ -112,8 +112,8 @@ export function list(
   const bounds = storedBounds(view, span);
   const maxWork = workDone() + SLICE_WORK;
   for (const item of itemsAt(view, revision, ...bounds)) {
-    // Tombstones and newer keys take time, but fill no page.
-    const isLate = rows.length > 0 && workDone() >= maxWork;
+    // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then be exact.
+    const isLate = rows.length > 0 && rows.length !== limit && workDone() >= maxWork;
     if (typeof item === "string") {
       if (isLate) return [revision, rows, true];
       continue;

@@ -16,10 +16,10 @@ test("checking a range again reads only the blocks that have changed", () => {
     },
   });
   for (let i = 0; i < 20_000; i++) list.add(itemOf(String(100_000 + i), 1));
-  expect([...list.modifiedAfter(1, "", "")].flat()).toEqual([]);
+  expect([...list.modifiedAfter(1, "", "")]).toEqual([]);
   list.add(itemOf("110000x", 2));
   reads = 0;
-  expect([...list.modifiedAfter(1, "", "")].flat().map(({ key }) => key)).toEqual(["110000x"]);
+  expect([...list.modifiedAfter(1, "", "")].map(({ key }) => key)).toEqual(["110000x"]);
   expect(reads).toBeLessThan(300);
 });
 

@@ -5,6 +5,7 @@ import { pathToFileURL } from "node:url";
 import { expect, test } from "vitest";
 
 import { KvStore } from "../../kvraft/index.js";
+import { QueryKind, type Query } from "../../kvraft/internal.js";
 import { SeededRandom } from "../../runtime/index.js";
 import type { Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
@@ -16,6 +17,17 @@ const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (p
 async function releasedStore(release: Release): Promise<KvStore> {
   const url = pathToFileURL(join(Build.of(release).directory, "dist/kvraft/index.js")).href;
   return new ((await import(url)) as { KvStore: typeof KvStore }).KvStore();
+}
+
+/** Answers a query as a client sees it. A page of a list may end early, and the client then reads on up to its limit. */
+function answerOf(store: KvStore, query: Query): unknown {
+  const answer = store.query(query);
+  if (query[0] !== QueryKind.list) return answer;
+  const [revision, rows, more] = answer;
+  const [kind, prefix, , to, limit, keysOnly] = query;
+  if (!more || rows.length === limit) return answer;
+  const rest = answerOf(store, [kind, prefix, `${rows.at(-1)[0]}\0`, to, limit - rows.length, keysOnly, revision]);
+  return [revision, [...rows, ...rest[1]], rest[2]];
 }
 
 const withSeeds = (release: Release, ...seeds: number[]) => seeds.map((seed) => [release.name, seed, release] as const);
@@ -39,7 +51,7 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3)])
         expect(is, JSON.stringify(op)).toEqual(was);
       }
       const query = randomQuery(random, stores[0].revision, false);
-      expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
+      expect(answerOf(stores[1], query), JSON.stringify(query)).toEqual(stores[0].query(query));
       if (random.next() < 0.05) for (const store of stores) store.work?.();
       if (round % 500 !== 499) continue;
       // Each restores the other's snapshot.
