@@ -7,9 +7,9 @@ import { NodeCluster, type NodeClusterOptions } from "../../../tools/sweep/nodes
 /** Runs `tell` with three whole nodes in virtual time, none of which has started. */
 export function withNodes(
   tell: (cluster: NodeCluster) => Promise<void>,
-  { seed = 1, ...options }: NodeClusterOptions & { seed?: number } = {},
+  { seed = 1, limitMs = 600_000, ...options }: NodeClusterOptions & { seed?: number; limitMs?: number } = {},
 ): Promise<void> {
-  return simulate({ seed, limitMs: 600_000 }, (runtime) => tell(new NodeCluster(runtime, options)));
+  return simulate({ seed, limitMs }, (runtime) => tell(new NodeCluster(runtime, options)));
 }
 
 /** A story about three nodes, of which `leader` leads and has taken a first write. */
