@@ -1,4 +1,4 @@
-import { assert, InvalidArgumentError, MICROTASK, RingMap } from "../runtime/index.js";
+import { assert, InvalidArgumentError, KvraftError, MICROTASK, RingMap } from "../runtime/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/internal.js";
 import { isPaged } from "./core/index.js";
 import type { Entry, Member, Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
@@ -175,6 +175,12 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   }
 }
 
+/** Reads a chunk of a snapshot. While its message waits for a write, a newer snapshot may make storage close the file. */
 async function read({ data, offset, length }: Slice): Promise<Uint8Array> {
-  return data.read(offset, length);
+  try {
+    return await data.read(offset, length);
+  } catch (cause) {
+    // The core notices that too, and goes on with the newest snapshot.
+    throw data.isGone ? new KvraftError("BUSY", "the snapshot has just been replaced; ask again", { cause }) : cause;
+  }
 }

@@ -57,7 +57,7 @@ export class DataFile implements BlobFile {
     this.#checksums = checksums;
   }
 
-  /** @throws CorruptLogError if the bytes differ from those that were written. */
+  /** @throws CorruptLogError if the bytes differ from those that were written; StorageClosedError */
   async read(offset: number, length: number): Promise<Uint8Array> {
     // The descriptor of a closed file may already belong to another.
     if (!this.isOpen) throw new StorageClosedError(this.#path);
@@ -74,6 +74,8 @@ export class DataFile implements BlobFile {
   }
 
   #refuse(offset: number, reason: string): never {
+    // A read that was in flight when the file was closed says nothing about the disk.
+    if (!this.isOpen) throw new StorageClosedError(this.#path);
     const error = new CorruptLogError(this.#path, HEADER_BYTES + offset, reason);
     this.onDamage(error);
     throw error;
