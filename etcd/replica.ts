@@ -3,7 +3,8 @@
 // Writes go through the node's own client, so they work on any node and survive a change of leader. Reads come from the local
 // replica. A linearizable read first asks the leader for its applied index and waits until this replica has reached it (ReadIndex on
 // a follower, dissertation §6.4); all reads of one round trip share that query. The leader may answer a write before this replica
-// has applied it, so other reads wait for the highest revision that this node has answered.
+// has applied it. The write then waits briefly for the replica, so that serializable reads need no leader to include it. If the
+// replica lags further, those reads wait instead, for the highest revision that this node has answered.
 
 import { FairSlicer, KvraftError, Shares, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
@@ -36,6 +37,8 @@ export interface ReplicaOptions {
 /** A call fails with "request timed out" after this time, as in etcd with its default election timeout. */
 export const REQUEST_TIMEOUT_MS = 7000;
 const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as const;
+/** A write that has succeeded waits at least this long for this replica to apply it. */
+const APPLY_WAIT_MS = 250;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
 /** Maximum reads in progress that take several slices. Each may hold the keys that it sorts, and a copy of the history. */
@@ -109,8 +112,10 @@ export class Replica {
     // also begins with a number, its revision, but does not end with one.
     if (Array.isArray(result) && result[0] === Refused.sharded && typeof result.at(-1) === "number")
       throw shardedError();
+    const revision = typeof result === "number" ? result : (result as EtcdTxnResult)[0];
+    if (this.store.revision < revision) await this.#untilRevision(revision, APPLY_WAIT_MS)?.catch(() => {});
     this.#knowsAnswered = true;
-    this.#answered = Math.max(this.#answered, typeof result === "number" ? result : (result as EtcdTxnResult)[0]);
+    this.#answered = Math.max(this.#answered, revision);
     return result as T;
   }
 
@@ -160,8 +165,7 @@ export class Replica {
   async catchUp(): Promise<void> {
     if (!this.#knowsAnswered) await this.linearize();
     if (!this.#hasBegun) await this.#begin();
-    const revision = this.#answered;
-    await this.#until(() => this.store.revision >= revision);
+    await this.#untilRevision(this.#answered);
   }
 
   /**
@@ -236,14 +240,18 @@ export class Replica {
       .finally(() => (this.#beginning = undefined)));
   }
 
+  #untilRevision(revision: number, timeoutMs?: number): Promise<void> | undefined {
+    return this.#until(() => this.store.revision >= revision, timeoutMs);
+  }
+
   /** Waits until a condition holds and the store is readable: it is empty during a restore, and half changed within an entry. */
-  #until(condition: () => boolean): Promise<void> | undefined {
+  #until(condition: () => boolean, timeoutMs = REQUEST_TIMEOUT_MS): Promise<void> | undefined {
     if (this.#isClosed) return Promise.reject(etcdError("stopped"));
     const isReady = (): boolean => this.server.isReadable && condition();
     if (isReady()) return undefined;
     const { clock } = this.runtime;
     this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);
-    const deadlineMs = clock.now() + REQUEST_TIMEOUT_MS;
+    const deadlineMs = clock.now() + timeoutMs;
     return new Promise((resolve, reject) => void this.#waiters.push({ isReady, deadlineMs, resolve, reject }));
   }
 

@@ -110,6 +110,35 @@ describe("a node's replica", () => {
   );
 
   test(
+    "serves serializable reads on a follower that loses the others right after it has answered a write",
+    etcdStory(async ({ cluster, replica }) => {
+      const follower = ((await cluster.leader()) + 1) % 3;
+      await replica(follower).catchUp();
+      await replica(follower).write(put("k", "v"));
+      cluster.isolate(follower);
+      await replica(follower).catchUp();
+      expect(await rowsOf(replica(follower))).toEqual([["k", "v", 2, 2, 1, 0]]);
+    }),
+  );
+
+  test(
+    "answers a write that it cannot apply soon, and lets serializable reads wait for it",
+    etcdStory(async ({ cluster, replica, runtime }) => {
+      const follower = ((await cluster.leader()) + 1) % 3;
+      const node = replica(follower);
+      await node.catchUp();
+      let lag = 1;
+      const revision = node.store.revision;
+      Object.defineProperty(node.store, "revision", { get: () => revision + 1 - lag });
+      await node.write(put("k", "v"));
+      const caughtUp = node.catchUp().then(() => lag);
+      await runtime.clock.sleep(1000);
+      lag = 0;
+      expect(await caughtUp).toBe(0);
+    }),
+  );
+
+  test(
     "times out linearizable reads and writes while it is cut off, and still serves serializable reads",
     etcdStory(async ({ cluster, replica }) => {
       await replica(0).write(put("k", "old"));
