@@ -10,13 +10,13 @@ import { identityRefusal, isNamedRestore, RefusedError, type InstanceId } from "
 import { addressText } from "../config/address-text.js";
 import { floorOf } from "../protocol/instance.js";
 import type { Membership } from "../protocol/members.js";
+import { UNPROVEN } from "../protocol/status.js";
 import type { Link } from "./link.js";
 
 const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, or restart this client";
 const NOT_FOLLOWED =
   "it belongs to a restored copy of the cluster, and the original still serves or has removed this address; " +
   "to use the copy, stop the original and give this client the copy's addresses";
-const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
 
 /** The state of a client from which it decides which links to use. */
 export interface Survey {

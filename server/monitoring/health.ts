@@ -10,8 +10,10 @@ import {
   allGroups,
   DISK_IS_FULL,
   notReady,
+  UNPROVEN,
   withGroups,
   type GroupStatus,
+  type NodeStatus,
   type PeerStatus,
 } from "../protocol/status.js";
 import type { Sample } from "./rates.js";
@@ -56,7 +58,8 @@ export function healthOf(samples: readonly Sample[], targets?: Targets): Health 
   const nodes = samples.map((sample): NodeHealth => {
     const others = answering.includes(sample) ? answering.filter((other) => other !== sample) : [];
     const unreached = others.flatMap(({ id }) => (reaches(sample, id) ? [] : id));
-    return { id: sample.id, problems: problemsOf(sample, targets), unreached };
+    const problems = sample.status === null ? [whyNoStatus(sample, samples)] : problemsOf(sample.status, targets);
+    return { id: sample.id, problems, unreached };
   });
   const ready = samples.filter((_, i) => nodes[i]?.problems.length === 0);
   const electorates = views.flatMap((view) => {
@@ -68,8 +71,17 @@ export function healthOf(samples: readonly Sample[], targets?: Targets): Health 
   return { samples, nodes, electorates, leaderless, failuresTolerated: Math.max(spare, 0) };
 }
 
-function problemsOf({ status, error }: Sample, targets: Targets | undefined): string[] {
-  if (status === null) return [error];
+/** A node with wrong settings never learns the cluster's identity. Only its peers, which refuse it, know the cause. */
+function whyNoStatus({ id, error }: Sample & { readonly status: null }, samples: readonly Sample[]): string {
+  if (!error.includes(UNPROVEN)) return error;
+  for (const other of samples) {
+    const cause = other.status?.peers.find((peer) => peer.id === id)?.error ?? null;
+    if (cause !== null) return `${error}; node ${other.id} cannot connect to it: ${cause}`;
+  }
+  return error;
+}
+
+function problemsOf(status: NodeStatus, targets: Targets | undefined): string[] {
   // Such a node is ready, because it serves reads and deletes. But a majority that depends on it takes no other writes.
   const full = status.diskSpace === "full" ? [DISK_IS_FULL] : [];
   if (targets === undefined) return [...new Set([...notReady(status), ...full])];

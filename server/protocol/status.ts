@@ -108,6 +108,9 @@ export interface GroupStatus {
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
 }
 
+/** Why a client does not use a node that answers, but has no cluster identity. */
+export const UNPROVEN = "it has not shown yet that it belongs to this client's cluster";
+
 /** The state of a node's outbound connection to one peer. */
 export interface PeerStatus {
   readonly id: number;

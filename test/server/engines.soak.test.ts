@@ -83,15 +83,14 @@ describe("two engines", () => {
     const ready = await fetch(`http://${host}:${port}/readyz`);
     expect(ready.status).toBe(503);
     expect(await ready.text()).toContain("group kv knows no leader");
+    // From then on, a client asks only the nodes that show the identity.
+    await until(WAIT_MS, "the cluster's identity", () => [2, 3].every((id) => nodes.node(id).status().clusterIdentity));
     const { out, code } = await kvraft(["status"], {
       KVRAFT_NODES: nodes.addresses.map(({ id, host: name, port: at }) => `${id}=${name}:${at}`).join(),
     });
     expect(code).toBe(1);
-    expect(out.match(/ (raft|paxos) +kv /g)?.map((cell) => cell.trim().split(" ")[0])).toEqual([
-      "raft",
-      "paxos",
-      "paxos",
-    ]);
+    expect(out.match(/ (raft|paxos) +kv /g)?.map((cell) => cell.trim().split(" ")[0])).toEqual(["paxos", "paxos"]);
+    expect(out).toMatch(/^node 1: .* runs the engine "raft", the caller "paxos"; all nodes must run the same/m);
     await nodes.stop(1);
     // The node never joined the cluster, so it has no data to lose.
     rmSync(join(nodes.dataDir, "node-1"), { recursive: true });
