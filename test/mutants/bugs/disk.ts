@@ -80,7 +80,10 @@ export const diskMutants: readonly Mutant[] = [
   {
     name: "append-behind-the-torn-tail",
     bug: "the log continues after a torn record",
-    edits: [[SURVEY, "bytes: content.end,", "bytes: segments.at(-1)!.bytes.length,"]],
+    edits: [
+      [SURVEY, "add({ number, content, problem }", "add({ number, bytes, content, problem }"],
+      [SURVEY, "bytes: content.end,", "bytes: bytes.length,"],
+    ],
     power: { runs: 600 },
   },
   {

@@ -48,7 +48,9 @@ describe("runs of Multi-Paxos", () => {
     for (const run of runs) {
       for (const message of run.messages) {
         const name = MESSAGE_KINDS[message.kind] as string;
-        expect(name).not.toMatch(/^other/);
+        // A call that fails has no reply in the protocol's terms, so the page shows its error.
+        if (name === "other reply") expect(messageGist(run, message)).toMatch(/{error: .* must learn instance \d+/);
+        expect(name).not.toBe("other");
         if (!PAXOS_KINDS.some((kind) => kind === name)) continue;
         const gist = messageGist(run, message);
         const form = FORMS[name]?.find((each) => each.test(gist));
