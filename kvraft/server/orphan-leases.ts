@@ -22,6 +22,8 @@ export interface OrphanOptions {
   readonly leases: () => Leases;
   readonly clusterVersion: () => number;
   readonly propose: (op: LeaderOp) => Promise<unknown>;
+  /** See `ReplicatedService.defersWhileApplying`. */
+  readonly defersWhileApplying?: (resume: () => void) => boolean;
   readonly writers: Writers;
   readonly term: number;
   /** The most leases that one entry may name. */
@@ -61,9 +63,18 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
   const current = await writers.read();
   const orphans = suspects.filter(({ owner = "" }) => !current.has(owner));
   for (let at = 0; at < orphans.length; at += maxIds) {
+    // A paused transaction may have deleted keys that its rollback brings back.
+    for (let wait = endOfEntry(options); wait !== undefined; wait = endOfEntry(options)) await wait;
     const ids = orphans.slice(at, at + maxIds).flatMap((lease) => (isEmpty(lease) ? lease.id : []));
     if (ids.length === 0) continue;
     // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted too.
     await propose(clusterVersion() < CLUSTER_VERSION_3 ? [OpKind.expire, term, ids] : [OpKind.expire, term, ids, true]);
   }
+}
+
+/** Returns undefined unless the server has paused within an entry. */
+function endOfEntry({ defersWhileApplying }: OrphanOptions): Promise<void> | undefined {
+  let resume: () => void;
+  const ended = new Promise<void>((resolve) => (resume = resolve));
+  return defersWhileApplying?.(() => resume()) === true ? ended : undefined;
 }

@@ -1,4 +1,4 @@
-import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
+import { makeClerk, startKVServer, type Clerk, type KVServer, type KVServerOptions } from "../../kvraft/index.js";
 import { poll, type Runtime } from "../../runtime/index.js";
 import { NO_LIMITS, type MakeLog } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
@@ -16,13 +16,18 @@ interface Scene {
   readonly paused: () => Promise<unknown>;
 }
 
-export function withServer(engine: MakeLog, applySlice: Runtime["applySlice"], tell: (scene: Scene) => Promise<void>) {
+export function withServer(
+  engine: MakeLog,
+  applySlice: Runtime["applySlice"],
+  tell: (scene: Scene) => Promise<void>,
+  options: Partial<KVServerOptions> = {},
+) {
   return simulate({ seed: 1, limitMs: 60_000 }, (runtime) => {
     const limits = { ...NO_LIMITS, historyBytes: 1e8 };
     let server!: KVServer;
     const cluster = new ServiceCluster<KVServer>(runtime, 1, (context) => {
       const own = { clock: runtime.clock, random: runtime.random, applySlice };
-      return (server = startKVServer({ ...context, maxRaftState: 1e9, limits, runtime: own, engine }));
+      return (server = startKVServer({ ...context, maxRaftState: 1e9, limits, runtime: own, engine, ...options }));
     });
     const paused = () => poll(runtime.clock, { intervalMs: 1 }, () => !server.isReadable);
     return tell({ runtime, server, paused, clerk: () => makeClerk(cluster.clientEnds(), { runtime }) });

@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
 
+import { OpKind } from "../../kvraft/internal.js";
+import { makeRaft } from "../../raft/index.js";
 import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+import { deletes, fill, withServer } from "../kvraft/paused-entries.shared.js";
 import { DENIED, scene } from "./etcd.shared.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 
@@ -63,6 +66,36 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
       { settings: { maxClusterVersion } },
     ),
   );
+
+  test("not while a paused transaction, which is then refused, has deleted their keys", () => {
+    const writers = new Set(["removed"]);
+    const guard = {
+      command: () => null,
+      question: () => null,
+      writers: { has: (user: string) => writers.has(user), read: async () => writers },
+    };
+    return withServer(
+      makeRaft,
+      { work: 500, pauseMs: 300 },
+      async ({ clerk, paused, runtime, server }) => {
+        const operator = clerk();
+        await fill(operator, 10, 100);
+        await operator.put("bytes", new Uint8Array(1));
+        await server.commit([OpKind.etcdGrant, 7, 600_000, "removed"]);
+        await server.commit([OpKind.put, "held", "v", 7]);
+        const refused = operator.compare([], [["delete", "held"], ...deletes(10), ["append", "bytes", "text"]]);
+        await paused();
+        writers.clear();
+        await expect(refused).rejects.toMatchObject({ code: "NOT_TEXT" });
+        await runtime.clock.sleep(2000);
+        expect(await operator.get("held")).toBe("v");
+        await operator.delete("held");
+        await runtime.clock.sleep(2000);
+        expect(server.status()).toMatchObject({ leases: 0 });
+      },
+      { guard, maxClusterVersion: 2 },
+    );
+  });
 
   test(
     "in a sharded store, where a reader gets no lease either",
