@@ -11,6 +11,10 @@ import type { Checksum, Row, StorageWrite } from "./types.js";
 
 /** Adjacent appends share an extent until it has this size, so that small entries are read many at a time. */
 const EXTENT_BYTES = 256 << 10;
+/** The cache holds its newest extent, whatever its size, and this much besides: enough for the other eight voters. */
+const CACHE_BYTES = 10 * EXTENT_BYTES;
+/** A small extent counts as this much, which bounds their number. */
+const MIN_CACHED_BYTES = EXTENT_BYTES / 4;
 
 /** The records of a segment from offset `start` up to `end`. */
 export interface Extent {
@@ -20,13 +24,20 @@ export interface Extent {
   end: number;
 }
 
+/** The rows of an extent, which may have grown beyond `end` since. */
+interface Loaded {
+  readonly extent: Extent;
+  readonly end: number;
+  readonly rows: ReadonlyMap<number, Row>;
+}
+
 export class LogReader {
   readonly #directory: Directory;
   readonly #checksum: Checksum;
   readonly #extents: ChunkedArray<Extent>;
   #newest: Extent | null = null;
-  /** The extent that was read last, up to `end`. Sequential reads often continue in it. */
-  #cached: { readonly extent: Extent; readonly end: number; readonly rows: ReadonlyMap<number, Row> } | null = null;
+  /** An LRU cache, newest first, of the extents in which reads have ended. Each lagging follower continues in its own. */
+  #cache: Loaded[] = [];
 
   constructor(directory: Directory, checksum: Checksum, snapshotIndex: number) {
     this.#directory = directory;
@@ -49,7 +60,9 @@ export class LogReader {
 
   /** Forgets the entries up to `index`. Call it before their segments are removed. */
   forget(index: number): void {
-    if (index > this.#extents.base) this.#extents.drop(index);
+    if (index <= this.#extents.base) return;
+    this.#extents.drop(index);
+    this.#cache = [];
   }
 
   /**
@@ -58,16 +71,25 @@ export class LogReader {
    */
   async read(from: number, to: number): Promise<(Row | undefined)[]> {
     const rows: (Row | undefined)[] = [];
+    let found: Loaded | undefined;
     for (let index = from; index <= to; index++) {
       const extent = this.#extents.at(index);
-      let found = this.#cached;
       if (extent !== undefined && (found?.extent !== extent || found.end !== extent.end)) {
         const { end } = extent;
-        found = this.#cached = { extent, end, rows: await this.#load(extent, index) };
+        const cached = this.#cache.find((each) => each.extent === extent && each.end === end);
+        found = cached ?? { extent, end, rows: await this.#load(extent, index) };
       }
       rows.push(extent && found?.rows.get(index));
     }
+    if (found !== undefined) this.#remember(found);
     return rows;
+  }
+
+  #remember(newest: Loaded): void {
+    let bytes = 0;
+    const fits = ({ extent, end }: Loaded): boolean =>
+      (bytes += Math.max(end - extent.start, MIN_CACHED_BYTES)) <= CACHE_BYTES;
+    this.#cache = [newest, ...this.#cache.filter((each) => each.extent !== newest.extent && fits(each))];
   }
 
   async #load(extent: Extent, index: number): Promise<Map<number, Row>> {
