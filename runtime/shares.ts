@@ -91,6 +91,10 @@ export class Shares {
     else if (this.#total > this.#peak) this.#peak = this.#total;
   }
 
+  isWaiting(holder: string): boolean {
+    return this.#waiting.has(holder);
+  }
+
   /** Whether a holder that holds less than this one is waiting. */
   isCrowdingOut(holder: string): boolean {
     for (const other of this.#waiting.keys()) if (this.heldBy(other) < this.heldBy(holder)) return true;

@@ -12,6 +12,8 @@ const REQUESTS_FRACTION = 1 / 16;
 const RESPONSES_FRACTION = 1 / 16;
 /** A caller whose requests take less than this fraction of `maxBytes` is served even while the buffers are full. */
 const LIGHT_FRACTION = 1 / 256;
+/** A user may park a call while it holds at most this fraction of the memory for calls, which leaves room for its other calls. */
+const MAX_PARKED_FRACTION = 7 / 8;
 /** The fixed charge for a call covers a request or response of this size, so that a keep-alive never waits for memory. */
 export const COVERED_BYTES = 1024;
 
@@ -33,7 +35,7 @@ export class Memory {
   readonly maxBytes: number;
   /** Called when `bytes` grows beyond `maxBytes`. It may free memory by closing connections. */
   onFull: () => void = () => {};
-  /** The fixed heap bytes of open calls, streams and long polls. */
+  /** The fixed heap bytes of open calls, streams and long polls, and all bytes of parked calls: those that may wait without an end. */
   readonly calls: Shares;
   /** The heap bytes of decoded requests. */
   readonly requests: Shares;
@@ -57,6 +59,13 @@ export class Memory {
     if (this.bytes + bytes <= this.maxBytes) return true;
     return this.requests.heldBy(holder) + bytes <= this.maxBytes * LIGHT_FRACTION;
   }
+
+  /** Whether a caller may park a call that has reserved `bytes`. */
+  canPark(holder: string, bytes: number): boolean {
+    const { calls } = this;
+    if (calls.heldBy(holder) + bytes > MAX_PARKED_FRACTION * calls.limit) return false;
+    return bytes === 0 || calls.fits(holder, bytes);
+  }
 }
 
 /** The heap that one call has reserved for its request or its response. */
@@ -65,6 +74,8 @@ export class Reservation {
   readonly #shares: Shares;
   readonly #holder: string;
   #endWait: (() => void) | undefined;
+  /** Gives back what `park` has moved. */
+  #unpark: (() => void) | undefined;
 
   constructor(shares: Shares, holder: string) {
     this.#shares = shares;
@@ -80,6 +91,27 @@ export class Reservation {
     return this.bytes > 0 && this.#shares.isCrowdingOut(this.#holder);
   }
 
+  /** Whether another call of the same caller is waiting for this memory. */
+  get isWantedByHolder(): boolean {
+    return this.bytes > 0 && this.#shares.isWaiting(this.#holder);
+  }
+
+  /**
+   * Moves the bytes to the memory for calls, until the next resize. Callers wait for requests and responses in FIFO order, so a
+   * call that keeps them without an end would block all later ones. Check `Memory.canPark` first.
+   */
+  park({ calls }: Memory): void {
+    const { bytes } = this;
+    if (bytes === 0) return;
+    calls.change(this.#holder, bytes);
+    this.bytes = 0;
+    this.#unpark = () => {
+      this.#unpark = undefined;
+      calls.change(this.#holder, -bytes);
+    };
+    this.#shares.change(this.#holder, -bytes);
+  }
+
   /** Resizes the reservation. Returns false, and changes nothing, if there is no room. It can always shrink. */
   tryResize(bytes: number): boolean {
     const by = this.#chargeOf(bytes) - this.bytes;
@@ -90,6 +122,7 @@ export class Reservation {
 
   /** Resizes the reservation, whether there is room or not. */
   resize(bytes: number): void {
+    this.#unpark?.();
     const by = this.#chargeOf(bytes) - this.bytes;
     this.bytes += by;
     if (by !== 0) this.#shares.change(this.#holder, by);
@@ -97,6 +130,7 @@ export class Reservation {
 
   /** Waits for `bytes` after `tryResize` has failed. It holds nothing meanwhile, so that waiting calls cannot deadlock. */
   wait(bytes: number, onReserved: () => void): void {
+    this.#unpark?.();
     const charge = this.#chargeOf(bytes);
     const held = this.bytes;
     this.bytes = 0;

@@ -18,8 +18,6 @@ const MAX_CLIENT_VALUES = 65_536;
 /** Estimates of the heap that a client's request takes until its reply, apart from its arguments, and that a decoded value takes. */
 export const REQUEST_BYTES = 2048;
 const VALUE_BYTES = 64;
-/** A user may begin a long poll while it holds at most this fraction of the memory for calls. */
-const MAX_POLL_FRACTION = 7 / 8;
 
 let lastRoute = "";
 
@@ -286,11 +284,10 @@ export class Requests {
   }
 
   readonly #budget: LongPollBudget = {
-    hasCapacity: ({ bytes }) => {
+    hasCapacity: ({ bytes, reservation }) => {
       const { limits, memory } = this.#host.endpoint;
       const { maxLongPolls, maxQueuedBytes } = limits;
-      // A user's long polls leave room for its other requests.
-      if (memory.calls.heldBy(this.#holder) > MAX_POLL_FRACTION * memory.calls.limit) return false;
+      if (!memory.canPark(this.#holder, reservation?.bytes ?? 0)) return false;
       // The first long poll may have any size; otherwise a large one could never be served.
       const fits = this.#longPolls === 0 || this.#longPollBytes + bytes <= maxQueuedBytes / 2;
       return this.#longPolls < maxLongPolls && fits;
@@ -298,7 +295,10 @@ export class Requests {
     hold: (request) => {
       if (request.isParked) return;
       // A long poll that begins to wait when the connection is at its long-poll limit keeps counting against `maxInFlight`.
-      if (this.#budget.hasCapacity(request)) this.#countLongPoll(request, 1);
+      if (this.#budget.hasCapacity(request)) {
+        this.#countLongPoll(request, 1);
+        request.reservation?.park(this.#host.endpoint.memory);
+      }
       if (this.#flow !== null) this.#host.fairQueue.park(this.#flow, request);
     },
   };

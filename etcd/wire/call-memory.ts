@@ -37,6 +37,21 @@ export class ReservedMemory implements CallMemory {
     return this.#request.isWanted || this.#response.isWanted;
   }
 
+  /**
+   * Parks what a call that may never end has reserved, if another call of its user is waiting for that. Returns false if there is
+   * no room to do so.
+   */
+  tryMakeWay(): boolean {
+    return this.#tryPark(this.#request) && this.#tryPark(this.#response);
+  }
+
+  #tryPark(reservation: Reservation): boolean {
+    if (!reservation.isWantedByHolder) return true;
+    if (!this.#memory.canPark(this.#holder, reservation.bytes)) return false;
+    reservation.park(this.#memory);
+    return true;
+  }
+
   /** Reserves the heap of a request before it is decoded. Returns false if there is no room. */
   tryReserveRequest(bytes: number): boolean {
     return this.#request.tryResize(bytes);

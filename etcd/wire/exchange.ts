@@ -92,7 +92,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #isBodyPaused = false;
   #isPaused = false;
   #isWaitingForMemory = false;
-  /** Since when a user that holds less has been waiting for this call's memory. */
+  /** Since when a call that should go first has been waiting for this call's memory. */
   #wantedSinceMs: number | undefined;
   /** Whether `#deliver` is running or scheduled. */
   #isDelivering = false;
@@ -346,9 +346,11 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     const { stallMs, yieldMs } = this.#host.limits;
     const isIdleStream = this.method.isStream && this.#deframer.isEmpty;
     const isReceiving = this.#wantsRequests && !this.#isPaused && !this.#isWaitingForMemory && !isIdleStream;
-    this.#wantedSinceMs = this.memory.isWanted ? (this.#wantedSinceMs ?? nowMs) : undefined;
+    const isOpenEnded = !this.#isOver && this.#mayLastForever;
+    const isWanted = (isOpenEnded && !this.memory.tryMakeWay()) || this.memory.isWanted;
+    this.#wantedSinceMs = isWanted ? (this.#wantedSinceMs ?? nowMs) : undefined;
     if (nowMs - (this.#wantedSinceMs ?? Infinity) >= yieldMs && this.#mayLastForever) {
-      this.evict("another user is waiting for the memory that it holds");
+      this.evict("another call is waiting for the memory that it holds");
     } else if (this.#isOver) {
       if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
     } else if (nowMs - this.#startMs >= this.#admitted.timeoutMs) {

@@ -1,7 +1,9 @@
 import { describe, expect, test } from "vitest";
 
+import type { Call } from "../../etcd/rpc.js";
 import { SlowResponses } from "../../etcd/wire/slow-responses.js";
 import { StreamKind } from "../../kvraft/stream-protocol.js";
+import type { Caller } from "../../labrpc/index.js";
 import type { NodeOptions } from "../../server/index.js";
 import { simulate } from "../../sim/index.js";
 import { Memory, RateLimitedLogger } from "../../transport/index.js";
@@ -118,6 +120,55 @@ describe("a user that fills a shared limit leaves room for the others", () => {
       return responses.excess();
     };
     expect([after(50, "a"), after(1000, "b"), after(100, "c"), after(1)]).toEqual([[], [], [], ["a", "b"]]);
+  });
+});
+
+describe("a large request does not wait for good behind its own user's", () => {
+  const heapBytes = 16 << 20;
+  const text = (bytes: number): string => "x".repeat(bytes);
+
+  test("long polls, which are refused if they are too many", async () => {
+    await using world = new World();
+    const memory = new Memory(256 << 20, heapBytes);
+    let parked = 0;
+    const Poll = (_: unknown, caller?: Caller): unknown => {
+      if (caller?.canLongPoll?.() === false) return "refused";
+      caller?.onParked?.();
+      return new Promise(() => parked++);
+    };
+    const { address } = await world.listen({ memory, server: serverOf({ Poll, Echo: () => "served" }) });
+    const end = world.connect(address.port);
+    for (let i = 0; i < 2; i++) void end.call("Test.Poll", text(500_000));
+    await until(() => parked === 2);
+    expect(await end.call("Test.Echo", text(700_000))).toBe("served");
+    expect(await end.call("Test.Poll", text(500_000))).toBe("refused");
+    expect(memory.calls.total).toBeGreaterThan(1_000_000);
+  });
+
+  test("waiting locks, of which those that are too many are ended", async () => {
+    const memory = new Memory(256 << 20, heapBytes);
+    let waiting = 0;
+    const lock = (_: object, { signal }: Call) =>
+      new Promise<never>((_resolve, reject) => {
+        waiting++;
+        signal.addEventListener("abort", () => reject(signal.reason));
+      });
+    const { client, advance } = await serveUsers({ lock }, { memory });
+    const etcd = client({ token: "web" });
+    const statuses: number[] = [];
+    for (let i = 1; i <= 3; i++) {
+      etcd.call("lock", { name: text(500_000) }).catch(({ status }) => statuses.push(status));
+      await until(() => waiting === i);
+    }
+    const put = etcd.call("put", { key: "k", value: text(700_000) });
+    await until(() => memory.requests.isWaiting("web"));
+    await advance(0);
+    await advance(2000);
+    await put;
+    await until(() => statuses.length > 0);
+    expect(statuses).toEqual([8]);
+    etcd.close();
+    await until(() => memory.calls.total + memory.requests.total === 0);
   });
 });
 
