@@ -13,6 +13,7 @@ import { leaseService } from "./leases.js";
 import { EventType, FilterType } from "./messages.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
+import { UNLIMITED_MEMORY } from "./rpc.js";
 import type { Call, ConcurrencyService, Inbound, KvService, LeaseService, Outbound, WatchService } from "./rpc.js";
 
 /** A call without a lease gets one with this TTL in seconds, which nothing renews. */
@@ -259,7 +260,10 @@ class Queues {
         };
         const end = (error?: Error): void => reject(error ?? etcdError("stopped"));
         removeListener = onAbort(signal, () => reject(cancelled()));
-        stream = this.#watches.watch({ send, end, pause: () => {}, resume: () => {} }, call);
+        // The port has reserved the memory of these requests with the call's own (`Method.copies`).
+        const { holder, credentials, rights, requiresLeader } = call;
+        const inner = { holder, credentials, rights, requiresLeader, signal, memory: UNLIMITED_MEMORY };
+        stream = this.#watches.watch({ send, end, pause: () => {}, resume: () => {} }, inner);
         for (const watch of watches) {
           const createRequest = { ...WATCH, ...watch, startRevision: revision + 1 };
           stream.onRequest({ createRequest, cancelRequest: null, progressRequest: null });

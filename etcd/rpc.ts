@@ -49,7 +49,7 @@ export interface CallMemory {
   changeBacklog(by: number): boolean;
 }
 
-/** The memory of a call that has not come through a port, as in a simulation. */
+/** The memory of a call that has not come through a port, as in a simulation or from another service. */
 export const UNLIMITED_MEMORY: CallMemory = {
   reserveResponse: () => undefined,
   correctResponse: () => true,

@@ -191,7 +191,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
       return false;
     }
     // The reservation was for an upper bound of the fields.
-    this.memory.tryReserveRequest(deframer.lastBytes + deframer.lastFields * FIELD_BYTES);
+    this.memory.tryReserveRequest(this.#heapBytesOf(deframer.lastBytes, deframer.lastFields));
     if (this.#inbound === undefined) this.#runUnary(request);
     else {
       if (!deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
@@ -211,10 +211,14 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     }
   }
 
+  #heapBytesOf(bytes: number, fields: number): number {
+    return bytes * this.method.copies + fields * FIELD_BYTES;
+  }
+
   readonly #reserve = (bytes: number, fields: number): boolean => {
-    if (this.memory.tryReserveRequest(bytes + fields * FIELD_BYTES)) return true;
+    if (this.memory.tryReserveRequest(this.#heapBytesOf(bytes, fields))) return true;
     this.#isWaitingForMemory = true;
-    this.memory.awaitRequest(bytes + fields * FIELD_BYTES, () => {
+    this.memory.awaitRequest(this.#heapBytesOf(bytes, fields), () => {
       this.#host.decoding.deferFor(this.holder, () => {
         this.#isWaitingForMemory = false;
         this.#deliver();

@@ -16,6 +16,8 @@ export interface Method {
   readonly isStream: boolean;
   /** Whether a unary call may wait for other clients, without a timeout. */
   readonly waitsForOthers: boolean;
+  /** How many copies of a request's bytes its service holds. */
+  readonly copies: number;
 }
 
 type Row = readonly [grpc: string, json: string, request: TypeName, response: TypeName, kind?: "stream" | "waits"];
@@ -52,6 +54,9 @@ const ROWS: Record<MethodName, Row> = {
   authenticate: ["Auth/Authenticate", "auth/authenticate", "AuthenticateRequest", "AuthenticateResponse"],
 };
 
+/** These methods also hold both ends of their wait queue's range, each as long as the name in the request. */
+const QUEUE_METHODS: ReadonlySet<MethodName> = new Set(["lock", "campaign", "observe"]);
+
 export const METHODS = {} as Record<MethodName, Method>;
 export const BY_GRPC_PATH = new Map<string, Method>();
 export const BY_JSON_PATH = new Map<string, Method>();
@@ -60,7 +65,11 @@ for (const name of Object.keys(ROWS) as MethodName[]) {
   const [grpc, json, request, response, kind] = ROWS[name];
   const grpcPath = grpc.includes(".") ? `/${grpc}` : `/etcdserverpb.${grpc}`;
   const jsonPaths = json.split(" ");
-  const kinds = { isStream: kind === "stream", waitsForOthers: kind === "waits" };
+  const kinds = {
+    isStream: kind === "stream",
+    waitsForOthers: kind === "waits",
+    copies: QUEUE_METHODS.has(name) ? 3 : 1,
+  };
   const method = { name, grpcPath, jsonPaths, request: TYPES[request], response: TYPES[response], ...kinds };
   METHODS[name] = method;
   BY_GRPC_PATH.set(grpcPath, method);
