@@ -4,6 +4,8 @@ import type { Method, MethodName } from "../../etcd/wire/methods.js";
 import { Kind, type Type } from "../../etcd/wire/schema.js";
 import { OpKind, QueryKind, SortOrder, SortTarget, StepKind } from "../../kvraft/internal.js";
 import { StreamKind } from "../../kvraft/stream-protocol.js";
+import { MAX_SHARDS } from "../../shards/config.js";
+import { MAP_EPOCH, MAP_SHARD, ShardKind, type Member } from "../../shards/protocol.js";
 
 /** The reader may read these keys, and the writer may also write them. `FILLED` holds many keys, and `LARGE` one long value. */
 export const PREFIX = "app/";
@@ -57,6 +59,11 @@ export function etcdInputs({ name, request }: Method, bytes: number): object[] {
   return [...(name === "leaseRevoke" ? [] : [filled(request, bytes)]), ...(own[name] ?? [])];
 }
 
+/** Returns the requests that are costly only as JSON: many values, and long integers, which the gateway has to quote. */
+export function jsonInputs(bytes: number): string[] {
+  return ["[]", "1".repeat(19)].map((value) => `{"x":[${times(valuesIn(bytes), () => value).join()}]}`);
+}
+
 type Table<Kinds> = Record<Exclude<keyof Kinds, "read" | "keepLease">, readonly unknown[]>;
 
 /** Returns a command of each kind. Those that only a leader may write are refused, which must be cheap too. */
@@ -102,6 +109,35 @@ export function nativeQueries(bytes: number): Table<typeof QueryKind & typeof St
     poll: [StreamKind.poll, "stream", 1, 0],
     unsubscribe: [StreamKind.unsubscribe, "stream", times(1000, (i) => i + 3)],
   };
+}
+
+/** Returns a call of each kind that a group of a sharded store takes besides routed ones, for a shard that it serves. */
+export function shardCalls(bytes: number, { member, shard, epoch }: ServedShard) {
+  const part = new Uint8Array(bytes);
+  return {
+    commands: {
+      createMap: [ShardKind.createMap],
+      enroll: [ShardKind.enroll, member, MAX_SHARDS, key(4096)],
+      freeze: [ShardKind.freeze, member, shard, epoch],
+      install: [ShardKind.install, member, shard, epoch + 1, 1, key(4096), 0, part, true],
+      drop: [ShardKind.drop, member, shard, epoch],
+      activate: [ShardKind.activate, member, shard, epoch],
+      resume: [ShardKind.resume, member, shard, epoch],
+      writeMap: [ShardKind.routed, MAP_SHARD, MAP_EPOCH, [OpKind.put, key(10), part]],
+    },
+    queries: {
+      report: [ShardKind.report],
+      export: [ShardKind.export, shard, epoch, 0, 1 << 30],
+      readMap: [ShardKind.routed, MAP_SHARD, MAP_EPOCH, [QueryKind.list, "", "", "", 0, false, 0]],
+      scan: [ShardKind.routed, shard, epoch, [QueryKind.list, "", "", "", 0, false, 0]],
+    },
+  };
+}
+
+export interface ServedShard {
+  readonly member: Member;
+  readonly shard: number;
+  readonly epoch: number;
 }
 
 /** Returns the arguments for a method of the native port, other than the store's commands and queries. */

@@ -2,8 +2,13 @@ import { expect, test } from "vitest";
 
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
+import { countedWalk } from "./counted-walk.js";
 import { SECRET } from "./etcd.shared.js";
 import { CLUSTER_ID, Walk } from "./method-walk.shared.js";
+
+test("no method of the JSON gateway lets one caller use up a node", () => countedWalk({ names: /^the gateway/ }));
+
+test("no method of a sharded store lets one caller use up a node", () => countedWalk({ isSharded: true }));
 
 test("no method of either port lets one caller use up a node", async () => {
   const [node] = await addresses(1);
@@ -30,7 +35,7 @@ test("no method of either port lets one caller use up a node", async () => {
     await walk.allAtOnce(1_400_000, 1);
     await walk.fill(100_000, 1 << 20);
     await walk.allAtOnce(8_000_000, 3, /^the (command (put|delete)|query watch) /);
-    await walk.allAtOnce(40_000, 12, /^(etcd's range, input 1|the query (list|entry)).*reader/);
+    await walk.allAtOnce(40_000, 12, /^((etcd|the gateway)'s range, input 1|the query (list|entry)).*reader/);
   } finally {
     expect(program.errors).not.toContain("heap out of memory");
   }
