@@ -115,27 +115,31 @@ export class Joining {
       meet: async (isReplacing) => {
         const node = peers.addressOf(member);
         if (node === undefined) return null;
-        const args = [config.myid, identity.incarnation, isReplacing];
+        const meant = identity.clusterIdentity === null ? null : identity.incarnationOf(member.id);
+        const args = [config.myid, identity.incarnation, isReplacing, ...(meant === null ? [] : [meant])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
         const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
-        return isContradicted && takesPart(identity.state) && (await this.#mayBeSucceeded(node)) ? null : reply;
+        return isContradicted && takesPart(identity.state) && (await this.#mayMeanAnother(node)) ? null : reply;
       },
       isConnected: () => peers.isConnected(member.id),
     };
   }
 
   /**
-   * Whether a peer may know this node's id with other data because another machine has taken the id over. Then this node has lost
-   * nothing, and must not be told to replace that one: it was removed, as staying.ts will find.
+   * Whether a peer that knows this node's id with other data may mean another node, so that this one has lost nothing. Either the
+   * peer's address leads to another cluster by now, or another machine has taken the id over. In that case this node must not be told
+   * to replace its successor: it was removed, as staying.ts will find.
    */
-  async #mayBeSucceeded(peer: NodeAddress): Promise<boolean> {
-    const { config, peers } = this.#options;
+  async #mayMeanAnother(peer: NodeAddress): Promise<boolean> {
+    const { config, identity, peers } = this.#options;
     const standing = await peers.standingOf(peer);
     if (typeof standing === "string") {
       // A peer of release 0.1.0 has no standing, and its members never change. Any other is asked again in the next round.
       const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
       return reply?.ok !== true || (reply.status.maxClusterVersion ?? 1) >= MEMBERS_VERSION;
     }
+    const isSameDisk = (identity.incarnationOf(peer.id) ?? standing.incarnation) === standing.incarnation;
+    if (!isSameDisk && (standing.clusterIdentity ?? null) !== identity.clusterIdentity) return true;
     if (standing.isAdmitted && standing.lists.length === 0) return true;
     const { address = "" } = newestOf(standing.lists).members.find(({ id }) => id === config.myid) ?? {};
     return address !== "" && address !== addressText(config.address);
@@ -331,14 +335,19 @@ export class Joining {
   }
 
   /**
-   * Handles the RPC in which a peer announces the id of its data directory.
+   * Handles the RPC in which a peer announces the id of its data directory. A peer whose cluster has an identity also says which
+   * directory it has `meant`, if it knows one.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
-  async meet(id: number, incarnation: string, replace: boolean): Promise<Meeting> {
+  async meet(id: number, incarnation: string, replace: boolean, meant?: string): Promise<Meeting> {
     const { identity, config, peers } = this.#options;
     const { state } = identity;
     // This node may have forgotten its peers, so its reply could help empty nodes to begin a cluster in place of its own.
     if (identity.isDamaged && !this.#hasFoundCluster) throw new UnavailableError("its files are damaged");
+    // The handshake cannot tell a new cluster on a reused machine from the caller's. Recording the caller would shut out a founder.
+    if (identity.clusterIdentity === null && meant !== undefined && meant !== identity.incarnation) {
+      throw new UnavailableError("it has another data directory than the caller knows");
+    }
     const own = { incarnation: identity.incarnation, isRefused: wasRefused(state) };
     const reply = needsListing(state) ? { ...own, isJoining: true } : own;
     // A node that waits to be added knows nothing, and must not help to begin a cluster.

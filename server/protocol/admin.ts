@@ -55,18 +55,18 @@ export interface MeetReply {
 
 /** Creates the service with which nodes introduce themselves. Only peers may call it. */
 export function makePeerService(
-  meet: (id: number, incarnation: string, replace: boolean) => Promise<MeetReply>,
+  meet: (id: number, incarnation: string, replace: boolean, meant?: string) => Promise<MeetReply>,
 ): Service {
   return makeService(PEER_SERVICE, {
     Meet: (args: unknown, caller): Promise<MeetReply> => {
-      const [id, incarnation, replace] = Array.isArray(args) ? (args as unknown[]) : [];
+      const [id, incarnation, replace, meant] = Array.isArray(args) ? (args as unknown[]) : [];
       if (typeof id !== "number" || typeof incarnation !== "string" || typeof replace !== "boolean") {
         throw new InvalidArgumentError("malformed request: expected a node id, an incarnation and a boolean");
       }
       if (caller !== undefined && caller.name !== String(id)) {
         throw new InvalidArgumentError(`node "${caller.name}" cannot introduce node ${id}`);
       }
-      return meet(id, incarnation, replace);
+      return meet(id, incarnation, replace, typeof meant === "string" ? meant : undefined);
     },
   });
 }
