@@ -3,13 +3,14 @@
 import { expect, test, vi } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { Joining } from "../../../server/membership/joining.js";
 import { Peers } from "../../../server/peers/peers.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 import { copyToMachines } from "../../harness/sim/restores.js";
 
 const story = (tell: (pool: Pool) => Promise<void>) => () =>
-  withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 4 });
+  withNodes((net) => tell(new Pool(net)), { nodes: 0, spares: 5 });
 
 const LIMIT = { timeoutMs: 20_000 };
 
@@ -85,6 +86,75 @@ test(
     await pool.sleep(3000);
     expect(pool.net.failures).toEqual([]);
     expect(old.status().isRemoved).toBe(true);
+  }),
+);
+
+/** Replaces founder 1 while founder 2 is down. Returns a function that starts a founder of a new cluster on machine 1 or 4. */
+async function reuseFoundersMachine(pool: Pool, settings = {}) {
+  await pool.found(1, 2, 3);
+  pool.net.crash(2);
+  await pool.join(5, 3);
+  await pool.connect(3).members.replace(1, pool.net.addressOf(5));
+  for (const id of [1, 3, 5]) pool.net.crash(id);
+  const nodes = [pool.net.addressOf(1), { ...pool.net.addressOf(4), id: 2 }];
+  return (machine: number) =>
+    pool.net.start(machine, { myid: machine === 1 ? 1 : 2, nodes, dataDir: "/new", ...settings });
+}
+
+test(
+  "a founder that returns does not exit on the word of a cluster of 0.2.0 at a former founder's address",
+  story(async (pool) => {
+    const { meet } = Joining.prototype;
+    using asked = vi.spyOn(Joining.prototype, "meet").mockImplementation(function (id, incarnation, replace) {
+      return meet.call(this, id, incarnation, replace);
+    });
+    const startNew = await reuseFoundersMachine(pool, { maxClusterVersion: 2 });
+    await Promise.all([1, 4].map(startNew));
+    await pool.net.leader("kv", [1, 4]);
+    asked.mockClear();
+    await pool.net.start(2, { nodes: pool.nodes(1, 2, 3) });
+    await pool.sleep(2000);
+    expect(asked).toHaveBeenCalled();
+    expect(pool.net.failures).toEqual([]);
+  }),
+);
+
+test(
+  "a founder that returns does not take the place of a new cluster's founder with its id",
+  story(async (pool) => {
+    const startNew = await reuseFoundersMachine(pool);
+    await startNew(1);
+    await pool.net.start(2, { nodes: pool.nodes(1, 2, 3) });
+    await pool.sleep(1000);
+    await startNew(4);
+    await pool.sleep(3000);
+    expect(pool.net.failures).toEqual([]);
+    expect(await pool.named(1, 4)).not.toBe(pool.identityOf(2));
+  }),
+);
+
+test(
+  "a client waits for a new member at its first address, although another cluster has its last one",
+  story(async (pool) => {
+    await pool.found(1);
+    const { clerk } = pool.connect(1);
+    await clerk.put("k", "v");
+    const replace = async (old: number, next: number, id: number): Promise<void> => {
+      const node = { ...pool.net.addressOf(next), id };
+      const nodes = [node, { ...pool.net.addressOf(old), id: id - 1 }];
+      await pool.net.start(next, { join: true, myid: id, nodes, dataDir: `/as-${id}` });
+      await pool.connect(old).members.replace(id - 1, node);
+      pool.net.crash(old);
+    };
+    await replace(1, 2, 2);
+    const links = pool.net.cluster.clientLinks(0, 0);
+    for (const link of links) link.cut();
+    await replace(2, 1, 3);
+    await pool.net.start(2, { nodes: pool.nodes(2), dataDir: "/other" });
+    const reading = clerk.get("k", LIMIT).catch((error) => error);
+    await pool.sleep(5000);
+    for (const link of links) link.heal();
+    expect(await reading).toBe("v");
   }),
 );
 
