@@ -173,6 +173,11 @@ export class SimDisk {
     return this.#inode(path).lostSector >= 0;
   }
 
+  /** @internal Returns a token that a file keeps when it is renamed, and that no other file has. */
+  inodeOf(path: string): object {
+    return this.#inode(path);
+  }
+
   /** Returns a copy of a file without a disk operation: as a process would see it, or only as far as it is durable. */
   peek(path: string, view: "seen" | "durable" = "seen"): Uint8Array {
     return this.#inode(path)[view].copy();

@@ -49,9 +49,9 @@ export class Corrupter {
     const blockBytes = kind === "flipped bit" || kind === "unreadable sector" ? 1 : pick(random, BLOCK_BYTES);
     const position = blockBytes * Math.floor(random.int(0, limit - 1) / blockBytes);
     const right = disk.peek(path).subarray(position, Math.min(position + blockBytes, limit));
-    // A temporary file keeps its damage when it gets its name.
-    const names = [path, path.replace(/-\d+\.tmp$/, "")];
-    const existing = (): string[] => this.#paths().filter((each) => names.includes(each));
+    // A temporary file keeps its damage when it gets its name. A new file of the same name may have the wrong bytes by right.
+    const inode = disk.inodeOf(path);
+    const existing = (): string[] => this.#paths().filter((each) => disk.inodeOf(each) === inode);
     if (kind === "unreadable sector") {
       disk.loseSector(path, position);
       return { kind, path, position, remains: () => existing().some((each) => disk.hasLostSector(each)) };
@@ -67,10 +67,7 @@ export class Corrupter {
     if (isHarmless) return null;
     const hasWrong = (each: string): boolean =>
       Buffer.compare(disk.peek(each).subarray(position, position + wrong.length), wrong) === 0;
-    const before = disk.peek(path);
-    // A new node.json has the same name, and may have the wrong bytes by right.
-    const isSame = (each: string): boolean => !each.endsWith(".json") || Buffer.compare(disk.peek(each), before) === 0;
-    return { kind, path, position, remains: () => existing().some((each) => hasWrong(each) && isSame(each)) };
+    return { kind, path, position, remains: () => existing().some(hasWrong) };
   }
 
   #wrongBytes(kind: Corruption["kind"], right: Uint8Array, position: number): Uint8Array {

@@ -1,8 +1,9 @@
 // The steps that restart, move and damage nodes without changing who the members are.
 
+import { groupsOf } from "../../../../shards/internal.js";
 import { chance, LOST_PARTS, lostPaths, pick, shuffled } from "../../index.js";
 import type { Fleet } from "../fleet.js";
-import { directoryOf, nameOf, type Service, type Site } from "../inventory.js";
+import { directoryOf, nameOf, textOf, type Service, type Site } from "../inventory.js";
 import { membersProblem } from "../verdict.js";
 import { readFiles, writeFiles } from "./files.js";
 import { joinGroup } from "./founding.js";
@@ -42,6 +43,20 @@ function hasLoggedAddresses({ pool }: Fleet, { members }: Site): boolean {
   });
 }
 
+/** Waits until the programs and the shard map can do without a member's address, as the manual asks between two moves. */
+async function untilOthersAreKnown({ fleet, programs }: StepContext, member: Service): Promise<void> {
+  const { name, store, members, isGroup } = member.site;
+  const others = members.filter((each) => each !== member).map(({ address }) => textOf(address));
+  await programs.served(store);
+  if (!isGroup) return;
+  await fleet.command(store.home, "shards", ({ shards }) =>
+    fleet.until("membersReached", async () => {
+      const { servers = [] } = groupsOf(await shards.controller().state()).get(name) ?? {};
+      return servers.some((address) => others.includes(address)) ? null : `the map has ${name} at ${servers.join()}`;
+    }),
+  );
+}
+
 /** Moves one node with its data to another machine, or all nodes at once, which may take over each other's addresses. */
 export const readdress: Step = {
   fits: (_, { pool }) => pool.free.length > 0,
@@ -59,6 +74,7 @@ export const readdress: Step = {
     // Running programs would know no address any more, so they get new ones.
     const restartsPrograms = isAll && isHome(site);
     if (restartsPrograms) await programs.served(site.store).then(() => programs.stop(site.store));
+    if (!isAll && site.former.length > 0) await untilOthersAreKnown(context, moving[0] as Service);
     // Until the members have changed, the other nodes call only the addresses in their settings.
     const restarting = hasLoggedAddresses(fleet, site) ? moving : site.members;
     if (isSwap || spare.wasUsed) site.store.features.add("reusedMachine");
