@@ -115,7 +115,9 @@ export class Joining {
       meet: async (isReplacing) => {
         const node = peers.addressOf(member);
         if (node === undefined) return null;
-        const meant = identity.clusterIdentity === null ? null : identity.incarnationOf(member.id);
+        // A node that is not admitted also needs the replies of peers that have lost their data.
+        const isNamedMember = identity.clusterIdentity !== null && takesPart(identity.state);
+        const meant = isNamedMember ? identity.incarnationOf(member.id) : null;
         const args = [config.myid, identity.incarnation, isReplacing, ...(meant === null ? [] : [meant])];
         const reply = await peers.callAt<Meeting>(node, `${PEER_SERVICE}.Meet`, args);
         const isContradicted = reply !== null && reply.known.incarnation !== identity.incarnation;
@@ -335,7 +337,7 @@ export class Joining {
   }
 
   /**
-   * Handles the RPC in which a peer announces the id of its data directory. A peer whose cluster has an identity also says which
+   * Handles the RPC in which a peer announces the id of its data directory. A member of a cluster with an identity also says which
    * directory it has `meant`, if it knows one.
    * @throws InvalidArgumentError if `id` is not a peer; UnavailableError
    */
