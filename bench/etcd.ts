@@ -82,12 +82,7 @@ function cellsOf(turns: readonly Turn[], cpu: keyof SideFigures = "cpuMicros"): 
       .map((value) => (digits === 0 ? grouped(value) : value.toFixed(digits)))
       .join(" / ");
   const spread = `${percentile(ratios, 0.1).toFixed(2)} to ${percentile(ratios, 0.9).toFixed(2)}`;
-  return [
-    `${median(ratios).toFixed(2)} (${spread})`,
-    pair("perSecond", 0),
-    pair("p99Ms", 1),
-    pair(cpu, cpu === "cpuMicros" ? 0 : 1),
-  ];
+  return [`${median(ratios).toFixed(2)} (${spread})`, pair("perSecond", 0), pair("p99Ms", 1), pair(cpu, 1)];
 }
 
 const COLUMNS = ["load", "what", "ratio, median and spread", "operations a second", "p99 in ms", "CPU µs for one"];
