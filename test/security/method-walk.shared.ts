@@ -273,7 +273,8 @@ export class Walk {
 
   /** Returns the store's commands and queries by kind. */
   #storeCalls(bytes: number): Record<"commands" | "queries", [string, readonly unknown[]][]> {
-    const [commands, queries] = [nativeCommands(bytes), nativeQueries(bytes)];
+    const commands = nativeCommands(bytes);
+    const queries = nativeQueries(bytes);
     const place = this.#shards.get(PREFIX);
     const own = place && shardCalls(bytes, place);
     expectInputsFor(OpKind, commands);

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Call } from "../../etcd/rpc.js";
+import { METHODS } from "../../etcd/wire/methods.js";
 import { SlowResponses } from "../../etcd/wire/slow-responses.js";
 import { StreamKind } from "../../kvraft/stream-protocol.js";
 import type { Caller } from "../../labrpc/index.js";
@@ -123,7 +124,7 @@ describe("a user that fills a shared limit leaves room for the others", () => {
   });
 });
 
-describe("a large request does not wait for good behind its own user's", () => {
+describe("a large request is not blocked by its own user's waiting calls", () => {
   const heapBytes = 16 << 20;
   const text = (bytes: number): string => "x".repeat(bytes);
 
@@ -157,7 +158,7 @@ describe("a large request does not wait for good behind its own user's", () => {
     const etcd = client({ token: "web" });
     const statuses: number[] = [];
     for (let i = 1; i <= 3; i++) {
-      etcd.call("lock", { name: text(500_000) }).catch(({ status }) => statuses.push(status));
+      etcd.call("lock", { name: text(500_000 / METHODS.lock.copies) }).catch(({ status }) => statuses.push(status));
       await until(() => waiting === i);
     }
     const put = etcd.call("put", { key: "k", value: text(700_000) });
