@@ -142,6 +142,13 @@ export class Reservation {
     if (held > 0) this.#shares.change(this.#holder, -held);
   }
 
+  /** Empties the reservation without giving its bytes back, which the caller must do. Returns them. */
+  handOver(): number {
+    const { bytes } = this;
+    this.bytes = 0;
+    return bytes;
+  }
+
   /** Gives the memory back, or ends the wait for it. */
   release(): void {
     this.#endWait?.();

@@ -82,7 +82,9 @@ export class ReservedMemory implements CallMemory {
   changeBacklog(by: number): boolean {
     if (this.#reason !== undefined) return false;
     this.#backlogBytes += by;
-    this.#memory.requests.change(this.#holder, by);
+    // The service counts the latest request from now on, so its reservation would count it twice.
+    const reserved = by > 0 ? this.#request.handOver() : 0;
+    this.#memory.requests.change(this.#holder, by - reserved);
     return this.#memory.requests.fits(this.#holder, 1);
   }
 
