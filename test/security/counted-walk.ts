@@ -7,10 +7,10 @@ import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { mostWorkPerTurn } from "../harness/turns.js";
 import { SECRET } from "./etcd.shared.js";
-import { CLUSTER_ID, Walk, type WalkOptions } from "./method-walk.shared.js";
+import { CLUSTER_ID, Walk } from "./method-walk.shared.js";
 
 /** Walks a node in this process, and checks its counted bytes and work after each flood. */
-export async function countedWalk(options: Pick<WalkOptions, "isSharded" | "names">): Promise<void> {
+export async function countedWalk({ isSharded = false, names = /./ }): Promise<void> {
   let memory!: Memory;
   let longestLine = 0;
   const log = (details: object, text: string): void =>
@@ -29,11 +29,11 @@ export async function countedWalk(options: Pick<WalkOptions, "isSharded" | "name
     openEtcdFront,
   });
   const [node] = cluster.nodes.addresses;
-  const walk = await Walk.prepare({ node: node!, etcdPort: cluster.port(1), ...options });
+  const walk = await Walk.prepare({ node: node!, etcdPort: cluster.port(1), isSharded });
   await walk.fill(2000, 40_000);
   const { calls, requests, responses } = memory;
   const excesses: string[] = [];
-  await walk.oneByOne(40_000, 4, async (name, act) => {
+  await walk.oneByOne(40_000, 4, names, async (name, act) => {
     const work = await mostWorkPerTurn(act, { isSimulated: false });
     if (work > 4 * SLICE_WORK) excesses.push(`${name}: ${work} units of work in one turn`);
     if (longestLine > 1000) excesses.push(`${name}: a log line of ${longestLine} characters`);
@@ -43,8 +43,7 @@ export async function countedWalk(options: Pick<WalkOptions, "isSharded" | "name
   });
   expect(excesses).toEqual([]);
   // Only the etcd port reserves responses.
-  for (const { peak, limit } of options.isSharded ? [requests] : [requests, responses])
-    expect(peak).toBeGreaterThan(limit / 2);
+  for (const { peak, limit } of isSharded ? [requests] : [requests, responses]) expect(peak).toBeGreaterThan(limit / 2);
   const heldBy = (user: string): number[] => [calls, requests, responses].map((shares) => shares.heldBy(user));
   await expect.poll(() => ["reader", "writer", "stranger 127.0.0.1"].flatMap(heldBy)).toEqual(Array(9).fill(0));
 }

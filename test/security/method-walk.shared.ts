@@ -39,6 +39,8 @@ import {
 import { closed, SECRET } from "./etcd.shared.js";
 
 export const CLUSTER_ID = "walked";
+/** Selects the floods of gRPC and of the native port. */
+export const NOT_GATEWAY = /^(?!the gateway)/;
 const OTHER = "other/";
 const OTHER_LEASE = 99;
 /** HTTP/1.1 has no ping, so a call that may not end stays open for this long after its request has been sent. */
@@ -48,8 +50,6 @@ export interface WalkOptions {
   readonly node: NodeAddress;
   readonly etcdPort: number;
   readonly isSharded?: boolean;
-  /** Selects the floods by name. Default: all. */
-  readonly names?: RegExp;
 }
 
 /** The calls of one caller to one method with one input. */
@@ -90,13 +90,14 @@ export class Walk {
     return walk;
   }
 
-  /** Sends each input singly and then `many` times at once, each time inside `around`. The largest has about `bytes`. */
+  /** Sends each input whose name matches singly, and then `many` times at once, inside `around`. The largest has about `bytes`. */
   async oneByOne(
     bytes: number,
     many: number,
+    names: RegExp,
     around = (_name: string, act: () => Promise<void>) => act(),
   ): Promise<void> {
-    for (const { name, send } of this.#floods(bytes))
+    for (const { name, send } of this.#floods(bytes, names))
       for (const copies of [1, many])
         await around(`${copies} of ${name}`, () => this.#whileRenewing(name, send(copies)));
   }
@@ -105,8 +106,7 @@ export class Walk {
   async allAtOnce(bytes: number, copies: number, names = /./): Promise<void> {
     const sendAll = async (): Promise<unknown> => {
       const sent: Promise<unknown>[] = [];
-      for (const { name, send } of this.#floods(bytes)) {
-        if (!names.test(name)) continue;
+      for (const { send } of this.#floods(bytes, names)) {
         sent.push(send(copies));
         // The other user's client runs on this thread too.
         await setImmediate();
@@ -116,8 +116,8 @@ export class Walk {
     await this.#whileRenewing(`all of ${names} at once`, sendAll());
   }
 
-  *#floods(bytes: number): Generator<Flood> {
-    const { isSharded, names = /./ } = this.#options;
+  *#floods(bytes: number, names: RegExp): Generator<Flood> {
+    const { isSharded } = this.#options;
     for (const sender of this.#senders) {
       const ports = [isSharded ? [] : this.#etcdFloods(sender, bytes), this.#nativeFloods(sender, bytes)];
       for (const floods of ports) for (const flood of floods) if (names.test(flood.name)) yield flood;

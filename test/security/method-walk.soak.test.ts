@@ -4,7 +4,7 @@ import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
 import { countedWalk } from "./counted-walk.js";
 import { SECRET } from "./etcd.shared.js";
-import { CLUSTER_ID, Walk } from "./method-walk.shared.js";
+import { CLUSTER_ID, NOT_GATEWAY, Walk } from "./method-walk.shared.js";
 
 test("no method of the JSON gateway lets one caller use up a node", () => countedWalk({ names: /^the gateway/ }));
 
@@ -30,7 +30,7 @@ test("no method of either port lets one caller use up a node", async () => {
   try {
     const walk = await Walk.prepare({ node: node!, etcdPort: etcdPort! });
     await walk.fill(2000, 40_000);
-    await walk.oneByOne(20_000, 2);
+    await walk.oneByOne(20_000, 2, NOT_GATEWAY);
     // Each further step would take more than the heap if it were held at once.
     await walk.allAtOnce(1_400_000, 1);
     await walk.fill(100_000, 1 << 20);
