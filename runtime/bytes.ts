@@ -1,3 +1,5 @@
+import { lastingBytes, lastingCopy } from "./gc-pacing.js";
+
 export function bytesIn(chunks: readonly Uint8Array[]): number {
   let bytes = 0;
   for (const chunk of chunks) bytes += chunk.length;
@@ -29,12 +31,17 @@ const LARGEST_POOLED = 1024;
  * entries of a log.
  */
 export class BytePool {
+  /** Allocates bytes that share no slab, and so may have any lifetime. */
+  static readonly allocate = lastingBytes;
+  /** Copies bytes into a buffer of their own. */
+  static readonly copy = lastingCopy;
+
   #slab = new ArrayBuffer(0);
   #used = 0;
 
   own(bytes: Uint8Array): Uint8Array {
     const { length } = bytes;
-    if (length > LARGEST_POOLED) return new Uint8Array(bytes);
+    if (length > LARGEST_POOLED) return lastingCopy(bytes);
     if (this.#used + length > this.#slab.byteLength) {
       this.#slab = new ArrayBuffer(SLAB_BYTES);
       this.#used = 0;

@@ -1,7 +1,7 @@
 // The form in which the store holds a value. V8 limits its heap to about 4 GB on any machine, and a string lives there. So long
 // text is held as UTF-8 in a buffer, as bytes are, and decoded when it is read. The form shows in no result or snapshot.
 
-import { chargeBytes, isWellFormed, utf8Length } from "../../runtime/index.js";
+import { BytePool, chargeBytes, isWellFormed, utf8Length } from "../../runtime/index.js";
 import type { Value } from "../values.js";
 
 export type StoredValue = Value | LongText;
@@ -44,7 +44,7 @@ export class LongText {
     else {
       chargeBytes(this.byteLength);
       capacity = Math.ceil(bytes * GROWTH_FACTOR);
-      buffer = new ArrayBuffer(capacity);
+      buffer = BytePool.allocate(capacity).buffer;
       new Uint8Array(buffer).set(this.utf8);
     }
     const utf8 = new Uint8Array(buffer, 0, bytes);
@@ -73,9 +73,9 @@ export class LongText {
 
 /** Returns the form in which to store a value of this size. Bytes are copied, because they may be a view of a larger buffer. */
 export function toStored(value: StoredValue, bytes: number): StoredValue {
-  if (typeof value !== "string") return value instanceof LongText ? value : new Uint8Array(value);
+  if (typeof value !== "string") return value instanceof LongText ? value : BytePool.copy(value);
   if (bytes < LONG_TEXT_BYTES || !isWellFormed(value)) return value;
-  const utf8 = new Uint8Array(bytes);
+  const utf8 = BytePool.allocate(bytes);
   encoder.encodeInto(value, utf8);
   return new LongText(value.length, utf8);
 }

@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 
 import { Command, CommanderError } from "commander";
 
+import { GcPacer, setGcPacer } from "../../runtime/gc-pacing.js";
 import { nearest } from "../../runtime/index.js";
 import { addCommands, commandFirst } from "./index.js";
 import { handleStreamErrors } from "./output.js";
@@ -68,6 +69,7 @@ async function runProgram(argv: readonly string[]): Promise<void> {
     if (isOutputLost && process.exitCode === Exit.ok) process.exitCode = Exit.output;
   });
   if (!isNode) return main(argv);
+  setGcPacer(new GcPacer(process.memoryUsage.rss));
   const outside = nodeOutside();
   await main(argv, outside);
   // Pending writes would keep the process alive for as long as the reader stalls.
