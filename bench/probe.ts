@@ -115,4 +115,6 @@ if (process.send !== undefined) {
     else if (measure === "cpu") process.send?.({ cpu: ownCpuMicros() });
     else if (measure === "memory") void measureMemory().then((memory) => process.send?.({ memory }));
   });
+  // The listener must not keep a node alive whose start has failed, or the parent would wait for it.
+  process.channel?.unref();
 }
