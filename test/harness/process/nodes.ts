@@ -11,10 +11,20 @@ import { stallFreeRuntime } from "./stalls.js";
 
 export { addresses, freePorts } from "../../../tools/launcher/index.js";
 
+/** The temporary directories of the running test. */
+const directories: string[] = [];
+
 /** Returns a temporary directory that is removed when the test ends. */
 export function scratch(): string {
+  // Hooks run in reverse order. Only the first directory adds one, so that no directory is removed before a cluster that was
+  // created earlier has stopped writing to it.
+  if (directories.length === 0) {
+    onTestFinished(() => {
+      for (const path of directories.splice(0)) rmSync(path, { recursive: true, force: true });
+    });
+  }
   const path = mkdtempSync(join(tmpdir(), "kvraft-test-"));
-  onTestFinished(() => rmSync(path, { recursive: true, force: true }));
+  directories.push(path);
   return path;
 }
 
