@@ -58,7 +58,7 @@ export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
  * The first line has the CRC-32 of the other lines. A checksum counts only in this place: release 0.2.0 keeps the field when it
  * changes the file, but gives it a line of its own.
  */
-const CHECKSUM_LINE = /^\{ "checksum": "(?<checksum>.*)",\n/;
+const CHECKSUM_LINE = /^\{ "checksum": ".*",\n/;
 
 const checksumOf = (lines: string): string => crc32(lines).toString(16).padStart(8, "0");
 
@@ -69,12 +69,15 @@ export function encode(content: StoredContent): string {
 
 /** Returns null if the text is damaged. Earlier releases wrote no checksum. */
 export function decode(text: string): StoredContent | null {
-  const first = CHECKSUM_LINE.exec(text);
-  if (first !== null && first.groups?.checksum !== checksumOf(text.slice(first[0].length))) return null;
+  const hasChecksum = CHECKSUM_LINE.test(text);
+  const secondLineAt = text.indexOf("\n") + 1;
+  const isRestIntact = text.slice(0, secondLineAt).includes(`"${checksumOf(text.slice(secondLineAt))}"`);
+  // If only the rest is intact, the damage is in the first line, and must not make the file pass for an earlier release's.
+  if (hasChecksum !== isRestIntact) return null;
   try {
     const { checksum: _, ...content } = JSON.parse(text) as StoredContent & { checksum?: string };
     // An earlier release keeps the salts too, but does not update them.
-    if (first === null) Reflect.deleteProperty(content, "salts");
+    if (!hasChecksum) Reflect.deleteProperty(content, "salts");
     return "format" in content ? content : null;
   } catch {
     return null;

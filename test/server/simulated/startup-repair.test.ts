@@ -74,13 +74,13 @@ test("a running node replaces a damaged node.json", () =>
     { nodes: 1 },
   ));
 
-test("no flipped bit changes a field of node.json, and release 0.2.0 may rewrite the file", () => {
+test("every flipped bit in node.json is found, and release 0.2.0 may rewrite the file", () => {
   const content = { format: 1, clusterId: "é", myid: 1, nodes: [1, 2], groups: { kv: 7 } } as const;
   const bytes = Buffer.from(encode(content));
   for (let bit = 0; bit < 8 * bytes.length; bit++) {
     const flipped = Buffer.from(bytes);
     flipped[bit >> 3]! ^= 1 << (bit & 7);
-    expect(decode(flipped.toString()) ?? content).toMatchObject(content);
+    expect(decode(flipped.toString())).toBeNull();
   }
   const rewritten = JSON.stringify({ ...JSON.parse(bytes.toString()), groups: { kv: 8 } }, null, 2);
   expect(decode(rewritten)).toEqual({ ...content, groups: { kv: 8 } });
