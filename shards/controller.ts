@@ -186,11 +186,22 @@ export class ShardController {
   async whilePaused<T>(work: (state: ShardMapState) => Promise<T>, options: CallOptions = {}): Promise<T> {
     checkOptions("whilePaused", options, CALL_OPTIONS);
     const { map, runtime } = this.#options;
-    const lease = await map.lease({ ...options, folder: MAP_FOLDER });
+    let lease = await map.lease({ ...options, folder: MAP_FOLDER });
+    const tryToPause = async (call: CallOptions): Promise<boolean> => {
+      try {
+        return (await map.putIf(PAUSE_KEY, "", 0, { ...call, lease })).ok;
+      } catch (error) {
+        if (!(error instanceof KvraftError) || error.code !== "LEASE_ENDED") throw error;
+        // This process was paused or partitioned during the wait. Nothing depends on the old lease yet.
+        await lease.release();
+        lease = await map.lease({ ...call, folder: MAP_FOLDER });
+        return false;
+      }
+    };
     try {
       const before = await this.#within("waiting for the moves in progress", options, async (call) => {
         const limits = { intervalMs: PAUSE_POLL_MS };
-        await poll(runtime.clock, limits, async () => (await map.putIf(PAUSE_KEY, "", 0, { ...call, lease })).ok);
+        await poll(runtime.clock, limits, () => tryToPause(call));
         return poll(runtime.clock, limits, async () => {
           const state = await this.#map.read(call);
           return state.placements.every(({ to }) => to === null) && state;

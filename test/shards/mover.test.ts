@@ -172,6 +172,24 @@ describe("the mover", () => {
   );
 
   test(
+    "takes a new lease if its own ends while it waits for another pause",
+    shardStory(async (scene) => {
+      const { clock } = scene.runtime;
+      let isCutOff = false;
+      const waiter = scene.controller(async (_group, _method, _args, send) => (isCutOff ? null : send()));
+      let second = Promise.resolve("not begun");
+      await scene.controller().whilePaused(async () => {
+        second = waiter.whilePaused(async () => "ran");
+        await clock.sleep(500);
+        isCutOff = true;
+        await clock.sleep(30_000);
+        isCutOff = false;
+      });
+      expect(await second).toBe("ran");
+    }),
+  );
+
+  test(
     "lets one of two concurrent changes win, and keeps every configuration",
     shardStory(async (scene) => {
       const controller = scene.controller();
