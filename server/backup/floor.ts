@@ -30,6 +30,11 @@ export function scaleWarning(floor: number, nowMs: number): string {
 
 /** Returns the floor for a backup with this highest number and this cluster version. */
 export function floorAt(nowMs: number, known: number, clusterVersion: number): number {
+  return Math.max(known + 1, lowestFloorAt(nowMs, known, clusterVersion));
+}
+
+/** Returns the floor that the time of day alone gives, on the scale of such a backup. */
+export function lowestFloorAt(nowMs: number, known: number, clusterVersion: number): number {
   // Release 0.2.0 may have restored a backup of a lower version before, on its own scale.
-  return Math.max(known + 1, revisionOfClock(nowMs, clusterVersion >= CLUSTER_VERSION_3 ? known : Infinity));
+  return revisionOfClock(nowMs, clusterVersion >= CLUSTER_VERSION_3 ? known : Infinity);
 }

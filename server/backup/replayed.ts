@@ -160,6 +160,11 @@ export class Replayed {
     this.clusters = clusters.map(withMembers) as [ReplayedCluster];
   }
 
+  /** The highest cluster version of a key/value group. The clusters of a sharded store may differ. */
+  get clusterVersion(): number {
+    return Math.max(0, ...this.clusters.flatMap(({ stores }) => stores.map(({ clusterVersion }) => clusterVersion)));
+  }
+
   get users(): string[] {
     return [...new Set(this.clusters.flatMap(({ system }) => system?.users ?? []))];
   }

@@ -3,7 +3,7 @@
 import type { SavedGroup, SavedShards, ShardMapState } from "../../shards/internal.js";
 import { ShardMemberAt, type Slot } from "../../shards/internal.js";
 import { BackupFileError } from "./errors.js";
-import { revisionOfClock } from "./floor.js";
+import { lowestFloorAt } from "./floor.js";
 import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedStore, type StoreContents } from "./replayed.js";
 import type { Spool } from "./spool.js";
@@ -75,11 +75,13 @@ export async function findShards(
 }
 
 /** Returns whether the backup is of the running store, even if a restore has given that another id since. */
-function isOfStore({ sharded, clusters: [{ header, stores }] }: Replayed, running: RunningStore): boolean {
+function isOfStore({ sharded, clusters, clusterVersion }: Replayed, running: RunningStore): boolean {
+  const [{ header, stores }] = clusters;
   const { store, placements } = running.state;
   if (sharded?.state.placements.length !== placements.length) return false;
   if (stores.find((each) => each.store === sharded.mapGroup)?.name !== running.group) return false;
   if (header.clusterIdentity !== undefined) return header.clusterIdentity === running.clusterIdentity;
   // As for clients, only the cluster id connects a restore to a backup from below cluster version 3.
-  return header.clusterId === running.clusterId && store.floor >= revisionOfClock(header.createdAtMs, Infinity);
+  const isRestoredSince = store.floor >= lowestFloorAt(header.createdAtMs, store.floor, clusterVersion);
+  return header.clusterId === running.clusterId && isRestoredSince;
 }

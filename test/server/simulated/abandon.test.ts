@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { collect } from "../../harness/backups.js";
 import { failure, folderIn } from "../../harness/sim/sharded-nodes.js";
-import { ABANDON, fill, keyIn, lossStory, stateOf, valuesOf, WEST } from "./abandon.shared.js";
+import { ABANDON, EAST, fill, keyIn, lossStory, operatorOf, stateOf, valuesOf, WEST } from "./abandon.shared.js";
 
 test(
   "a lost group's shards begin empty above all its tokens, and backups, join and leave work again",
@@ -50,4 +50,25 @@ test(
     expect(await valuesOf(client)).toEqual(["old", "old", "old", "new"]);
     expect((await client.clerk.entry(keyIn(0)))!.version).toBeGreaterThan(version);
   }),
+);
+
+test(
+  "a restored store takes the backup that it was restored from, although only a group had cluster version 3",
+  lossStory(
+    async (nodes, old) => {
+      await nodes.stop(EAST);
+      await nodes.start([EAST], { maxClusterVersion: 3 });
+      await nodes.sleep(2000);
+      const backup = await collect(old.backup());
+      await nodes.stop(1, EAST, WEST);
+      const { report, startAll } = await nodes.restore(backup, { map: [1], east: [6], west: [7] });
+      expect([report.backup.clusterIdentity, report.revision < 1e14]).toEqual([undefined, true]);
+      await startAll();
+      await nodes.stop(7);
+      const client = operatorOf(nodes);
+      await client.shards.leave("west", { ...ABANDON, from: [backup] });
+      expect(await valuesOf(client)).toEqual(["old", "old", "old", "old"]);
+    },
+    { maxClusterVersion: 2 },
+  ),
 );
