@@ -15,14 +15,21 @@ import type { Report } from "./reports.js";
 
 export class Moves {
   readonly #peers: Peers;
+  readonly #isSilent: (id: number) => boolean;
   readonly #log: (node: NodeAddress) => Promise<unknown>;
   readonly #logger: Logger;
   /** The ids of the members whose new address is being logged. */
   readonly #logging = new Set<number>();
 
-  /** `log` makes the cluster store a member's address. */
-  constructor(peers: Peers, log: (node: NodeAddress) => Promise<unknown>, logger: Logger) {
+  /** `isSilent` says whether a member does not answer this node as its leader. `log` makes the cluster store a member's address. */
+  constructor(
+    peers: Peers,
+    isSilent: (id: number) => boolean,
+    log: (node: NodeAddress) => Promise<unknown>,
+    logger: Logger,
+  ) {
     this.#peers = peers;
+    this.#isSilent = isSilent;
     this.#log = log;
     this.#logger = logger;
   }
@@ -37,7 +44,9 @@ export class Moves {
       const used = peers.addressOf(member);
       if (used !== undefined && addressText(used) !== member.address) return true;
       const isElsewhere = (node: NodeAddress): boolean => node.id === member.id && addressText(node) !== member.address;
-      return !peers.isConnected(member.id) && peers.contacts().some(isElsewhere);
+      // A connection alone proves nothing: an empty node with the member's id accepts it too.
+      const isReached = peers.isConnected(member.id) && !this.#isSilent(member.id);
+      return !isReached && peers.contacts().some(isElsewhere);
     });
   }
 

@@ -21,7 +21,10 @@ export class Staying {
 
   constructor(options: JoiningOptions) {
     this.#options = options;
-    this.#moves = new Moves(options.peers, (node) => options.cluster.replace(node), options.logger);
+    const { cluster, logger, peers } = options;
+    const isSilent = (id: number): boolean =>
+      cluster.logs.some((log) => log.status().followers.some((each) => each.id === id && !each.active));
+    this.#moves = new Moves(peers, isSilent, (node) => cluster.replace(node), logger);
   }
 
   get #self(): Self {

@@ -1,11 +1,11 @@
 // A node's part in changing the members. The leader of the system group checks a request and stores the new target. In every
 // group, a reconciler then takes the steps while this node leads.
 
-import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../../consensus/index.js";
+import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { KvraftError, poll, withDeadline } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
-import { addressText } from "../config/address-text.js";
+import { addressText, nodeOf } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { memoryCapacityOf } from "../config/state-limits.js";
 import type { Group } from "../group/group.js";
@@ -166,13 +166,16 @@ export class System {
     const limits = { ...LOG_DEADLINE, signal };
     if ((await client.read(() => this.desired(), limits)) !== null) return;
     const founders = peers.complete(group.raft.members().committed, transport.advertised);
-    // The settings may be those of the old cluster, so their address counts only if the node answers there.
-    const members = founders.members.map((member) => {
+    // An address may come from the old cluster's settings, or from an empty node that has called under a member's id. So it counts
+    // only if the member's data directory answers there.
+    const verified = async (member: Member): Promise<Member> => {
       const given = identity.restoredNodes.find((node) => node.id === member.id)?.address;
-      return member.id === id || peers.isConnected(member.id)
-        ? member
-        : { ...member, address: given ?? member.address };
-    });
+      if (member.id === id || given === undefined || given === member.address) return member;
+      const answer = peers.isConnected(member.id) ? await peers.standingOf(nodeOf(member)) : null;
+      const isThere = typeof answer !== "string" && answer?.incarnation === member.incarnation;
+      return isThere ? member : { ...member, address: given };
+    };
+    const members = await Promise.all(founders.members.map(verified));
     await this.starts.seal({ generation: 0, members });
     if (await client.submit(setTarget({ generation: 1, members, removed: [] }), limits)) {
       logger.info({ members: members.map(({ address }) => address) }, "the restored cluster has logged its addresses");

@@ -229,3 +229,35 @@ test(
     expect(await clerk.get("k", { timeoutMs: 5000 })).toBe("");
   }),
 );
+
+test(
+  "a restored cluster does not take a waiting node with a member's id for that member",
+  story(async (pool) => {
+    await pool.found(5);
+    const backup = await pool.backup(5);
+    await pool.net.start(4, { join: true, myid: 3, nodes: [{ ...pool.net.addressOf(4), id: 3 }, ...pool.nodes(1, 2)] });
+    // Node 3 cannot announce its own address.
+    for (const id of [1, 2]) pool.cut(3, id);
+    await pool.restore(backup, [1, 2, 3], {}, (id) => pool.nodes(id));
+    await pool.sleep(3000);
+    const { members } = await pool.connect(1).members.list();
+    expect(members.map(({ address }) => address)).toEqual([1, 2, 3].map((id) => pool.at(id)));
+  }),
+);
+
+test(
+  "a member is followed to its new address, although a waiting node with its id has the old one",
+  story(async (pool) => {
+    await pool.found(1, 2);
+    await pool.join(3, 1);
+    const { members } = pool.connect(1);
+    await members.add(pool.net.addressOf(3));
+    pool.net.crash(3);
+    await copyToMachines(pool.net, pool.net.machine(3).disk.mount(), [{ id: 4, directory: "/data/node-3" }]);
+    await pool.net.start(3, { join: true, nodes: pool.nodes(3, 5), dataDir: "/other" });
+    await pool.sleep(2000);
+    await pool.net.join(4, { myid: 3 }, [1, 2]);
+    await pool.sleep(5000);
+    expect(await members.list()).toMatchObject({ members: [{}, {}, { address: pool.at(4), problem: null }] });
+  }),
+);
