@@ -24,6 +24,11 @@ import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowChunks, Taking } from "./slow-chunks.js";
 import { maxClusterVersionAt } from "../plan/upgrades.js";
 
+export interface WatchedState extends Replicated<KvEntry, Results> {
+  /** Returns what all replicas must agree on. Default: the whole snapshot. */
+  agreedState?(): Iterable<Uint8Array>;
+}
+
 /** The whole state is hashed at this interval of entries: often enough to compare servers, rarely enough to be cheap. */
 const HASH_EVERY = 32;
 const RESTART_MS = 100;
@@ -72,7 +77,7 @@ export class KvMachine extends Machine {
   process: Process | null = null;
   kv: KVServer | null = null;
   storage: DurableStorage | null = null;
-  #service: Replicated<KvEntry, Results> | null = null;
+  #service: WatchedState | null = null;
   readonly #context: MachineContext;
 
   constructor(number: number, context: MachineContext) {
@@ -91,9 +96,10 @@ export class KvMachine extends Machine {
     return this.wipes > 0 || this.number >= (this.#context.plan.members?.first ?? Infinity);
   }
 
-  /** Returns the service's full state, serialized. */
+  /** Returns the service's state, serialized, as far as all replicas must agree on it. */
   stateBytes(): Uint8Array {
-    return this.#service === null ? new Uint8Array(0) : concatBytes(joinChunks(this.#service.snapshot()));
+    if (this.#service === null) return new Uint8Array(0);
+    return concatBytes(joinChunks(this.#service.agreedState?.() ?? this.#service.snapshot()));
   }
 
   override start(): void {
@@ -370,7 +376,7 @@ export class KvMachine extends Machine {
     return { ...watched, take: (index, pieces) => take(index, slowly(pieces, clock, snapshotPartMs)) };
   }
 
-  #watchService(process: Process, state: Replicated<KvEntry, Results>): Replicated<KvEntry, Results> {
+  #watchService(process: Process, state: WatchedState): Replicated<KvEntry, Results> {
     const { begunAtMs, hub, plan, runtime } = this.#context;
     const { number: server, processor } = this;
     const { boot } = process;
@@ -404,9 +410,10 @@ export class KvMachine extends Machine {
       snapshot: () => {
         assert(!isApplying, "a snapshot began while an entry was half applied");
         const at = index;
+        const stateBytes = state.agreedState && this.stateBytes();
         const begun = new Taking(state, processor, (bytes, isWhole) => {
           if (taking === begun) taking = null;
-          if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, isWhole });
+          if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
         });
         taking = begun;
         return begun;

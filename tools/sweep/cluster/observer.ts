@@ -75,6 +75,8 @@ export interface ClusterEvents {
     readonly server: number;
     readonly index: number;
     readonly bytes: Uint8Array;
+    /** The state that all replicas must agree on, if that is less than the whole snapshot. */
+    readonly stateBytes?: Uint8Array | undefined;
     readonly isWhole: boolean;
   };
   snapshotRestored: { readonly server: number; readonly index: number; readonly bytes: Uint8Array };

@@ -34,6 +34,7 @@ export abstract class LogOracle implements ClusterObserver {
   readonly #applied: number[];
   readonly #results: (number | undefined)[] = [];
   readonly #stateHashes = new Map<number, number>();
+  readonly #snapshotStates = new Map<number, number>();
 
   /** The first `first` of the servers are the bootstrapped members. */
   constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
@@ -119,12 +120,10 @@ export abstract class LogOracle implements ClusterObserver {
     }
   }
 
-  snapshotTaken({ server, index, bytes, isWhole }: ClusterEventOf<"snapshotTaken">): void {
-    const hash = hashBytes(bytes);
+  snapshotTaken({ server, index, bytes, stateBytes = bytes, isWhole }: ClusterEventOf<"snapshotTaken">): void {
     const known = this.snapshots.get(index) ?? new Set();
-    this.snapshots.set(index, known.add(hash));
-    if (known.size > 1)
-      this.fail("stateEqual", `server ${server} has a different state at ${index} than other servers`);
+    this.snapshots.set(index, known.add(hashBytes(bytes)));
+    this.#checkEqual(this.#snapshotStates, server, index, hashBytes(stateBytes));
     if (!isWhole) this.fail("snapshotWhole", `later writes got into the snapshot of server ${server} at ${index}`);
     if (index > (this.#applied[server] as number)) {
       this.fail("snapshotWhole", `server ${server} takes a snapshot at ${index}, which it has not applied`);
@@ -155,8 +154,12 @@ export abstract class LogOracle implements ClusterObserver {
   }
 
   stateHash({ server, index, hash }: ClusterEventOf<"stateHash">): void {
-    const known = this.#stateHashes.get(index) ?? hash;
-    this.#stateHashes.set(index, known);
+    this.#checkEqual(this.#stateHashes, server, index, hash);
+  }
+
+  #checkEqual(hashes: Map<number, number>, server: number, index: number, hash: number): void {
+    const known = hashes.get(index) ?? hash;
+    hashes.set(index, known);
     if (known !== hash)
       this.fail("stateEqual", `server ${server} has a different state at ${index} than other servers`);
   }

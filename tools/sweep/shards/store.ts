@@ -5,12 +5,12 @@ import { forkRandom, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
 import type { KVServer, KVServerOptions, WriteContext, WriteOp } from "../../../kvraft/internal.js";
-import { NO_LIMITS, stepsOfEntry, type ApplyContext } from "../../../service/internal.js";
+import { NO_LIMITS, stepsOfEntry, type ApplyContext, type Sessions } from "../../../service/internal.js";
 import { GroupLeftError, isShardCall, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
 import type { ShardCommand, ShardOptions, ShardServer } from "../../../shards/internal.js";
 import type { Link, SimRuntime } from "../../../sim/internal.js";
 import { engineOf } from "../cluster/engine.js";
-import type { KvMachine } from "../cluster/machine.js";
+import type { KvMachine, WatchedState } from "../cluster/machine.js";
 import { Nemesis } from "../cluster/nemesis.js";
 import type { ClusterObserver } from "../cluster/observer.js";
 import type { ClerkMaker } from "../cluster/program.js";
@@ -240,6 +240,8 @@ export class ShardedStore {
         (options.watch as NonNullable<KVServerOptions["watch"]>)({
           hasStableSnapshots: state.hasStableSnapshots ?? false,
           snapshot: () => state.snapshot(),
+          // The shards share one limit on their histories, so replicas may keep different parts of those.
+          agreedState: () => (state as Sessions<unknown, unknown>).canonicalSnapshot(),
           apply: (entry, place) => state.apply(entry, place),
           *applyInSteps(entry, place) {
             commands = 0;
@@ -251,7 +253,7 @@ export class ShardedStore {
             const restoring = state.restore(chunks, index);
             return restoring instanceof Promise ? restoring.then(() => onRestored(index)) : onRestored(index);
           },
-        }),
+        } as WatchedState),
     }));
     if (restoredAt !== undefined) onRestored(restoredAt);
     const store = started.group;
