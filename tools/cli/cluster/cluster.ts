@@ -2,9 +2,10 @@ import { join } from "node:path";
 
 import type { Command } from "commander";
 
-import { nonEmpty, oneOf, setting, shell, shellWord, integer } from "../../../runtime/index.js";
+import { nonEmpty, oneOf, realRuntime, setting, shell, shellWord, integer } from "../../../runtime/index.js";
 import { CLUSTER_FILE } from "../../../server/config/find-cluster.js";
 import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "../../../server/config/settings.js";
+import { partOfMemory } from "../../../server/config/state-limits.js";
 import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { onStop } from "../signals.js";
@@ -65,6 +66,12 @@ export function clusterCommand(program: Command, outside: Outside): void {
   );
 }
 
+/** Divides the machine's memory among the nodes, unless the user has set their limit. A flag would override that variable. */
+function memoryFlags(allNodes: number, { environment }: Outside): string[] {
+  if (environment["KVRAFT_MAX_MEMORY_BYTES"]) return [];
+  return [`--max-memory-bytes=${partOfMemory(realRuntime(), allNodes)}`];
+}
+
 async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside): Promise<number> {
   const { dataDir } = flags;
   const plans = await prepareDirectory(flags);
@@ -87,8 +94,8 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     announced = text;
   };
   const hooks = { report, onChange: () => void announce().catch(end), onFailed: () => end(Exit.usage) };
-  const allNodes = plans.flatMap(({ nodes }) => nodes).length;
-  const crews = plans.map((plan) => new Crew(plan, hooks, allNodes));
+  const nodeFlags = memoryFlags(plans.flatMap(({ nodes }) => nodes).length, outside);
+  const crews = plans.map((plan) => new Crew(plan, hooks, nodeFlags));
   // If this process exits abruptly, kill the nodes so that none is orphaned.
   process.on("exit", () => crews.forEach((crew) => crew.kill()));
   onStop(() => {

@@ -9,7 +9,6 @@ import { join } from "node:path";
 import { KvraftError, poll, realRuntime } from "../../../runtime/index.js";
 import { addressText, nodeOf } from "../../../server/config/address-text.js";
 import { CLUSTER_FILE, findCluster } from "../../../server/config/find-cluster.js";
-import { partOfMemory } from "../../../server/config/state-limits.js";
 import { connect, type KvClient } from "../../../server/connect.js";
 import { Exit } from "../outside.js";
 import { claimPorts, CLOSE_TIMEOUT_MS, nodeFile, writePlan, type Plan, type Planned } from "./plan.js";
@@ -39,7 +38,7 @@ interface Hand {
 export class Crew {
   #plan: Plan;
   readonly #hooks: CrewHooks;
-  readonly #memoryFlag: string;
+  readonly #flags: readonly string[];
   /** The nodes that are run, by id. */
   readonly #hands = new Map<number, Hand>();
   /** Includes the supervisors of removed nodes, whose processes may not have ended yet. */
@@ -47,9 +46,9 @@ export class Crew {
   readonly #stopping = new AbortController();
   #following: Promise<unknown> = Promise.resolve();
 
-  /** `allNodes` counts the nodes of all crews, which share the machine's memory. */
-  constructor(plan: Plan, hooks: CrewHooks, allNodes: number) {
-    this.#memoryFlag = `--max-memory-bytes=${partOfMemory(realRuntime(), allNodes)}`;
+  /** `flags` are passed to each node. */
+  constructor(plan: Plan, hooks: CrewHooks, flags: readonly string[]) {
+    this.#flags = flags;
     this.#plan = plan;
     this.#hooks = hooks;
   }
@@ -176,7 +175,7 @@ export class Crew {
     const { report, onChange, onFailed } = this.#hooks;
     const name = this.#nameOf(id);
     const [, script] = process.argv;
-    const serve = ["serve", this.#memoryFlag, "--config", nodeFile(directory, id)];
+    const serve = ["serve", ...this.#flags, "--config", nodeFile(directory, id)];
     const supervisor = new Supervisor({
       command: [process.execPath, ...process.execArgv, script as string, ...serve],
       finalCodes: [Exit.usage, Exit.removed],
