@@ -1,5 +1,5 @@
 import type { Caller } from "../labrpc/internal.js";
-import type { Secret, User } from "../transport/index.js";
+import type { Keyring, User } from "../transport/index.js";
 
 /** A user and the key prefixes that it may read and write. The record is immutable: a change replaces it. */
 export interface AuthUser extends User {
@@ -12,12 +12,14 @@ export interface AuthUsers {
   find(name: string): AuthUser | undefined;
   /** Returns false while `find` may be stale. */
   isCurrent(): boolean;
+  /** The sealed signing keys of the nodes' earlier secrets. */
+  readonly retiredKeys: readonly Uint8Array[];
 }
 
 /** The parts of a node that authentication and permissions need. */
 export interface AuthHost {
   readonly clusterId: string;
-  readonly secret: Secret | undefined;
+  readonly keyring: Keyring;
   /** Whether callers must present a certificate. */
   readonly hasTls: boolean;
   /** The replicated users, or null if the cluster has no authentication. */

@@ -1,20 +1,26 @@
-// Stateless tokens. A token is an HMAC, under a key derived from the node secret, of a user's name, role and verifier. So it is
-// valid on every node and after a restart, until one of those changes or the user is removed. It does not expire.
+// Stateless tokens, which are valid on every node and after a restart. They do not expire with time.
+//
+// A user's token is the user's own signature of its name and role, made at the login. It does not depend on the nodes' secret, so it
+// outlives a change of that secret, and a holder of that secret cannot forge it. The other tokens are an HMAC of name, role and
+// verifier, under a key derived from the nodes' secret. Users get such a token too while a node of release 0.2.0 may have to check it.
 
 import { createHmac, timingSafeEqual } from "node:crypto";
 
-import type { Passwords } from "../transport/index.js";
+import { getOrMake } from "../runtime/index.js";
+import { deriveKey, isSignedStatement, signStatement, type Secret } from "../transport/index.js";
 import type { AuthUser } from "./auth-host.js";
 
 /** A token starts with a letter that says which secret its holder has shown. */
-export const TokenKind = { nodeSecret: "n", clientSecret: "c", userSecret: "u" } as const;
+export const TokenKind = { nodeSecret: "n", clientSecret: "c", userSecret: "u", signed: "s" } as const;
 type UserKind = typeof TokenKind.clientSecret | typeof TokenKind.userSecret;
 
-/** The kind and an HMAC in base64 come before the user's name. */
+/** The kind and an HMAC or a signature in base64 come before the user's name. */
 const NAME_OFFSET = 44;
+const SIGNED_NAME_OFFSET = 87;
 
 /** Returns the name of the user that a token claims. */
-export const nameInToken = (token: string): string => token.slice(NAME_OFFSET);
+export const nameInToken = (token: string): string =>
+  token.slice(token[0] === TokenKind.signed ? SIGNED_NAME_OFFSET : NAME_OFFSET);
 
 /** Compares in constant time. The length depends only on the name, which the caller has chosen. */
 export function isToken(token: string, expected: Buffer): boolean {
@@ -22,15 +28,16 @@ export function isToken(token: string, expected: Buffer): boolean {
   return bytes.length === expected.length && timingSafeEqual(bytes, expected);
 }
 
+/** The tokens that rest on one secret of the nodes. */
 export class Tokens {
   readonly ofOwner: Buffer;
   readonly #keys: Readonly<Record<UserKind, Buffer>>;
   /** The tokens of the current user records, so that a call costs no HMAC. */
   readonly #cache = { c: new WeakMap<AuthUser, Buffer>(), u: new WeakMap<AuthUser, Buffer>() };
 
-  constructor(passwords: Passwords, clusterId: string) {
+  constructor(secret: Secret, clusterId: string) {
     const purpose = `the etcd tokens of cluster ${clusterId}`;
-    this.#keys = { c: passwords.deriveKey(purpose, true), u: passwords.deriveKey(purpose) };
+    this.#keys = { c: deriveKey(secret, purpose, true), u: deriveKey(secret, purpose) };
     this.ofOwner = sign(this.#keys.u, TokenKind.nodeSecret, { name: "", role: "operator", verifier: null });
   }
 
@@ -40,6 +47,38 @@ export class Tokens {
     return token;
   }
 }
+
+/** The tokens that users have signed. Ed25519 is deterministic, so each secret and role has one, and it is verified once. */
+export class SignedTokens {
+  readonly #clusterId: string;
+  readonly #known = { client: new WeakMap<Uint8Array, Buffer>(), operator: new WeakMap<Uint8Array, Buffer>() };
+
+  constructor(clusterId: string) {
+    this.#clusterId = clusterId;
+  }
+
+  /** Returns the token for a secret that has matched `verifier`. */
+  issue(user: AuthUser, verifier: Uint8Array, seed: Uint8Array): Buffer {
+    return getOrMake(this.#known[user.role], verifier, () => tokenOf(user, signStatement(seed, this.#statement(user))));
+  }
+
+  isValid(token: string, user: AuthUser, verifier: Uint8Array): boolean {
+    let known = this.#known[user.role].get(verifier);
+    if (known === undefined) {
+      const signature = Buffer.from(token.slice(1, SIGNED_NAME_OFFSET), "base64url");
+      if (!isSignedStatement(verifier, this.#statement(user), signature)) return false;
+      this.#known[user.role].set(verifier, (known = tokenOf(user, signature)));
+    }
+    return isToken(token, known);
+  }
+
+  #statement({ name, role }: AuthUser): string {
+    return `etcd token\n${this.#clusterId}\n${name}\n${role}`;
+  }
+}
+
+const tokenOf = ({ name }: AuthUser, signature: Buffer): Buffer =>
+  Buffer.from(`${TokenKind.signed}${signature.toString("base64url")}${name}`);
 
 function sign(key: Buffer, kind: string, { name, role, verifier }: Omit<AuthUser, "read" | "write">): Buffer {
   const hmac = createHmac("sha256", key).update(`${kind}\n${name}\n${role}\n`);

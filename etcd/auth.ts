@@ -6,14 +6,16 @@
 
 import type { X509Certificate } from "node:crypto";
 
-import { poll, Shares, type Clock } from "../runtime/index.js";
+import { getOrMake, poll, Shares, timeOfDay } from "../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../service/internal.js";
 import { clientNamesOf, DEFAULT_USER, namesAnyNode, parseUserSecret, Passwords } from "../transport/index.js";
+import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
-import { isToken, nameInToken, TokenKind, Tokens } from "./auth-tokens.js";
+import { isToken, nameInToken, SignedTokens, TokenKind, Tokens } from "./auth-tokens.js";
 import { etcdError } from "./errors.js";
 import type { AuthenticateRequest } from "./messages.js";
 import type { Replica } from "./replica.js";
-import { CallerRights, checkCurrent } from "./rights.js";
+import { CallerRights, checkCurrent, type Login } from "./rights.js";
 import type { AuthService, Credentials } from "./rpc.js";
 
 export type { AuthHost };
@@ -29,12 +31,18 @@ const CATCH_UP_TIMEOUT_MS = 3000;
 const CATCH_UP_POLL_MS = 50;
 
 /** The owner holds the node secret, or in a cluster without a secret a node's certificate. It has every right. */
-const OWNER = null;
-type Identity = AuthUser | typeof OWNER;
+const OWNER: Login = { user: null };
+
+/** One of the secrets that the nodes accept, with what derives from it. */
+interface Accepted {
+  readonly secret: Secret;
+  readonly passwords: Passwords;
+  readonly tokens: Tokens;
+}
 
 export function authService(replica: Replica, host: AuthHost): AuthService {
   const { users } = host;
-  const authenticator = users && new Authenticator(host, users, replica.runtime.clock);
+  const authenticator = users && new Authenticator(host, users, replica);
   return {
     authenticate: async (request, { credentials }) => {
       if (authenticator === null) throw etcdError("authNotEnabled");
@@ -54,80 +62,119 @@ export function authService(replica: Replica, host: AuthHost): AuthService {
 class Authenticator {
   readonly #host: AuthHost;
   readonly #users: AuthUsers;
-  readonly #clock: Clock;
-  /** Undefined if the cluster has no secret. */
-  readonly #secrets: { readonly passwords: Passwords; readonly tokens: Tokens } | undefined;
+  readonly #replica: Replica;
+  readonly #bySecrets = new WeakMap<readonly Secret[], readonly Accepted[]>();
+  readonly #userPasswords = new UserPasswords();
+  readonly #signed: SignedTokens;
   /** Parsing a certificate's names is too slow for every call. */
   readonly #certificates = new WeakMap<X509Certificate, { readonly isNode: boolean; readonly names: string[] }>();
   /** The right to verify a secret, which is held for one interval, and the logins that wait for it. */
   readonly #turn = new Shares(1);
   readonly #waiting = new Shares(MAX_WAITING_LOGINS);
 
-  constructor(host: AuthHost, users: AuthUsers, clock: Clock) {
+  constructor(host: AuthHost, users: AuthUsers, replica: Replica) {
     this.#host = host;
     this.#users = users;
-    this.#clock = clock;
-    if (host.secret === undefined) return;
-    const passwords = new Passwords(host.secret);
-    this.#secrets = { passwords, tokens: new Tokens(passwords, host.clusterId) };
+    this.#replica = replica;
+    this.#signed = new SignedTokens(host.clusterId);
   }
 
   /** @throws EtcdError */
-  identify({ token, certificate, address }: Credentials): Identity {
+  identify({ token, certificate, address }: Credentials): Login {
     if (this.#host.hasTls && certificate === undefined) throw etcdError("userEmpty");
-    if (this.#secrets === undefined) {
+    if (this.#host.keyring.secret === undefined) {
       if (certificate !== undefined && this.#parse(certificate).isNode) return OWNER;
       const user = this.#clientOf(certificate);
-      if (user !== undefined) return user;
+      if (user !== undefined) return { user };
       this.#host.logDenial({ address }, "call the etcd port with a certificate that names no user");
       throw etcdError("permissionDenied");
     }
     if (token === undefined || token === "") throw etcdError("userEmpty");
-    const { tokens } = this.#secrets;
-    const kind = token[0];
-    if (kind === TokenKind.nodeSecret && isToken(token, tokens.ofOwner)) return OWNER;
-    if (kind === TokenKind.clientSecret || kind === TokenKind.userSecret) {
-      checkCurrent(this.#users);
-      const user = kind === TokenKind.userSecret ? this.#users.find(nameInToken(token)) : this.#clientOf(certificate);
-      if (user !== undefined && isToken(token, tokens.of(kind, user))) return user;
-    }
+    const login = this.#loginOf(token, certificate);
+    if (login !== undefined) return login;
     this.#host.logDenial({ address }, "call the etcd port with an invalid token");
     throw etcdError("invalidAuthToken");
+  }
+
+  #loginOf(token: string, certificate: X509Certificate | undefined): Login | undefined {
+    const kind = token[0];
+    if (kind === TokenKind.nodeSecret) {
+      const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.ofOwner));
+      return accepted && { user: null, secret: accepted.secret };
+    }
+    if (kind !== TokenKind.clientSecret && kind !== TokenKind.userSecret && kind !== TokenKind.signed) return undefined;
+    checkCurrent(this.#users);
+    const user = kind === TokenKind.clientSecret ? this.#clientOf(certificate) : this.#users.find(nameInToken(token));
+    if (user === undefined) return undefined;
+    if (kind === TokenKind.signed) {
+      const verifier = this.#verifiersOf(user).find((each) => this.#signed.isValid(token, user, each));
+      return verifier && { user, verifier };
+    }
+    const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.of(kind, user)));
+    return accepted && { user, secret: accepted.secret };
   }
 
   /** Returns a token. @throws EtcdError, which is the same for an unknown user as for a wrong password. */
   async logIn(request: AuthenticateRequest, credentials: Credentials): Promise<string> {
     const { certificate, address } = credentials;
-    if (this.#secrets === undefined) throw etcdError("authNotEnabled");
+    if (this.#host.keyring.secret === undefined) throw etcdError("authNotEnabled");
     const hasCertificate = !this.#host.hasTls || certificate !== undefined;
-    const token = hasCertificate ? await this.#tokenFor(request, credentials, this.#secrets) : undefined;
+    const token = hasCertificate ? await this.#tokenFor(request, credentials) : undefined;
     if (token !== undefined) return token.toString();
     // The name stays out of the log, because it may be a misplaced password.
     this.#host.logDenial({ address }, "log in on the etcd port");
     throw etcdError("authFailed");
   }
 
-  async #tokenFor(
-    { name, password }: AuthenticateRequest,
-    { certificate, address }: Credentials,
-    { passwords, tokens }: { readonly passwords: Passwords; readonly tokens: Tokens },
-  ): Promise<Buffer | undefined> {
-    if (name === ROOT_USER && passwords.isNodeSecret(password)) return tokens.ofOwner;
-    if (passwords.isClientSecret(password)) {
-      await this.#catchUp();
-      const user = this.#clientOf(certificate);
-      const isNamed = name === DEFAULT_USER || name === user?.name;
-      return user !== undefined && isNamed ? tokens.of(TokenKind.clientSecret, user) : undefined;
-    }
+  async #tokenFor(request: AuthenticateRequest, { certificate, address }: Credentials): Promise<Buffer | undefined> {
+    const { name, password } = request;
+    const ofOwner = name === ROOT_USER && this.#accepted.find(({ passwords }) => passwords.isNodeSecret(password));
+    if (ofOwner) return ofOwner.tokens.ofOwner;
+    const ofClients = this.#accepted.find(({ passwords }) => passwords.isClientSecret(password));
+    if (ofClients === undefined) return this.#tokenForUser(request, address);
+    await this.#catchUp();
+    const user = this.#clientOf(certificate);
+    const isNamed = name === DEFAULT_USER || name === user?.name;
+    return user !== undefined && isNamed ? ofClients.tokens.of(TokenKind.clientSecret, user) : undefined;
+  }
+
+  async #tokenForUser({ name, password }: AuthenticateRequest, address: string): Promise<Buffer | undefined> {
     // `etcdctl --user SECRET` splits a user's secret at its first colon, into the name and the rest.
     const secret = parseUserSecret(password.trim()) ?? parseUserSecret(`${name}:${password.trim()}`);
-    if (secret?.name !== name || !passwords.isOfCluster(secret)) return undefined;
+    if (secret?.name !== name) return undefined;
+    // This cheap test fails for callers that never had a secret of this cluster. The retired keys come with the users.
+    const isOfCluster = (): boolean => this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes);
+    if (!isOfCluster() && this.#users.isCurrent()) return undefined;
     await this.#catchUp();
-    if (!passwords.wasVerified(secret, this.#users.find(name)?.verifier)) await this.#pace(address);
+    checkCurrent(this.#users);
+    if (!isOfCluster()) return undefined;
+    const passwords = this.#userPasswords;
+    if (passwords.findVerified(secret, this.#verifiersOf(this.#users.find(name))) === undefined)
+      await this.#pace(address);
     checkCurrent(this.#users);
     const user = this.#users.find(name);
-    const isValid = passwords.wasVerified(secret, user?.verifier) || passwords.verify(secret, user?.verifier);
-    return user !== undefined && isValid ? tokens.of(TokenKind.userSecret, user) : undefined;
+    const verifiers = this.#verifiersOf(user);
+    const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);
+    if (user === undefined || verifier === undefined) return undefined;
+    const maySign = this.#replica.server.versions.cluster >= CLUSTER_VERSION_3 || verifier !== user.verifier;
+    if (maySign) return this.#signed.issue(user, verifier, secret.seed);
+    return this.#accepted[0]?.tokens.of(TokenKind.userSecret, user);
+  }
+
+  /** The secrets that the nodes accept, the current one first. */
+  get #accepted(): readonly Accepted[] {
+    const { keyring, clusterId } = this.#host;
+    return getOrMake(this.#bySecrets, keyring.secrets, () =>
+      keyring.secrets.map((secret) => ({
+        secret,
+        passwords: new Passwords(secret),
+        tokens: new Tokens(secret, clusterId),
+      })),
+    );
+  }
+
+  #verifiersOf(user: AuthUser | undefined): Uint8Array[] {
+    return verifiersOf(user, timeOfDay(this.#replica.runtime));
   }
 
   /** Identifies a caller without a user's secret: the user that its certificate names, or else the default user. */
@@ -150,7 +197,7 @@ class Authenticator {
   }
 
   async #catchUp(): Promise<void> {
-    await poll(this.#clock, { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS }, () =>
+    await poll(this.#replica.runtime.clock, { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS }, () =>
       this.#users.isCurrent(),
     );
   }
@@ -160,6 +207,6 @@ class Authenticator {
     if (!this.#waiting.tryTake(address, 1)) throw etcdError("tooManyRequests");
     await this.#turn.take(address, 1);
     this.#waiting.change(address, -1);
-    void this.#clock.sleep(VERIFY_INTERVAL_MS).then(() => this.#turn.change(address, -1));
+    void this.#replica.runtime.clock.sleep(VERIFY_INTERVAL_MS).then(() => this.#turn.change(address, -1));
   }
 }

@@ -5,7 +5,8 @@
 
 import { fromByteString, toByteString, type ByteString } from "../kvraft/internal.js";
 import type { Caller } from "../labrpc/internal.js";
-import { isWellFormed, KvraftError } from "../runtime/index.js";
+import { isWellFormed, KvraftError, timeOfDay } from "../runtime/index.js";
+import { verifiersOf, type Secret } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import type { Int64 } from "./messages.js";
@@ -56,15 +57,28 @@ export function checkCurrent(users: AuthUsers): void {
   throw new EtcdError(Status.unavailable, `kvraft: ${text}`);
 }
 
+/** Who a caller is, and the credential that it has shown. A stream loses its rights when that credential ends. */
+export interface Login {
+  /** The user's record at the start of the call, or null for the cluster's owner. */
+  readonly user: AuthUser | null;
+  /** The secret of the nodes on which the caller's token rests. */
+  readonly secret?: Secret;
+  /** The verifier of the secret with which the user has signed its token. */
+  readonly verifier?: Uint8Array;
+}
+
 export class CallerRights implements Rights {
   readonly user: string;
   readonly #replica: Replica;
   readonly #host: AuthHost;
   /** The user's record at the start of the call, or null for the cluster's owner. */
   readonly #authenticated: AuthUser | null;
+  readonly #login: Login;
   readonly #address: string;
 
-  constructor(replica: Replica, host: AuthHost, user: AuthUser | null, { address }: Credentials) {
+  constructor(replica: Replica, host: AuthHost, login: Login, { address }: Credentials) {
+    const { user } = login;
+    this.#login = login;
     this.user = user?.name ?? "";
     this.#replica = replica;
     this.#host = host;
@@ -73,6 +87,7 @@ export class CallerRights implements Rights {
   }
 
   check(right: Right, key: ByteString, rangeEnd: ByteString): void {
+    this.#checkSecret();
     if (this.#authenticated === null) return;
     const end = prefixAround(this.#prefixes(right), key)?.end;
     if (end !== undefined && (rangeEnd === "" || end === "" || (rangeEnd !== "\0" && rangeEnd <= end))) return;
@@ -80,11 +95,13 @@ export class CallerRights implements Rights {
   }
 
   checkGrant(): void {
+    this.#checkSecret();
     if (this.#authenticated !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
   }
 
   checkLease(right: Right, id: Int64, _call: Call, attaching: readonly ByteString[] = []): Promise<void> | undefined {
     if (id === 0 || this.#host.users === null) return undefined;
+    this.#checkSecret();
     if (this.#hasAllKeys(right)) {
       // The owner rule only guards such a caller against a mistake, so a replica that knows the lease is recent enough.
       if (attaching.length === 0) return undefined;
@@ -127,6 +144,12 @@ export class CallerRights implements Rights {
     return { role: this.#authenticated?.role ?? "operator", name: this.user, address: this.#address };
   }
 
+  /** @throws EtcdError, after which clients log in again, if the token rests on a secret that the nodes have dropped. */
+  #checkSecret(): void {
+    const { secret } = this.#login;
+    if (secret !== undefined && !this.#host.keyring.accepts(secret)) throw etcdError("invalidAuthToken");
+  }
+
   #hasAllKeys(right: Right): boolean {
     return this.#authenticated === null || this.#prefixes(right)[0]?.start === "";
   }
@@ -134,9 +157,13 @@ export class CallerRights implements Rights {
   /** Returns the user's current prefixes. A stream that was opened with a secret that has since been replaced has none. */
   #prefixes(right: Right): readonly Prefix[] {
     const now = this.#find(this.user);
-    const then = this.#authenticated;
-    const isSame = now === then || String(now?.verifier) === String(then?.verifier);
-    return isSame ? prefixesOf(now, right) : [];
+    return now !== undefined && this.#hasSecretOf(now) ? prefixesOf(now, right) : [];
+  }
+
+  #hasSecretOf(now: AuthUser): boolean {
+    const own = this.#login.verifier ?? this.#authenticated?.verifier ?? null;
+    if (own === null || own === now.verifier) return own === now.verifier;
+    return verifiersOf(now, timeOfDay(this.#replica.runtime)).some((each) => Buffer.compare(each, own) === 0);
   }
 
   /** Returns a key that a lease's owner may not write. With that key attached, the owner could no longer renew the lease. */

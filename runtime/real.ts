@@ -145,3 +145,8 @@ export function formatTimeOfDay(timeMs: number): string {
 
 /** The operating system, as Node.js names it. A browser counts as Linux. */
 export const PLATFORM: string = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
+
+/** Returns a runtime's wall-clock time, in whole milliseconds since 1970. */
+export function timeOfDay(runtime: Runtime): number {
+  return Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+}

@@ -14,7 +14,7 @@ import {
 } from "../runtime/index.js";
 import type { CallOptions, Runtime } from "../runtime/index.js";
 import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
-import { silentLogger } from "../transport/index.js";
+import { type Keyring, silentLogger } from "../transport/index.js";
 import { clientRoute, shardRoutes } from "./backup/client-route.js";
 import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
@@ -28,6 +28,7 @@ import { verify, type Verification, type VerifyOptions, type VerifyRoute } from 
 import { nodeOf } from "./config/address-text.js";
 import { addressText } from "./config/address-text.js";
 import { resolveCluster } from "./config/config.js";
+import { clientKeyring } from "./config/credential-files.js";
 import { ConfigError, configured } from "./config/error.js";
 import { resolveSeeds, type Seeds } from "./config/seeds.js";
 import { DEFAULT_GROUP, type NodeAddress, type WithUnits } from "./config/settings.js";
@@ -76,14 +77,15 @@ export class KvClient implements AsyncDisposable {
 
   /** Use `connect`. */
   constructor(options: SeedOptions);
-  /** @internal Creates a client that believes only the cluster with this identity. */
-  constructor(options: SeedOptions, identity: string | undefined);
-  constructor(options: SeedOptions, identity?: string) {
+  /** @internal Creates a client with the credentials of another, or of a node. It believes only the cluster with this identity. */
+  constructor(options: SeedOptions, keyring: Keyring | undefined, identity?: string);
+  constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
     const { sockets, limits, connectTimeoutMs, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
+    keyring ??= clientKeyring({ secret, tls }, settings, logger);
     this.#group = group;
     this.#runtime = runtime;
     this.#unreachableAt = runtime.clock.now() + resolveSettings(OWN_SETTINGS, { connectTimeoutMs }).connectTimeoutMs;
@@ -91,7 +93,7 @@ export class KvClient implements AsyncDisposable {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
-    const link = { runtime, sockets, clusterId, secret, tls, logger, limits };
+    const link = { runtime, sockets, clusterId, keyring, logger, limits };
     this.#discovery = new Discovery(seeds, link, identity);
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
@@ -116,7 +118,7 @@ export class KvClient implements AsyncDisposable {
       status: async (timeoutMs) => (await this.#callAny("Status", [], timeoutMs)).status,
       addresses: () => this.#discovery.members.map(addressText),
       admit: async (request, timeoutMs) => (await this.#callAny("AdmitGroup", request, timeoutMs)).admission!,
-      connectTo: (other) => new KvClient(optionsForGroup(link, other), other.clusterIdentity),
+      connectTo: (other) => new KvClient(optionsForGroup(link, other), keyring, other.clusterIdentity),
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,
@@ -125,10 +127,11 @@ export class KvClient implements AsyncDisposable {
     });
     this.users = new ClusterUsers({
       runtime,
-      secret,
+      keyring,
       ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
       statuses: async () => (await this.statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
-      clientOf: (other) => new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other })),
+      clientOf: (other) =>
+        new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other }), keyring),
     });
   }
 

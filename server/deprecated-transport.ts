@@ -7,9 +7,8 @@ import { invalidOptions } from "../service/internal.js";
 import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./protocol/group-routes.js";
 
-const ENDPOINT_OPTIONS = "runtime sockets clusterId engine tls secret limits logger memory coalesce host port".split(
-  " ",
-);
+const ENDPOINT_OPTIONS =
+  "runtime sockets clusterId engine tls secret keyring limits logger memory coalesce host port".split(" ");
 const LISTEN_OPTIONS = [
   ...ENDPOINT_OPTIONS,
   ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer onStranger instanceId clusterIdentity".split(

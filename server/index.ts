@@ -12,9 +12,10 @@ export { restore, type RestoredCluster, type RestoreOptions, type RestoreReport 
 export type { ClusterMembers, MemberChange, MemberChangeOptions } from "./membership/cluster-members.js";
 export { MemberChangeError } from "./membership/member-change.js";
 export type { MemberOverview, MemberProgress, MemberStatus } from "./membership/member-overview.js";
-export type { ClusterUsers, UserSettings } from "./client/cluster-users.js";
+export type { ClusterUsers, ListedUser, UserSettings } from "./client/cluster-users.js";
 export type { UserRecord } from "./users/users.js";
 export { ConfigError } from "./config/error.js";
+export type { CredentialSettings } from "./config/credential-files.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./config/settings.js";
 export type { Duration, Size, WithUnits } from "./config/settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";

@@ -4,12 +4,14 @@ import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
 import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
+import { VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
 import { nodeStatus } from "./assembly/node-status.js";
 import type { NodeBackups } from "./backup/node-backups.js";
 import type { BackupOptions } from "./backup/options.js";
 import type { ResolvedNode } from "./config/config.js";
+import { CREDENTIAL_SETTINGS, type CredentialSettings } from "./config/credential-files.js";
 import { USERS_GROUP } from "./config/settings.js";
 import type { GroupClient } from "./group/client.js";
 import type { Group } from "./group/group.js";
@@ -20,7 +22,7 @@ import type { MemberReply } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shards/node-shards.js";
 import type { Admission, AdmitRequest } from "./shards/protocol.js";
-import type { UserCommand, UserRecord } from "./users/users.js";
+import { versionOf, type UserCommand, type UserRecord } from "./users/users.js";
 
 /** The timeout of admin requests that need a leader. */
 const ADMIN_DEADLINE = { timeoutMs: 5000 };
@@ -84,6 +86,18 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return nodeStatus(this.#parts);
   }
 
+  /**
+   * Reads the node's secrets and certificates from their files again, or takes them from `settings`. If a secret is no longer
+   * accepted, the connections that may have used it are closed, and their callers connect again.
+   * @throws ConfigError or InvalidArgumentError, after which the node keeps its credentials.
+   * @example
+   * node.reload({ secret: newSecret, previousSecret: oldSecret });
+   */
+  reload(settings?: CredentialSettings): void {
+    checkOptions("reload", settings, CREDENTIAL_SETTINGS);
+    this.#parts.rotation.reload(settings);
+  }
+
   /** Returns the metrics in Prometheus format. Latencies are measured only if `httpPort` or `measure` is set. */
   metrics(): Promise<string> {
     return (this.#parts.metrics ?? this.#parts.makeMetrics()).text();
@@ -141,7 +155,10 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal */
   async changeUsers(command: UserCommand): Promise<boolean> {
-    return this.rsm<UserCommand, boolean>(this.#groupOfUsers).submit(command, ADMIN_DEADLINE);
+    const group = this.#groupOfUsers;
+    const { cluster } = this.#parts.group(group).service.versions;
+    if (versionOf(command) > cluster) throw new VersionError(versionTooLow(versionOf(command), cluster, true));
+    return this.rsm<UserCommand, boolean>(group).submit(command, ADMIN_DEADLINE);
   }
 
   get #groupOfUsers(): string {

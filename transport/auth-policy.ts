@@ -4,12 +4,14 @@ import type { Caller } from "../labrpc/internal.js";
 import {
   credentialForUser,
   noCredential,
+  nodeSpellings,
   secretOfClients,
   secretOfNodes,
   sharedSecret,
   spellingsOf,
 } from "./credentials.js";
 import type { Credential, Secret } from "./credentials.js";
+import type { Keyring } from "./keyring.js";
 import { RefusedError } from "./errors.js";
 import type { ClaimedCaller, Hello } from "./handshake.js";
 
@@ -17,6 +19,8 @@ export interface User {
   readonly role: "operator" | "client";
   /** The public key of the user's secret, or null if the user authenticates by certificate only. */
   readonly verifier: Uint8Array | null;
+  /** The user's secret before the last change, which stays valid until `untilMs` of the wall clock. */
+  readonly previous?: { readonly verifier: Uint8Array; readonly untilMs: number };
 }
 
 /** A node's current view of the cluster's users. */
@@ -24,6 +28,8 @@ export interface Users {
   find(name: string): User | undefined;
   /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
   isCurrent?(): boolean;
+  /** @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array. */
+  readonly retiredKeys?: readonly Uint8Array[];
 }
 
 /** The user name of callers that authenticate to the cluster without a name. */
@@ -34,7 +40,9 @@ const DEFAULT_USERS: Users = {
 
 /** The settings from which a server decides which callers to accept. */
 export interface AuthPolicy {
-  readonly secret: Secret | undefined;
+  readonly keyring: Keyring;
+  /** Returns the wall-clock time in milliseconds. */
+  readonly timeOfDay: () => number;
   /** The ids of the other nodes. If undefined, any node id is accepted. */
   readonly members?: readonly string[] | undefined;
   /** Whether every numeric id is a node's. Other names are not, or a user's certificate would pass for a node's. */
@@ -61,7 +69,8 @@ export function authMethodsFor(
   authPolicy: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod[] {
-  const { secret, members, anyNodeId = false } = authPolicy;
+  const { keyring, members, anyNodeId = false } = authPolicy;
+  const { secret, secrets } = keyring;
   const { role, name, proving } = hello;
   if (role === "peer") {
     const isNode = anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false;
@@ -72,7 +81,7 @@ export function authMethodsFor(
         `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
       );
     }
-    const credentials = secret === undefined ? [noCredential] : nodeSpellings(secret).map(sharedSecret);
+    const credentials = secret === undefined ? [noCredential] : secrets.flatMap(nodeSpellings).map(sharedSecret);
     const { onBehalfOf } = hello;
     const caller = onBehalfOf === undefined ? ({ role: "node", name } as const) : confirm(onBehalfOf, authPolicy);
     return credentials.map((credential) => ({ credential, caller }));
@@ -81,9 +90,11 @@ export function authMethodsFor(
     if (authPolicy.users?.isCurrent?.() === false) throw notCurrent();
     const user = authPolicy.users?.find(name);
     if (user?.verifier) {
-      return [
-        { credential: credentialForUser(secret, user.verifier, hello.nodesKey), caller: { role: user.role, name } },
-      ];
+      const keys = keyring.signingKeys(authPolicy.users?.retiredKeys);
+      return verifiersOf(user, authPolicy.timeOfDay()).map((verifier) => ({
+        credential: credentialForUser(() => keys.privateKeyFor(hello.nodesKey), verifier),
+        caller: { role: user.role, name },
+      }));
     }
     throw new RefusedError(
       "auth",
@@ -96,20 +107,24 @@ export function authMethodsFor(
       (anyNodeId ? namesAnyNode(certificate) : members?.some((id) => namesNode(certificate, id)) === true);
     return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
+  return secrets.flatMap((each) => sharedMethods(each, () => identifyClient(authPolicy, certificate)));
+}
+
+/** Returns the methods for a client that proves a shared secret. */
+function sharedMethods(secret: Secret, identify: () => AuthMethod["caller"]): AuthMethod[] {
   const methods = nodeSpellings(secret).map((each): AuthMethod => ({ credential: sharedSecret(each), caller: OWNER }));
   if (secretOfClients(secret) !== secretOfNodes(secret)) {
-    const caller = identifyClient(authPolicy, certificate);
+    const caller = identify();
     for (const each of spellingsOf(secretOfClients(secret))) methods.push({ credential: sharedSecret(each), caller });
   }
   return methods;
 }
 
-/** Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's rights. */
-export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
-  const own = secretOfNodes(secret);
-  const ofClients = secretOfClients(secret);
-  const all = spellingsOf(own);
-  return own !== ofClients && spellingsOf(ofClients).some((each) => all.includes(each)) ? [own] : all;
+/** Returns the public keys of the secrets that a user may have at this wall-clock time. */
+export function verifiersOf(user: User | undefined, timeMs: number): Uint8Array[] {
+  if (!user?.verifier) return [];
+  const { verifier, previous } = user;
+  return previous !== undefined && timeMs < previous.untilMs ? [verifier, previous.verifier] : [verifier];
 }
 
 /** Identifies a caller without a user secret: the user named in its certificate, or else the default user. */

@@ -1,6 +1,7 @@
 import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
 import type { Channel } from "./channel.js";
+import type { Credential } from "./credentials.js";
 import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.js";
 import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";
@@ -70,6 +71,9 @@ export class Connection implements DialOwner {
   /** Whether to connect before the first call and reconnect without waiting for a call. */
   readonly #isEager: boolean;
   #dial: Dial | null = null;
+  /** The credentials that this attempt has not tried yet. */
+  #untried: readonly Credential[] = [];
+  #unfollowKeyring: (() => void) | undefined;
   #channel: Channel | null = null;
   #readyAtMs = 0;
   #usedAtMs = 0;
@@ -173,9 +177,14 @@ export class Connection implements DialOwner {
 
   // ---- the connection -----------------------------------------------------------------------------------------------------
 
-  #connect(): void {
+  #connect([credential, ...untried] = this.#target.keyring.credentials()): void {
     this.status = "connecting";
-    this.#dial = new Dial(this.#target, this);
+    this.#untried = untried;
+    this.#dial = new Dial(this.#target, credential as Credential, this);
+    // The server may be an impostor that has the withdrawn credential.
+    this.#unfollowKeyring = this.#target.keyring.onChange((isWithdrawn) => {
+      if (isWithdrawn) this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
+    });
   }
 
   onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
@@ -197,6 +206,9 @@ export class Connection implements DialOwner {
     const wasReady = this.#channel !== null;
     this.#dial = null;
     this.#channel = null;
+    this.#unfollowKeyring?.();
+    const isRefused = this.status === "connecting" && error instanceof RefusedError && error.reason === "auth";
+    if (isRefused && this.#untried.length > 0) return this.#connect(this.#untried);
     if (this.status !== "closed") {
       // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect storm.
       if (wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs) this.#backoff.reset();

@@ -26,6 +26,8 @@ export type Side = "caller" | "called";
  */
 export interface Credential {
   readonly proving: Proving;
+  /** The name of a user that has its own secret. */
+  readonly name?: string;
   /** The public key with which a user verifies the nodes. */
   readonly nodesKey?: Uint8Array;
   prove(side: Side, text: Uint8Array): Uint8Array;
@@ -79,11 +81,13 @@ const publicBytes = (key: KeyObject): Uint8Array =>
   new Uint8Array(Buffer.from(createPublicKey(key).export({ format: "jwk" }).x as string, "base64url"));
 
 /** Importing a private key takes most of a millisecond, and every login of a user needs this one twice. */
-let lastNodesKey: { readonly seed: Buffer; readonly key: KeyObject } | undefined;
+let lastNodesKey: { readonly seed: Uint8Array; readonly key: KeyObject } | undefined;
 
-/** Derives the signing key that all nodes share from the node secret. */
-function nodesKey(secret: Secret): KeyObject {
-  const seed = createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest();
+/** Derives the seed of the signing key that all nodes share from the node secret. */
+export const signingSeedOf = (secret: Secret): Uint8Array =>
+  createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest();
+
+export function signingKeyOf(seed: Uint8Array): KeyObject {
   if (lastNodesKey === undefined || !timingSafeEqual(lastNodesKey.seed, seed))
     lastNodesKey = { seed, key: privateKey(seed) };
   return lastNodesKey.key;
@@ -94,6 +98,23 @@ export const secretOfNodes = (secret: Secret): string | Uint8Array =>
 
 export const secretOfClients = (secret: Secret): string | Uint8Array =>
   typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.client;
+
+export function isSameSecret(one: Secret, other: Secret): boolean {
+  if (one === other) return true;
+  return [secretOfNodes, secretOfClients].every((part) => Buffer.from(part(one)).equals(Buffer.from(part(other))));
+}
+
+const MIN_SECRET_BYTES = 16;
+
+/** @throws InvalidArgumentError if a secret is too short. */
+export function checkSecret(secret: Secret): void {
+  for (const one of [secretOfNodes(secret), secretOfClients(secret)]) {
+    if ((typeof one === "string" || one instanceof Uint8Array) && Buffer.byteLength(one) >= MIN_SECRET_BYTES) continue;
+    throw new InvalidArgumentError(
+      `a secret must have at least ${MIN_SECRET_BYTES} bytes, or it can be guessed; make one with: openssl rand -hex 32`,
+    );
+  }
+}
 
 /** Matches ASCII text that was saved as UTF-16 and read as UTF-8: a garbled byte order mark, and a zero beside each character. */
 const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
@@ -108,6 +129,14 @@ export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[
   const line = lineOf(secret);
   const lines = [line, `${line}\n`, `${line}\r\n`];
   return [...new Set([secret, ...lines, `${line}\r`, ...(/^[\t-~]+$/.test(line) ? lines.flatMap(misreadings) : [])])];
+}
+
+/** Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's rights. */
+export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
+  const own = secretOfNodes(secret);
+  const ofClients = secretOfClients(secret);
+  const all = spellingsOf(own);
+  return own !== ofClients && spellingsOf(ofClients).some((each) => all.includes(each)) ? [own] : all;
 }
 
 /** Returns the text that all spellings of a secret have in common. */
@@ -145,12 +174,19 @@ export function parseUserSecret(secret: unknown): UserSecret | null {
 export const verifierOf = (seed: Uint8Array): Uint8Array => publicBytes(privateKey(seed));
 
 /** Derives the nodes' public key, which is part of every user's secret. */
-export const publicKeyOfNodes = (secret: Secret): Uint8Array => publicBytes(nodesKey(secret));
+export const publicKeyOfNodes = (secret: Secret): Uint8Array => publicBytes(signingKeyOf(signingSeedOf(secret)));
 
-/** Generates a user's secret. `by` is the node secret or another user's. The nodes need to store only `verifier`. */
-export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { secret: string; verifier: Uint8Array } {
+/**
+ * Generates a user's secret. The nodes need to store only `verifier`. Unless the nodes' public key is given, it comes from `by`, which
+ * is the node secret or another user's.
+ */
+export function randomUserSecret(
+  runtime: Runtime,
+  name: string,
+  by: Secret,
+  nodes = parseUserSecret(by)?.nodes ?? publicKeyOfNodes(by),
+): { secret: string; verifier: Uint8Array } {
   const seed = randomBytes(runtime, SEED_BYTES);
-  const nodes = parseUserSecret(by)?.nodes ?? publicKeyOfNodes(by);
   const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodes).toString("base64url")].join(":");
   if (parseUserSecret(secret) === null)
     throw new InvalidArgumentError(
@@ -160,20 +196,22 @@ export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { 
 }
 
 /** Returns the credential with which a user authenticates to the nodes. */
-export const userCredential = ({ seed, nodes }: UserSecret): Credential => ({
+export const userCredential = ({ name, seed, nodes }: UserSecret): Credential => ({
   ...keyPair(() => privateKey(seed), publicKey(nodes)),
+  name,
   nodesKey: nodes,
 });
 
 /**
- * Returns the credential with which a node verifies a user and authenticates to that user. `expected` is the nodes' public key in
- * the user's secret, which depends on how the operator who added the user spelled the node secret.
+ * Returns the credential with which a node verifies a user and authenticates to that user. `signingKey` is called only for a caller
+ * that has proved its identity, so that others cannot make the node derive a key.
  */
-export function credentialForUser(secret: Secret, verifier: Uint8Array, expected?: Uint8Array): Credential {
-  const signingKey = (): KeyObject => {
-    const isExpected = (each: Secret): boolean => Buffer.compare(publicKeyOfNodes(each), expected!) === 0;
-    return nodesKey((expected && spellingsOf(secretOfNodes(secret)).find(isExpected)) ?? secret);
-  };
-  // The key is derived only for a caller that has proved its identity, so that others cannot make the node do this work.
-  return keyPair(signingKey, publicKey(verifier));
-}
+export const credentialForUser = (signingKey: () => KeyObject, verifier: Uint8Array): Credential =>
+  keyPair(signingKey, publicKey(verifier));
+
+/** Signs a statement with a user's secret. The prefix keeps the signature from passing for the proof of a handshake. */
+export const signStatement = (seed: Uint8Array, text: string): Buffer =>
+  sign(null, Buffer.from(`statement\n${text}`), privateKey(seed));
+
+export const isSignedStatement = (verifier: Uint8Array, text: string, signature: Uint8Array): boolean =>
+  verify(null, Buffer.from(`statement\n${text}`), publicKey(verifier), signature);

@@ -25,9 +25,8 @@ export interface DialTarget extends Endpoint {
   readonly host: string;
   readonly port: number;
   readonly role: Role;
-  /** The caller's node id or user name, or "" for an anonymous client. */
+  /** The caller's node id, or "" for a client. */
   readonly name: string;
-  readonly credential: Credential;
   /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
   /** The client whose requests this connection forwards. Replies are then returned undecoded. */
@@ -68,6 +67,7 @@ function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error
 /** The client side of one connection attempt: connects, performs the handshake, and then forwards frames. */
 export class Dial implements ChannelOwner {
   readonly #target: DialTarget;
+  readonly #credential: Credential;
   readonly #owner: DialOwner;
   readonly #socket: Socket;
   #channel: Channel | null = null;
@@ -79,10 +79,12 @@ export class Dial implements ChannelOwner {
   #isOver = false;
   readonly #timer;
 
-  constructor(target: DialTarget, owner: DialOwner) {
+  constructor(target: DialTarget, credential: Credential, owner: DialOwner) {
     this.#target = target;
+    this.#credential = credential;
     this.#owner = owner;
-    const { host, port, tls, limits, runtime, sockets } = target;
+    const { host, port, limits, runtime, sockets } = target;
+    const { tls } = target.keyring;
     this.#timer = runtime.clock.setTimeout(
       () => this.close(new DisconnectedError(`no connection within ${limits.handshakeMs} ms`)),
       limits.handshakeMs,
@@ -112,7 +114,7 @@ export class Dial implements ChannelOwner {
     this.#isOver = true;
     this.#target.runtime.clock.clearTimeout(this.#timer);
     const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
-    if (isRejected && this.#target.tls !== undefined) {
+    if (isRejected && this.#target.keyring.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server that
       // rejects it just hangs up.
       const message = `${error.message} before the server identified itself; does its ca accept our certificate?`;
@@ -126,12 +128,13 @@ export class Dial implements ChannelOwner {
 
   #onConnect(): void {
     if (this.#isOver) return;
-    const { runtime, clusterId, role, name, expectNodeId, engine, credential, limits, coalesce } = this.#target;
+    const { runtime, clusterId, role, name, expectNodeId, engine, limits, coalesce } = this.#target;
+    const credential = this.#credential;
     this.#channel = new Channel(this.#socket, this, runtime, limits.maxFrameBytes, coalesce);
     this.#helloBytes = encodeHello({
       clusterId,
       role,
-      name,
+      name: role === "client" ? (credential.name ?? "") : name,
       expectNodeId,
       proving: credential.proving,
       nodesKey: credential.nodesKey,
@@ -172,7 +175,8 @@ export class Dial implements ChannelOwner {
   }
 
   #onChallenge(channel: Channel, body: Buffer): void {
-    const { clusterId, expectNodeId, credential } = this.#target;
+    const { clusterId, expectNodeId } = this.#target;
+    const credential = this.#credential;
     const challenge = decodeChallenge(body);
     if (challenge.clusterId !== clusterId) {
       const message = `the called node belongs to cluster "${challenge.clusterId}", the caller to "${clusterId}"`;
@@ -206,7 +210,8 @@ export class Dial implements ChannelOwner {
   }
 
   #onWelcome(channel: Channel, body: Buffer): void {
-    const { limits, runtime, credential } = this.#target;
+    const { limits, runtime } = this.#target;
+    const credential = this.#credential;
     const welcome = decodeWelcome(body);
     if (!credential.check("called", this.#transcript as Uint8Array, welcome.proof)) {
       throw new RefusedError("auth", "the called node does not know the secret; it may not be what it claims to be");

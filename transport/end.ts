@@ -1,8 +1,6 @@
 import { encode, InvalidArgumentError, refusal, TimeoutError, withDeadline, integer } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
 import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
-import { noCredential, parseUserSecret, secretOfNodes, sharedSecret, userCredential } from "./credentials.js";
-import type { Credential, Secret, UserSecret } from "./credentials.js";
 import type { CalledNode, DialTarget } from "./dial.js";
 import { DisconnectedError, RefusedError } from "./errors.js";
 import type { ClaimedCaller, Welcome } from "./handshake.js";
@@ -312,17 +310,9 @@ export function connectTo(options: ConnectOptions): NodeEnd {
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
   integer(1, 65_535)(port, "port");
   const endpoint = resolveEndpoint(options);
-  const user = parseUserSecret(endpoint.secret);
   const caller =
     as === "client"
-      ? ({ role: "client", name: user?.name ?? "" } as const)
+      ? ({ role: "client", name: "" } as const)
       : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
-  const credential = credentialOf(endpoint.secret, user);
-  return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId, isUntimed }, options);
-}
-
-/** Picks the caller's credential. A caller that has both secrets uses the node secret, which grants every permission. */
-function credentialOf(secret: Secret | undefined, user: UserSecret | null): Credential {
-  if (secret === undefined) return noCredential;
-  return user === null ? sharedSecret(secretOfNodes(secret)) : userCredential(user);
+  return new MultiConnectionEnd({ ...endpoint, ...caller, host, port, expectNodeId, isUntimed }, options);
 }

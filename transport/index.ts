@@ -8,8 +8,8 @@ export {
   type RefusalReason,
 } from "./errors.js";
 export { ADDRESS_MARK } from "./forwarder.js";
-export { clientNamesOf, DEFAULT_USER, namesAnyNode, type User, type Users } from "./auth-policy.js";
-export { randomUserSecret, parseUserSecret, type Secret } from "./credentials.js";
+export { clientNamesOf, DEFAULT_USER, namesAnyNode, verifiersOf, type User, type Users } from "./auth-policy.js";
+export { isSignedStatement, parseUserSecret, randomUserSecret, signStatement, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
 export {
   ANY_INSTANCE,
@@ -24,7 +24,9 @@ export { memoryFor, transportLimits, resolveLimits, type TransportLimits } from 
 export { HandshakeLimiter } from "./handshake-limiter.js";
 export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";
 export { COVERED_BYTES, holderOf, Memory, Reservation } from "./memory.js";
-export { Passwords } from "./passwords.js";
+export { Keyring, type Keys, type TransportTls } from "./keyring.js";
+export { deriveKey, Passwords, UserPasswords } from "./passwords.js";
+export type { SigningKeys } from "./signing-keys.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
-export { checkName, type TransportTls } from "./settings.js";
+export { checkName } from "./settings.js";
 export { clip, quote } from "./text.js";

@@ -1,7 +1,6 @@
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";
 
-import { nodeSpellings } from "./auth-policy.js";
-import { lineOf, publicKeyOfNodes, secretOfClients, secretOfNodes, spellingsOf, verifierOf } from "./credentials.js";
+import { lineOf, nodeSpellings, secretOfClients, secretOfNodes, spellingsOf, verifierOf } from "./credentials.js";
 import type { Secret, UserSecret } from "./credentials.js";
 
 type Bytes = string | Uint8Array;
@@ -14,17 +13,12 @@ function isAmong(digests: readonly Buffer[], bytes: Bytes): boolean {
   return digests.filter((each) => timingSafeEqual(each, digest)).length > 0;
 }
 
-/** Verifies secrets that arrive as passwords, for protocols without a challenge. It accepts the same ones as the handshake. */
+/** Verifies a shared secret that arrives as a password, for protocols without a challenge. It accepts the same ones as the handshake. */
 export class Passwords {
-  readonly #secret: Secret;
   readonly #ofNodes: readonly Buffer[];
   readonly #ofClients: readonly Buffer[];
-  #publicKeys: readonly Buffer[] | undefined;
-  /** The digest of the seed that has matched each verifier. */
-  readonly #verified = new WeakMap<Uint8Array, Buffer>();
 
   constructor(secret: Secret) {
-    this.#secret = secret;
     this.#ofNodes = nodeSpellings(secret).map(digestOf);
     this.#ofClients = spellingsOf(secretOfClients(secret)).map(digestOf);
   }
@@ -36,36 +30,37 @@ export class Passwords {
   isClientSecret(password: string): boolean {
     return isAmong(this.#ofClients, password);
   }
+}
 
-  /** Whether a user's secret holds the nodes' public key. This cheap test fails for callers that never had such a secret. */
-  isOfCluster({ nodes }: UserSecret): boolean {
-    this.#publicKeys ??= spellingsOf(secretOfNodes(this.#secret)).map((each) => digestOf(publicKeyOfNodes(each)));
-    return isAmong(this.#publicKeys, nodes);
+/** Verifies users' secrets that arrive as passwords. */
+export class UserPasswords {
+  /** The digest of the seed that has matched each verifier. */
+  readonly #verified = new WeakMap<Uint8Array, Buffer>();
+
+  /** Returns the verifier for which `verify` has already accepted this secret, if any. This test is cheap. */
+  findVerified({ seed }: UserSecret, verifiers: readonly Uint8Array[]): Uint8Array | undefined {
+    return verifiers.find((verifier) => isAmong([this.#verified.get(verifier) ?? []].flat(), seed));
   }
 
-  /** Whether `verify` has already accepted this secret for this verifier. This test is cheap. */
-  wasVerified({ seed }: UserSecret, verifier: Uint8Array | null | undefined): boolean {
-    const known = verifier ? this.#verified.get(verifier) : undefined;
-    return isAmong(known === undefined ? [] : [known], seed);
-  }
-
-  /** Whether a user's secret matches a verifier. It takes up to a millisecond, also without one, to hide which users exist. */
-  verify({ seed }: UserSecret, verifier: Uint8Array | null | undefined): boolean {
+  /** Returns the verifier that a secret matches, if any. It takes up to a millisecond, also without one, to hide which users exist. */
+  verify({ seed }: UserSecret, verifiers: readonly Uint8Array[]): Uint8Array | undefined {
     const derived = verifierOf(seed);
-    if (!verifier || !timingSafeEqual(derived, verifier)) return false;
-    this.#verified.set(verifier, digestOf(seed));
-    return true;
+    const verifier = verifiers.find((each) => timingSafeEqual(derived, each));
+    if (verifier !== undefined) this.#verified.set(verifier, digestOf(seed));
+    return verifier;
   }
+}
 
-  /**
-   * Derives a key that only nodes know, and that is the same however each node spells its secrets. With `withClientSecret`, the key
-   * also changes when the client secret does.
-   */
-  deriveKey(purpose: string, withClientSecret = false): Buffer {
-    const plain = (secret: Bytes): Bytes => (typeof secret === "string" ? lineOf(secret) : secret);
-    const own = secretOfNodes(this.#secret);
-    // If only the exact spelling grants a node's rights, the clients know the plain one.
-    const hmac = createHmac("sha256", this.#ofNodes.length === 1 ? own : plain(own)).update(`key for ${purpose}\n`);
-    return (withClientSecret ? hmac.update(plain(secretOfClients(this.#secret))) : hmac).digest();
-  }
+/**
+ * Derives a key that only nodes know, and that is the same however each node spells its secrets. With `withClientSecret`, the key
+ * also changes when the client secret does.
+ */
+export function deriveKey(secret: Secret, purpose: string, withClientSecret = false): Buffer {
+  const plain = (bytes: Bytes): Bytes => (typeof bytes === "string" ? lineOf(bytes) : bytes);
+  const own = secretOfNodes(secret);
+  // If only the exact spelling grants a node's rights, the clients know the plain one.
+  const hmac = createHmac("sha256", nodeSpellings(secret).length === 1 ? own : plain(own)).update(
+    `key for ${purpose}\n`,
+  );
+  return (withClientSecret ? hmac.update(plain(secretOfClients(secret))) : hmac).digest();
 }

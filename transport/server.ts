@@ -9,13 +9,14 @@ import {
   InvalidArgumentError,
   itemToPreempt,
   portNumber,
+  timeOfDay,
 } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";
-import { parseUserSecret } from "./credentials.js";
 import { DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
 import { addressOf, HandshakeLimiter } from "./handshake-limiter.js";
+import { checkNodeSecret } from "./keyring.js";
 import { RateLimitedLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
 import { checkBind, checkName, resolveEndpoint, serverTls, type Endpoint, type EndpointOptions } from "./settings.js";
@@ -93,6 +94,7 @@ const CLOSE_TIMEOUT_MS = 1000;
  */
 const BACKLOG = 4096;
 const DISMISSED = new DisconnectedError("this user was changed or removed");
+const WITHDRAWN = new DisconnectedError("a secret was withdrawn");
 const CLOSING = new DisconnectedError("this node is closing");
 
 class TcpServer implements TransportServer, SessionHost {
@@ -112,6 +114,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly #handshakes: HandshakeLimiter;
   readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
+  readonly #unfollowKeyring: () => void;
   #closed: Promise<void> | undefined;
   #onIdle: (() => void) | undefined;
 
@@ -120,7 +123,7 @@ class TcpServer implements TransportServer, SessionHost {
     checkName("nodeId", nodeId);
     portNumber(port, "port");
     this.endpoint = resolveEndpoint(options);
-    const { runtime, limits, logger, memory } = this.endpoint;
+    const { runtime, limits, logger, memory, keyring } = this.endpoint;
     memory.onFull = () => this.#evictClients();
     this.fairQueue = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
     this.#handshakes = new HandshakeLimiter(limits.maxHandshakes);
@@ -128,9 +131,13 @@ class TcpServer implements TransportServer, SessionHost {
     this.#options = options;
     this.nodeId = nodeId;
     this.forwarding = options.forwarding;
-    this.authPolicy = { secret: this.endpoint.secret, members, anyNodeId: options.anyNodeId, users };
+    this.authPolicy = { keyring, timeOfDay: () => timeOfDay(runtime), members, anyNodeId: options.anyNodeId, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();
+    this.#unfollowKeyring = keyring.onChange((isWithdrawn) => {
+      if (!isWithdrawn) return;
+      for (const session of this.#sessions) if (!session.hasUserSecret) session.finish(WITHDRAWN);
+    });
   }
 
   get advertised(): { host: string; port: number } {
@@ -191,6 +198,7 @@ class TcpServer implements TransportServer, SessionHost {
 
   async #close(timeoutMs: number): Promise<void> {
     this.isClosing = true;
+    this.#unfollowKeyring();
     const listenerClosed = new Promise<void>((resolve) => this.#listener.close(() => resolve()));
     const timer = this.endpoint.runtime.clock.setTimeout(() => this.#destroySockets(), timeoutMs);
     if (this.#hasRequests()) {
@@ -218,7 +226,7 @@ class TcpServer implements TransportServer, SessionHost {
   // ---- connections --------------------------------------------------------------------------------------------------------
 
   #makeListener(): Listener {
-    const { tls } = this.#options;
+    const { tls } = this.endpoint.keyring;
     const { handshakeMs, maxConnections, maxHandshakes } = this.endpoint.limits;
     const onSocket = (socket: Socket): void => this.#onConnection(socket);
     let listener: Listener;
@@ -341,10 +349,9 @@ function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Serv
  * `secret` or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
  */
 export async function listen(options: ListenOptions): Promise<TransportServer> {
-  if (parseUserSecret(options.secret) !== null) {
-    throw new InvalidArgumentError("a node cannot use the secret of a user; set the secret that the nodes share");
-  }
-  const isAuthenticated = options.tls !== undefined || options.secret !== undefined;
+  const { secret, tls } = options.keyring ?? options;
+  for (const each of options.keyring?.secrets ?? (secret === undefined ? [] : [secret])) checkNodeSecret(each);
+  const isAuthenticated = tls !== undefined || secret !== undefined;
   checkBind(options.host ?? DEFAULT_HOST, isAuthenticated, options.allowUnauthenticated === true);
   const server = new TcpServer(options);
   await server.listen();

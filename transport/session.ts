@@ -106,6 +106,11 @@ export class Session implements ChannelOwner {
     this.#channel.destroy(error);
   }
 
+  /** Whether the caller has authenticated as a user with a secret of its own. */
+  get hasUserSecret(): boolean {
+    return this.hello?.proving === "user";
+  }
+
   /** Sends what is queued, as far as the socket takes it, and closes. */
   finish(error: Error): void {
     this.#channel.finish(error);
@@ -193,7 +198,7 @@ export class Session implements ChannelOwner {
     }
     const refusal = this.#instanceRefusal(hello);
     if (refusal !== null) throw refusal;
-    const wantsSecret = endpoint.secret !== undefined;
+    const wantsSecret = endpoint.keyring.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
     // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change meanwhile.
     this.#authMethods(hello);

@@ -4,26 +4,14 @@ import { checkServerIdentity, type ConnectionOptions, type TlsOptions } from "no
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
 import { namesAnyNode } from "./auth-policy.js";
 import { RefusedError, UnsafeBindError } from "./errors.js";
-import type { Secret } from "./credentials.js";
+import { checkSecret, type Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
 import type { InstanceId } from "./instance.js";
+import { Keyring, type TransportTls } from "./keyring.js";
 import { memoryFor, resolveLimits, type TransportLimits } from "./limits.js";
 import { silentLogger, type Logger } from "./logger.js";
 import type { Memory } from "./memory.js";
 import { nodeSockets } from "./sockets.js";
-
-type Pem = string | Buffer | (string | Buffer)[];
-
-/**
- * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its node
- * id. A server's must name the node id that the caller expects, or else any node id or the host that it calls. The name is a DNS or IP
- * subject alternative name, or the common name if there is none.
- */
-export interface TransportTls {
-  readonly ca: Pem;
-  readonly cert: Pem;
-  readonly key: Pem;
-}
 
 /** The options that clients and servers have in common. */
 export interface EndpointOptions {
@@ -41,6 +29,8 @@ export interface EndpointOptions {
   tls?: TransportTls | undefined;
   /** One secret for nodes and clients, or one for each; a client needs only its own. A secret has at least 16 bytes. */
   secret?: Secret | undefined;
+  /** @internal Credentials that can change. They take the place of `secret` and `tls`. */
+  keyring?: Keyring | undefined;
   limits?: Partial<TransportLimits> | undefined;
   /** Receives connection events. By default nothing is logged. */
   logger?: Logger | undefined;
@@ -58,8 +48,7 @@ export interface Endpoint {
   readonly engine: string;
   readonly instanceId: () => InstanceId;
   readonly clusterIdentity: () => string | null;
-  readonly tls: TransportTls | undefined;
-  readonly secret: Secret | undefined;
+  readonly keyring: Keyring;
   readonly limits: TransportLimits;
   readonly logger: Logger;
   readonly memory: Memory;
@@ -73,8 +62,9 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
   const limits = resolveLimits(options.limits);
   const { memory = memoryFor(options.limits, runtime.heapBytes) } = options;
   checkName("clusterId", clusterId);
-  checkTls(tls);
-  checkSecret(secret);
+  const { keyring = new Keyring({ secret, tls }) } = options;
+  checkTls(keyring.tls);
+  keyring.secrets.forEach(checkSecret);
   return {
     runtime,
     sockets,
@@ -82,8 +72,7 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
     engine,
     instanceId,
     clusterIdentity,
-    tls,
-    secret,
+    keyring,
     limits,
     logger,
     memory,
@@ -91,7 +80,6 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
   };
 }
 
-const MIN_SECRET_BYTES = 16;
 const MAX_NAME_LENGTH = 256;
 
 /** Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. */
@@ -134,17 +122,6 @@ function checkTls(tls: TransportTls | undefined): void {
         `tls needs ${field} in PEM form; both sides must present a certificate signed by ca`,
       );
     }
-  }
-}
-
-function checkSecret(secret: Secret | undefined): void {
-  if (secret === undefined) return;
-  const secrets = typeof secret === "string" || secret instanceof Uint8Array ? [secret] : [secret.peer, secret.client];
-  for (const one of secrets) {
-    if ((typeof one === "string" || one instanceof Uint8Array) && Buffer.byteLength(one) >= MIN_SECRET_BYTES) continue;
-    throw new InvalidArgumentError(
-      `a secret must have at least ${MIN_SECRET_BYTES} bytes, or it can be guessed; make one with: openssl rand -hex 32`,
-    );
   }
 }
 

@@ -8,7 +8,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
 import type { Runtime, Sockets } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
-import { memoryFor, resolveLimits, silentLogger } from "../../transport/index.js";
+import { Keyring, memoryFor, resolveLimits, silentLogger } from "../../transport/index.js";
 import type { Logger, Memory, TransportLimits, TransportServer } from "../../transport/index.js";
 import { NodeBackups } from "../backup/node-backups.js";
 import { adviseSalvage } from "../backup/only-copy.js";
@@ -40,6 +40,7 @@ import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
 import { Access } from "../users/access.js";
+import { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
 import { loadEtcdPort } from "./etcd-port.js";
 import { EventRelay } from "./node-events.js";
@@ -72,6 +73,8 @@ export class Assembly implements NodeParts {
   readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: UserStore | null;
+  readonly keyring: Keyring;
+  readonly rotation: Rotation;
   readonly access: Access;
   readonly system: System;
   readonly backups: NodeBackups;
@@ -123,6 +126,8 @@ export class Assembly implements NodeParts {
     const users = new SystemState((name) => this.#onUserChange(name), isCurrent);
     this.users = config.secret === undefined && config.tls === undefined ? null : users;
     this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
+    this.keyring = new Keyring(config);
+    this.rotation = new Rotation(this, options);
     this.system = new System(this, users);
     this.access = new Access(users, this.runtime.clock, this.logger, () => node.users());
     const { listed: groups, access, runtime } = this;
@@ -231,6 +236,7 @@ export class Assembly implements NodeParts {
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
       this.system.start();
+      if (hasPort) this.rotation.start();
       if (hasPort) startMovers(this, () => this.#node.users());
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       const { shutdown, system } = this;
@@ -323,7 +329,7 @@ export class Assembly implements NodeParts {
     const runtime = this.runtime;
     const sockets = this.#sockets;
     const logger = this.logger;
-    return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
+    return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory, keyring: this.keyring };
   }
 
   #startGroup(group: string, admission: AdmissionFilter): Group {
@@ -382,6 +388,7 @@ export class Assembly implements NodeParts {
   #onUserChange(name: string): void {
     const dismiss = (): void => this.#transport?.dismiss(({ role, name: own }) => role !== "node" && own === name);
     this.runtime.clock.setTimeout(dismiss, 0);
+    this.rotation.afterOverlap(name, dismiss);
   }
 
   group(name: string): Group {

@@ -27,6 +27,7 @@ type EtcdParts = StatusParts &
     | "clients"
     | "users"
     | "access"
+    | "keyring"
     | "transport"
     | "transportOptions"
   >;

@@ -21,6 +21,7 @@ type ListenerParts = Pick<
   | "listed"
   | "users"
   | "access"
+  | "rotation"
   | "backups"
   | "metrics"
   | "transportOptions"
@@ -28,9 +29,10 @@ type ListenerParts = Pick<
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: ListenerParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
-  const { address, bind, myid, clusterId, engine, secret, tls, allowUnauthenticated } = parts.config;
+  const { address, bind, myid, clusterId, engine, allowUnauthenticated } = parts.config;
   const node = { peer: new Server(), client: new Server() };
-  for (const server of [node.peer, node.client]) server.addService(makeNodeService(actions, parts.access));
+  for (const server of [node.peer, node.client])
+    server.addService(makeNodeService(actions, parts.access, parts.rotation));
   for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
   node.peer.addService(joining.service);
   node.peer.addService(parts.files.space.service);
@@ -52,8 +54,6 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     clusterId,
     nodeId: String(myid),
     engine,
-    secret,
-    tls,
     allowUnauthenticated,
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
@@ -67,6 +67,9 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
 function observed(users: Required<Users>, followers: Followers): Users {
   return {
     find: (name) => users.find(name),
+    get retiredKeys() {
+      return users.retiredKeys;
+    },
     isCurrent: () => {
       if (users.isCurrent()) return true;
       followers.onTurnedAway();

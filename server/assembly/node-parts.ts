@@ -1,6 +1,6 @@
 import type { DesiredMembers } from "../../consensus/index.js";
 import type { Runtime } from "../../runtime/index.js";
-import type { ConnectOptions, Logger, TransportServer } from "../../transport/index.js";
+import type { ConnectOptions, Keyring, Logger, TransportServer } from "../../transport/index.js";
 import type { NodeBackups } from "../backup/node-backups.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { Group } from "../group/group.js";
@@ -11,6 +11,7 @@ import type { NodeMetrics } from "../monitoring/metrics.js";
 import type { Peers } from "../peers/peers.js";
 import type { EtcdStatus } from "../protocol/status.js";
 import type { Access } from "../users/access.js";
+import type { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
 import type { EventRelay } from "./node-events.js";
 import type { NodeFiles } from "./node-files.js";
@@ -52,10 +53,12 @@ export interface NodeParts {
   readonly shutdown: AbortSignal;
   readonly clients: OwnClients;
   readonly users: UserStore | null;
+  readonly keyring: Keyring;
+  readonly rotation: Pick<Rotation, "status" | "overview">;
   readonly access: Access;
   readonly events: EventRelay;
   readonly transport: TransportServer;
-  readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">;
+  readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory" | "keyring">;
   readonly http: HttpServer | undefined;
   readonly etcd: EtcdPort | undefined;
   /** @throws InvalidArgumentError if there is no such group. */

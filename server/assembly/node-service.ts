@@ -8,6 +8,7 @@ import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/adm
 import type { NodeStatus } from "../protocol/status.js";
 import type { Admission, AdmitRequest } from "../shards/protocol.js";
 import type { Access } from "../users/access.js";
+import type { Rotation } from "../users/rotation.js";
 import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserRecord } from "../users/users.js";
 
 /** The operations that the admin service needs from its node. */
@@ -31,7 +32,7 @@ export interface NodeActions {
 }
 
 /** Creates the admin service, which checks the caller of each RPC and passes it on to the node. */
-export function makeNodeService(node: NodeActions, access: Access): Service {
+export function makeNodeService(node: NodeActions, access: Access, rotation: Pick<Rotation, "overview">): Service {
   const toReply = async (
     group: string | null,
     act: () => Promise<Omit<AdminReply & { ok: true }, "ok" | "status"> | void>,
@@ -71,7 +72,9 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     Users: (_args: unknown, caller) =>
       toReply(null, async () => {
         await access.checkOperator(caller, "list the users");
-        return { users: await node.users() };
+        const users = await node.users();
+        const overview = rotation.overview(users);
+        return { users, ...(overview && { overview }) };
       }),
     ChangeMembers: (args: unknown, caller) => {
       if (!isMemberRequest(args)) throw new InvalidArgumentError("malformed request: expected a change of members");

@@ -25,6 +25,7 @@ export type StatusParts = Pick<
   | "groups"
   | "listed"
   | "system"
+  | "rotation"
   | "transport"
   | "http"
   | "etcd"
@@ -58,6 +59,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const isUsed = unlisted !== undefined && (clusterVersion >= MEMBERS_VERSION || unlisted.failure !== null);
   const state = currentState(parts);
   const changeWaitsFor = parts.system.obstacle();
+  const previousSecret = parts.rotation.status();
   return {
     id: parts.id,
     clusterId,
@@ -69,6 +71,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     advertised: addressText(transport.advertised),
     http: parts.http === undefined ? null : addressText(parts.http.address),
     ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
+    ...(previousSecret && { previousSecret }),
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,

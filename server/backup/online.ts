@@ -10,6 +10,7 @@ import {
   refusal,
   watchDeadline,
   withDeadline,
+  timeOfDay,
 } from "../../runtime/index.js";
 import { extendChecksum } from "../../storage/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
@@ -106,7 +107,7 @@ class Download {
     if (refused !== undefined) throw refused;
     const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => this.#cancel(limit(false)));
     try {
-      this.#createdAtMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+      this.#createdAtMs = timeOfDay(runtime);
       const plan = await this.#plan();
       this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
       const maps = plan.groups.filter(({ role }) => role?.hasMap);

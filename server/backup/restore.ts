@@ -13,6 +13,7 @@ import {
   realRuntime,
   refusal,
   TimeoutError,
+  timeOfDay,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
@@ -167,9 +168,9 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
   if (problem !== null) throw new BackupFileError("BACKUP_INCOMPLETE", problem);
   const placed = placeClusters(replayed, chosen);
   const stores = replayed.clusters.flatMap((cluster) => cluster.stores);
-  const nowMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+  const nowMs = timeOfDay(runtime);
   const known = Math.max(above ?? 0, ...stores.map(({ highestNumber }) => highestNumber));
-  const floor = floorAt(nowMs, known, Math.max(0, ...stores.map(({ clusterVersion }) => clusterVersion)));
+  const floor = floorAt(nowMs, known, replayed.clusterVersion);
   if (nowMs < header.createdAtMs - MAX_SKEW_MS && above === undefined) throw clockBehind(header, nowMs);
 
   const identities = placed.map(

@@ -1,10 +1,12 @@
-import { checkOptions, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
-import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
+import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../../service/internal.js";
+import { parseUserSecret, randomUserSecret, type Keyring } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
-import type { AdminReply } from "../protocol/admin.js";
+import type { AdminReply, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "../shards/store-users.js";
-import { isUserCommand, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
+import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
+import type { UserCommand, UserRecord } from "../users/users.js";
 
 /** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
 export interface UserSettings {
@@ -16,6 +18,23 @@ export interface UserSettings {
   readonly write?: readonly string[];
   /** Generates a new secret for an existing user, which invalidates the old one. */
   readonly newSecret?: boolean;
+  /** With `newSecret`: the old secret stays valid for this many milliseconds. It needs cluster version 3. Default 0. */
+  readonly overlapMs?: number;
+}
+
+/** A user, as `list` returns it. */
+export interface ListedUser extends Omit<UserRecord, "previous" | "nodesKey"> {
+  /** Present while the user's previous secret is valid: the time at which it ends, in milliseconds since 1970. */
+  readonly overlapUntilMs?: number;
+  /** Present if the user's secret predates a change of the nodes' secret, whose holder can still pose as a node to this user. */
+  readonly needsReissue?: true;
+}
+
+interface UsersReply {
+  readonly users: readonly UserRecord[];
+  readonly overview: UsersOverview | undefined;
+  /** The status of the node that has listed the users. */
+  readonly status: NodeStatus;
 }
 
 interface Limit {
@@ -24,7 +43,7 @@ interface Limit {
 
 interface Cluster {
   readonly runtime: Runtime;
-  readonly secret: Secret | undefined;
+  readonly keyring: Keyring;
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
@@ -33,7 +52,8 @@ interface Cluster {
 }
 
 const DEFAULT_TIMEOUT_MS = 5000;
-const USER_SETTINGS = ["role", "read", "write", "newSecret"];
+const USER_SETTINGS = ["role", "read", "write", "newSecret", "overlapMs"];
+const MAX_OVERLAP_MS = 366 * 86_400_000;
 const POLL_INTERVAL_MS = 10;
 const CATCH_UP_INTERVAL_MS = 100;
 /** A change waits at most this long for all nodes to apply it. A slower node applies it after the call has returned. */
@@ -54,15 +74,20 @@ export class ClusterUsers {
   }
 
   /** Lists the users, sorted by name. */
-  async list(options: Limit = {}): Promise<readonly UserRecord[]> {
-    const timeoutMs = timeoutOf("users.list", options);
-    return (await this.read(timeoutMs)).users;
+  async list(options: Limit = {}): Promise<readonly ListedUser[]> {
+    const { users, overview } = await this.read(timeoutOf("users.list", options));
+    const toReissue = new Set(overview?.toReissue);
+    return users.map(({ previous, nodesKey: _nodesKey, ...user }) => ({
+      ...user,
+      ...(previous && overview && previous.untilMs > overview.timeMs && { overlapUntilMs: previous.untilMs }),
+      ...(toReissue.has(user.name) && { needsReissue: true }),
+    }));
   }
 
-  /** @internal Returns the users of this cluster, and the status of the node that has listed them. */
-  async read(timeoutMs: number): Promise<{ users: readonly UserRecord[]; status: NodeStatus }> {
-    const { users = [], status } = await this.#cluster.ask("Users", [], timeoutMs);
-    return { users, status };
+  /** @internal Returns the users of this cluster. */
+  async read(timeoutMs: number): Promise<UsersReply> {
+    const { users = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
+    return { users, overview, status };
   }
 
   /**
@@ -72,13 +97,20 @@ export class ClusterUsers {
   async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
     checkOptions("users.set", settings, USER_SETTINGS);
     const timeoutMs = timeoutOf("users.set", options);
-    const { runtime, secret: own } = this.#cluster;
-    const { users, status } = await this.read(timeoutMs);
+    const { newSecret = false, overlapMs = 0 } = settings;
+    integer(0, MAX_OVERLAP_MS, "milliseconds")(overlapMs, "overlapMs");
+    if (overlapMs > 0 && !newSecret)
+      throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
+    const { runtime, keyring } = this.#cluster;
+    const { users, overview, status } = await this.read(timeoutMs);
+    if (overlapMs > 0 && !hasDetails(status)) throw tooLow(status);
+    const own = keyring.secret;
     const known = users.find((user) => user.name === name);
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
     const needsSecret = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);
-    const generated = needsSecret ? randomUserSecret(runtime, name, own) : null;
-    const record = { name, role, read, write, verifier: generated?.verifier ?? known?.verifier ?? null };
+    const generated = needsSecret ? randomUserSecret(runtime, name, own, overview?.nodesKey) : null;
+    const ofSecret = generated === null ? known : issued(generated.verifier, known, overview, overlapMs);
+    const record = { verifier: null, ...ofSecret, name, role, read, write };
     const command = setUser(record);
     if (!isUserCommand(command)) {
       throw new InvalidArgumentError(
@@ -124,10 +156,28 @@ export class ClusterUsers {
     return spreadUser(change, known, clientOf);
   }
 
+  /** @internal Gives this cluster those of the sealed signing keys that it lacks. */
+  async addRetiredKeys(records: readonly Uint8Array[], timeoutMs: number): Promise<void> {
+    if (records.length === 0) return;
+    const known = (await this.read(timeoutMs)).overview?.retiredKeys ?? [];
+    for (const record of records) {
+      if (!known.some((each) => Buffer.compare(each, record) === 0)) await this.apply(retireKeys(record), timeoutMs);
+    }
+  }
+
+  /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
+  async #fitted(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
+    if (versionOf(command) < CLUSTER_VERSION_3) return command;
+    const { status } = await this.#cluster.ask("Status", [], timeoutMs);
+    const fitted = hasDetails(status) ? command : withoutDetails(command);
+    if (fitted === null) throw tooLow(status);
+    return fitted;
+  }
+
   /** @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their statuses. */
   async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
     const { ask, statuses, runtime } = this.#cluster;
-    const { status } = await ask("ChangeUsers", command, timeoutMs);
+    const { status } = await ask("ChangeUsers", await this.#fitted(command, timeoutMs), timeoutMs);
     let all: readonly NodeStatus[] = [];
     let index = 0;
     const limits = { intervalMs: POLL_INTERVAL_MS, timeoutMs: Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS) };
@@ -140,6 +190,24 @@ export class ClusterUsers {
     });
     return [status, ...all];
   }
+}
+
+const versionIn = ({ groups }: NodeStatus): number => groups[USERS_GROUP]?.clusterVersion ?? 1;
+const hasDetails = (status: NodeStatus): boolean => versionIn(status) >= CLUSTER_VERSION_3;
+const tooLow = (status: NodeStatus): VersionError =>
+  new VersionError(versionTooLow(CLUSTER_VERSION_3, versionIn(status), true));
+
+/** Returns the fields of a user that describe its new secret. */
+function issued(
+  verifier: Uint8Array,
+  known: UserRecord | undefined,
+  overview: UsersOverview | undefined,
+  overlapMs: number,
+): Pick<UserRecord, "verifier" | "nodesKey" | "previous"> {
+  if (overview === undefined) return { verifier };
+  const { nodesKey, timeMs } = overview;
+  if (overlapMs === 0 || !known?.verifier) return { verifier, nodesKey };
+  return { verifier, nodesKey, previous: { verifier: known.verifier, untilMs: timeMs + overlapMs } };
 }
 
 /** Checks the options of an admin call, and returns its timeout. @throws InvalidArgumentError */

@@ -40,11 +40,11 @@ export const CLIENT_OPTIONS = [
   ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
 ];
 
-/** Returns the options for a client of a group in any cluster, with the credentials of an existing client or node. */
+/** Returns the options for a client of a group in any cluster, with the settings of an existing client or node, but not its keyring. */
 export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name">): SeedOptions {
-  const { runtime, sockets, secret, tls, logger, limits } = link;
+  const { runtime, sockets, logger, limits } = link;
   const { servers: nodes, clusterId = link.clusterId } = group;
-  const options = { nodes, group: group.group, clusterId, runtime, sockets, secret, tls, logger, limits };
+  const options = { nodes, group: group.group, clusterId, runtime, sockets, logger, limits };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 }
 

@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { createSecureContext } from "node:tls";
 
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
-import { parseUserSecret } from "../../transport/index.js";
+import { parseUserSecret, type Keys } from "../../transport/index.js";
 import { ConfigError, configured } from "./error.js";
 import { resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
 import { clusterSettings, nodeSettings } from "./settings.js";
@@ -26,7 +26,14 @@ export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId"
 
 type Simple = Exclude<
   keyof GivenNode,
-  keyof GivenCluster | "myid" | "bind" | "heartbeatInterval" | "httpHost" | "httpPort" | keyof EtcdSettings
+  | keyof GivenCluster
+  | "previousSecretFile"
+  | "myid"
+  | "bind"
+  | "heartbeatInterval"
+  | "httpHost"
+  | "httpPort"
+  | keyof EtcdSettings
 >;
 
 export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>>, DeprecatedNodeSettings {
@@ -48,10 +55,29 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
   return {
     nodes: nodes ?? clusterSettings.nodes(nodes, "nodes"),
     clusterId,
-    secret: secretOf(secret, secretFile),
+    secret: secretOf("secret", secret, secretFile),
     tls: tls && tlsOf(tls),
     exposed: [...exposedBy("secretFile", secretFile), ...exposedBy("tls.keyFile", tls?.keyFile)],
   };
+}
+
+/** Reads the secrets and certificates that these settings name. @throws ConfigError naming the field. */
+export function resolveKeys(values: object): Keys {
+  const { secret, secretFile, previousSecret, previousSecretFile, tls } = nodeSettings;
+  return configured(() => {
+    const given = resolveSettings({ secret, secretFile, previousSecret, previousSecretFile, tls }, values);
+    const current = secretOf("secret", given.secret, given.secretFile);
+    return { secret: current, previousSecret: previousOf(given, current), tls: given.tls && tlsOf(given.tls) };
+  });
+}
+
+function previousOf(
+  { previousSecret, previousSecretFile }: Pick<GivenNode, "previousSecret" | "previousSecretFile">,
+  secret: ResolvedCluster["secret"],
+): ResolvedCluster["secret"] {
+  const previous = secretOf("previousSecret", previousSecret, previousSecretFile);
+  if (previous === undefined || secret !== undefined) return previous;
+  throw new ConfigError("previousSecret", "previousSecret is set without a new one; set secret or secretFile too");
 }
 
 /** @throws ConfigError naming the field. */
@@ -94,6 +120,8 @@ export function resolveNode(values: object): ResolvedNode {
     return {
       ...config,
       ...cluster,
+      previousSecret: previousOf(config, cluster.secret),
+      exposed: [...cluster.exposed, ...exposedBy("previousSecretFile", config.previousSecretFile)],
       myid,
       address,
       bind,
@@ -128,12 +156,17 @@ function httpOf(
   return { host: host ?? "127.0.0.1", port };
 }
 
-function secretOf(value: ClusterConfig["secret"], file: string | undefined): ResolvedCluster["secret"] {
-  const found = textOf("secret", value, file, decodeSecret);
+function secretOf(
+  name: "secret" | "previousSecret",
+  value: ClusterConfig["secret"],
+  file: string | undefined,
+): ResolvedCluster["secret"] {
+  const found = textOf(name, value, file, decodeSecret);
   if (typeof found !== "string") return found;
   // A shared secret keeps its bytes, because running nodes and the secrets of their users depend on them.
   if (file === undefined) return parseUserSecret(found.trim()) === null ? found : found.trim();
   if (found.trim() !== "") return found.trim();
+  if (name === "previousSecret") return undefined;
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
 }
 

@@ -195,6 +195,10 @@ export const clusterSettings = {
 /** The settings of one node. Times are in milliseconds, sizes in bytes. */
 export const nodeSettings = {
   ...clusterSettings,
+  /** The secret that is being replaced. The node accepts it too, and uses it with nodes that refuse `secret`. There is no flag. */
+  previousSecret: setting(hidden(secret), undefined, "<secret>", "secret that is being replaced"),
+  /** A file that holds the previous secret. If the file is empty, there is none. */
+  previousSecretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret being replaced"),
   /**
    * The `id` of this node. The flag and the variable also take a host name that ends in the id, as those of a StatefulSet do:
    * `kvraft-2` is node 2.

@@ -174,8 +174,10 @@ export function combine(
     const spell = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
     for (const [path, value] of Object.entries(configured(() => toCurrentNames(settings, given, spell)))) {
       // A secret from a later source replaces an earlier one, whether each is given inline or as a file.
-      if (path === "secret") delete config["secretFile"];
-      if (path === "secretFile") delete config["secret"];
+      for (const name of ["secret", "previousSecret"]) {
+        if (path === name) delete config[`${name}File`];
+        if (path === `${name}File`) delete config[name];
+      }
       put(config, path, value);
     }
   }

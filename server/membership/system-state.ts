@@ -11,7 +11,7 @@ export interface Target extends DesiredMembers {
   readonly removed: readonly number[];
 }
 
-/** The kinds 1 and 2 change users. */
+/** The kinds 1, 2 and 7 belong to `UserStore`. */
 const SET_TARGET = 3;
 
 /** Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not change. */
@@ -115,21 +115,25 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up to two more. */
+  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up to three more. */
   override snapshot(): Uint8Array[] {
-    const receipts = this.#receipts.size === 0 ? [] : [encode([...this.#receipts])];
+    const retired = this.retiredKeys.length === 0 ? [] : [encode(this.retiredKeys)];
+    const receipts = this.#receipts.size === 0 && retired.length === 0 ? [] : [encode([...this.#receipts])];
     const identity = this.#clusterIdentity === null && receipts.length === 0 ? [] : [encode(this.#clusterIdentity)];
     if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
-    return [...super.snapshot(), encode(this.#target), encode([...this.#firstMembers]), ...identity, ...receipts];
+    const members = [encode(this.#target), encode([...this.#firstMembers])];
+    return [...super.snapshot(), ...members, ...identity, ...receipts, ...retired];
   }
 
   override canonicalSnapshot(): Uint8Array[] {
-    const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#receipts]];
+    const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#receipts], this.retiredKeys];
     return [...super.canonicalSnapshot(), encode(own)];
   }
 
   override restore(chunks: Iterable<Uint8Array>): void {
-    const [users, target, firstMembers, identity, receipts] = [...chunks];
+    const [users, target, firstMembers, identity, receipts, retired] = [...chunks];
+    this.retiredKeys =
+      retired === undefined ? [] : (decode(retired) as Uint8Array[]).map((each) => new Uint8Array(each));
     this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string | null);
     this.#receipts = new Map(receipts && (decode(receipts) as [string, MapReceipt][]));
     super.restore(users === undefined ? [] : [users]);

@@ -68,10 +68,10 @@ export class Peers {
   /** Connects at once, and reconnects whenever a connection is lost. */
   constructor(
     config: ResolvedNode,
-    options: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">,
+    options: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory" | "keyring">,
     identity: Identity,
   ) {
-    const { address, myid, clusterId, engine, secret, tls } = config;
+    const { address, myid, clusterId, engine } = config;
     this.#config = config;
     this.#identity = identity;
     this.#clock = options.runtime.clock;
@@ -95,8 +95,6 @@ export class Peers {
       ...caller,
       clusterId,
       engine,
-      secret,
-      tls,
       isBulk,
       isUntimed: isSlowAdminCall,
       onChange,

@@ -29,6 +29,7 @@ export type AdminReply =
       readonly ok: true;
       readonly status: NodeStatus;
       readonly users?: readonly UserRecord[];
+      readonly overview?: UsersOverview;
       readonly change?: MemberReply;
       readonly admission?: Admission;
       /** By group, the index of the entry at which the replicas compare their states. */
@@ -42,6 +43,17 @@ export type AdminReply =
       readonly message: string;
       readonly leader: number | null;
     };
+
+/** What an operator's client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none. */
+export interface UsersOverview {
+  /** The nodes' public key for new secrets. */
+  readonly nodesKey: Uint8Array;
+  /** The node's wall-clock time, from which an overlap counts. */
+  readonly timeMs: number;
+  /** The users whose secret may recognize nodes by an earlier secret of the nodes. */
+  readonly toReissue: readonly string[];
+  readonly retiredKeys: readonly Uint8Array[];
+}
 
 /** The reply to the `Meet` RPC, with which a node introduces itself to a peer. */
 export interface MeetReply {

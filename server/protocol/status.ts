@@ -168,6 +168,8 @@ export interface NodeStatus {
   readonly etcd?: EtcdStatus;
   /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
   readonly isOpeningEtcd?: true;
+  /** Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users' secrets rest on. */
+  readonly previousSecret?: "needed" | "removable" | undefined;
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;

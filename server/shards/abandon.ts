@@ -3,7 +3,7 @@
 import { createReadStream } from "node:fs";
 import { tmpdir } from "node:os";
 
-import { InvalidArgumentError, KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, withDeadline, timeOfDay, type CallOptions } from "../../runtime/index.js";
 import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
 import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
@@ -144,7 +144,7 @@ export class Abandoning {
     ];
     // A cancelled move uses the next two epochs, and an earlier command the next one.
     const known = numbers.reduce((highest, each) => Math.max(highest, each), above ?? 0) + 2;
-    const nowMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+    const nowMs = timeOfDay(runtime);
     const floor = revisionOfClock(nowMs, known);
     if (floor > known || above !== undefined) return Math.max(floor, known + 1);
     const what = `the store's revisions are ahead of this machine's clock (${new Date(nowMs).toISOString()}), so tokens could go back`;

@@ -30,6 +30,8 @@ export interface AdmissionContext {
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
   readonly users: (() => Promise<readonly UserRecord[]>) | null;
+  /** The sealed keys with which the nodes authenticate to users that are older than the nodes' secret. */
+  readonly retiredKeys: readonly Uint8Array[];
   /** Whether the map records the identities of its groups. */
   readonly keepsIdentities: boolean;
   readonly signal: AbortSignal;
@@ -69,6 +71,7 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     const group = { ...given, servers: connection.currentServers() };
     if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
     await controller.admit(met, limits);
+    if (users.own.length > 0) await client.users.addRetiredKeys(context.retiredKeys, STEP_MS);
     const isIdentified =
       !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));
     // The map's leader sends all further receipts. This one is there before the group has a shard.

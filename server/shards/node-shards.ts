@@ -15,12 +15,13 @@ import type { StoreRoutes } from "./store-routes.js";
 type LinkParts = Pick<NodeParts, "config" | "transportOptions">;
 
 /** Returns the settings with which a node calls other clusters. The node secret or a node's certificate makes it an operator there. */
-export function linkOptionsOf({ config: { clusterId, secret, tls }, transportOptions }: LinkParts): LinkOptions {
-  return { ...transportOptions, clusterId, secret, tls };
+export function linkOptionsOf({ config: { clusterId }, transportOptions }: LinkParts): LinkOptions {
+  return { ...transportOptions, clusterId };
 }
 
 function clientOf(parts: LinkParts, group: ShardGroup): KvClient {
-  return new KvClient(optionsForGroup(linkOptionsOf(parts), group), group.clusterIdentity);
+  const link = linkOptionsOf(parts);
+  return new KvClient(optionsForGroup(link, group), link.keyring, group.clusterIdentity);
 }
 
 /** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
@@ -49,6 +50,7 @@ export function admitOnNode(
     connectTo: (other: ShardGroup) => clientOf(parts, other),
     keepsIdentities: keepsIdentities(parts.group(mapGroup)),
     users: parts.users === null ? null : users,
+    retiredKeys: parts.users?.retiredKeys ?? [],
     signal: parts.shutdown,
   };
   return admitGroup(context, group, dryRun);

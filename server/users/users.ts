@@ -1,5 +1,5 @@
 import { decode, encode, InvariantError } from "../../runtime/index.js";
-import type { StateMachine } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 
 /** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
@@ -7,15 +7,23 @@ export interface UserRecord extends User {
   readonly name: string;
   readonly read: readonly string[];
   readonly write: readonly string[];
+  /** @internal The nodes' public key in the user's secret. It is unknown if the secret was issued below cluster version 3. */
+  readonly nodesKey?: Uint8Array;
 }
 
+/** The fields of a user that need cluster version 3. They change only together with the verifier. */
+type SecretDetails = Pick<UserRecord, "nodesKey" | "previous">;
+
+const MAX_RETIRED_KEYS = 1000;
+const MAX_RETIRED_KEY_BYTES = 4096;
 const MAX_USERS = 10_000;
 const MAX_PREFIXES = 100;
 const MAX_PREFIX_LENGTH = 1024;
 const VERIFIER_BYTES = 32;
 export const USER_NAME = /^(?!\d+$)[\w.@-]{1,64}$/;
 
-const OpKind = { set: 1, remove: 2 } as const;
+/** The kinds in between belong to `SystemState`. */
+const OpKind = { set: 1, remove: 2, retireKeys: 7 } as const;
 
 /** A change to the users. This tuple is stored in the log, so its layout must not change. */
 export type UserCommand =
@@ -26,23 +34,36 @@ export type UserCommand =
       read: readonly string[],
       write: readonly string[],
       verifier: Uint8Array | null,
+      details?: SecretDetails,
     ]
-  | readonly [kind: typeof OpKind.remove, name: string];
-const UserCommandAt = { name: 1 } as const;
+  | readonly [kind: typeof OpKind.remove, name: string]
+  | readonly [kind: typeof OpKind.retireKeys, record: Uint8Array];
+const UserCommandAt = { name: 1, record: 1, details: 6 } as const;
 
-export const setUser = ({ name, role, read, write, verifier }: UserRecord): UserCommand => [
-  OpKind.set,
-  name,
-  role,
-  read,
-  write,
-  verifier,
-];
+export function setUser({ name, role, read, write, verifier, nodesKey, previous }: UserRecord): UserCommand {
+  const command = [OpKind.set, name, role, read, write, verifier] as const;
+  return nodesKey === undefined ? command : [...command, { nodesKey, ...(previous && { previous }) }];
+}
 export const removeUser = (name: string): UserCommand => [OpKind.remove, name];
+/** Stores the sealed signing keys of an earlier secret of the nodes. */
+export const retireKeys = (record: Uint8Array): UserCommand => [OpKind.retireKeys, record];
+
+/** Returns the cluster version that a command needs. */
+export function versionOf(command: UserCommand): number {
+  return command[0] === OpKind.retireKeys || command.length > UserCommandAt.details ? CLUSTER_VERSION_3 : 1;
+}
+
+/** Returns a command for a cluster below version 3 with the same effect on logins, or null if there is none. */
+export function withoutDetails(command: UserCommand): UserCommand | null {
+  if (command[0] !== OpKind.set) return command[0] === OpKind.remove ? command : null;
+  const [kind, name, role, read, write, verifier, details] = command;
+  return details?.previous === undefined ? [kind, name, role, read, write, verifier] : null;
+}
 
 /** Whether two records give the same rights to the same secret. */
 export function isSameUser(user: UserRecord, other: UserRecord | undefined): boolean {
-  return other !== undefined && Buffer.compare(encode(setUser(user)), encode(setUser(other))) === 0;
+  const bytesOf = (each: UserRecord): Uint8Array => encode(setUser(each).slice(0, UserCommandAt.details));
+  return other !== undefined && Buffer.compare(bytesOf(user), bytesOf(other)) === 0;
 }
 
 /** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
@@ -56,9 +77,11 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
   readonly #onChange: (name: string) => void;
   /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
   readonly isCurrent: () => boolean;
+  /** The sealed signing keys of the nodes' earlier secrets. A change replaces the array. */
+  retiredKeys: readonly Uint8Array[] = [];
   #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);
 
-  /** `onChange` is called with the name of each user that is removed, or whose secret or role changes. */
+  /** `onChange` is called with the name of each user that is removed, or whose secret or role changes, or that comes with an overlap. */
   constructor(onChange: (name: string) => void = () => {}, isCurrent: () => boolean = () => true) {
     this.#onChange = onChange;
     this.isCurrent = isCurrent;
@@ -74,6 +97,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
 
   /** Adds, updates or removes a user. Returns false if the user to remove is unknown, or if there would be too many users. */
   apply(command: UserCommand): boolean {
+    if (command[0] === OpKind.retireKeys) return this.#retire(command[UserCommandAt.record]);
     const name = command[UserCommandAt.name];
     const before = this.#users.get(name);
     if (command[0] === OpKind.remove) {
@@ -81,13 +105,18 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
       this.#users.delete(name);
     } else if (command[0] === OpKind.set) {
       if (before === undefined && this.#users.size >= MAX_USERS) return false;
-      const [, , role, read, write, verifier] = command;
+      const [, , role, read, write, verifier, details] = command;
+      // A client of release 0.2.0 sends no details when it changes a user's prefixes.
+      const kept = isSameVerifier(before?.verifier, verifier) ? before : undefined;
+      const { nodesKey, previous } = details ?? kept ?? {};
       this.#users.set(name, {
         name,
         role: role as UserRecord["role"],
         read,
         write,
         verifier: verifier && new Uint8Array(verifier),
+        ...(nodesKey && { nodesKey: new Uint8Array(nodesKey) }),
+        ...(previous && { previous: { verifier: new Uint8Array(previous.verifier), untilMs: previous.untilMs } }),
       });
     } else {
       throw new InvariantError(
@@ -95,6 +124,12 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
       );
     }
     this.#notifyIfChanged(name, before);
+    return true;
+  }
+
+  #retire(record: Uint8Array): boolean {
+    if (this.retiredKeys.some((each) => Buffer.compare(each, record) === 0)) return true;
+    this.retiredKeys = [...this.retiredKeys, new Uint8Array(record)].slice(-MAX_RETIRED_KEYS);
     return true;
   }
 
@@ -114,24 +149,31 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     const before = this.#users;
     const users = [...chunks].flatMap((chunk) => decode(chunk) as UserRecord[]);
     this.#users = new Map(users.map((user) => [user.name, user]));
-    for (const [name, user] of before) this.#notifyIfChanged(name, user);
+    for (const name of new Set([...before.keys(), ...this.#users.keys()]))
+      this.#notifyIfChanged(name, before.get(name));
   }
 
   #notifyIfChanged(name: string, before: UserRecord | undefined): void {
     const now = this.#users.get(name);
-    const isSame = before?.role === now?.role && String(before?.verifier) === String(now?.verifier);
-    if (before !== undefined && !isSame) this.#onChange(name);
+    const isSame = before?.role === now?.role && isSameVerifier(before?.verifier, now?.verifier);
+    if ((before !== undefined || now?.previous !== undefined) && !isSame) this.#onChange(name);
   }
+}
+
+function isSameVerifier(one: Uint8Array | null | undefined, other: Uint8Array | null | undefined): boolean {
+  return one && other ? Buffer.compare(one, other) === 0 : !one && !other;
 }
 
 /** Describes a change for the audit log. */
 export function describeChange([kind, name, role, read, write]: UserCommand): string {
+  if (kind === OpKind.retireKeys) return "store the signing keys of an earlier secret";
   if (kind === OpKind.remove) return `remove user "${name}"`;
   return `make "${name}" a user: ${role}, reads ${JSON.stringify(read)}, writes ${JSON.stringify(write)}`;
 }
 
 /** Explains why `UserStore.apply` returned false for a command. */
-export function describeFailure([kind, name]: UserCommand): string {
+export function describeFailure([kind, given]: UserCommand): string {
+  const name = String(given);
   if (kind === OpKind.remove) return `user "${name}" does not exist`;
   return `cannot add user "${name}": the limit of ${MAX_USERS} users is reached; remove one first`;
 }
@@ -139,12 +181,24 @@ export function describeFailure([kind, name]: UserCommand): string {
 /** Validates a command before a node proposes it. */
 export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
-  const [kind, name, role, read, write, verifier] = command as unknown[];
+  const [kind, name, role, read, write, verifier, details] = command as unknown[];
+  if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(name);
   if (typeof name !== "string" || !USER_NAME.test(name)) return false;
   if (kind === OpKind.remove) return command.length === 2;
-  const isVerifier = verifier === null || (verifier instanceof Uint8Array && verifier.length === VERIFIER_BYTES);
   const isRole = role === "operator" || role === "client";
-  return kind === OpKind.set && command.length === 6 && isRole && [read, write].every(arePrefixes) && isVerifier;
+  const isComplete = command.length === 6 || (command.length === 7 && areDetails(details));
+  const isVerifier = verifier === null || isPublicKey(verifier);
+  return kind === OpKind.set && isComplete && isRole && [read, write].every(arePrefixes) && isVerifier;
+}
+
+const isPublicKey = (key: unknown): boolean => key instanceof Uint8Array && key.length === VERIFIER_BYTES;
+const isSealedRecord = (record: unknown): boolean =>
+  record instanceof Uint8Array && record.length <= MAX_RETIRED_KEY_BYTES;
+
+function areDetails(details: unknown): boolean {
+  const { nodesKey, previous } = (details ?? {}) as SecretDetails;
+  if (!isPublicKey(nodesKey)) return false;
+  return previous === undefined || (isPublicKey(previous?.verifier) && Number.isSafeInteger(previous.untilMs));
 }
 
 function arePrefixes(list: unknown): boolean {

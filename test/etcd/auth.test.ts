@@ -8,7 +8,7 @@ import type { Credentials, Rights } from "../../etcd/rpc.js";
 import { OpKind, StepKind } from "../../kvraft/internal.js";
 import { Access } from "../../server/users/access.js";
 import { removeUser, setUser, UserStore, type UserRecord } from "../../server/users/users.js";
-import { randomUserSecret, silentLogger, type Secret } from "../../transport/index.js";
+import { Keyring, randomUserSecret, silentLogger, type Secret } from "../../transport/index.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { Authority } from "../transport/certificates.js";
@@ -19,8 +19,11 @@ const FAILED = "authentication failed";
 const INVALID = "invalid auth token";
 const bytesOf = (text: string): string => Buffer.from(text).toString("latin1");
 
+type Changes = Partial<AuthHost> & { secret?: Secret };
+
 /** One node's auth service, with its users and audit log. */
-function nodeOn(replica: Replica, changes: Partial<AuthHost> = {}, known?: UserStore) {
+function nodeOn(replica: Replica, changes: Changes = {}, known?: UserStore) {
+  const keyring = new Keyring({ secret: "secret" in changes ? changes.secret : SECRET });
   const state = { isCurrent: true };
   const users = known ?? new UserStore(undefined, () => state.isCurrent);
   const lines: string[] = [];
@@ -28,7 +31,7 @@ function nodeOn(replica: Replica, changes: Partial<AuthHost> = {}, known?: UserS
   const access = new Access(users, replica.runtime.clock, { ...silentLogger, warn });
   const { authenticate, identify } = authService(replica, {
     clusterId: "kvraft",
-    secret: SECRET,
+    keyring,
     hasTls: false,
     users,
     operate: (...args) => access.operate(...args),
@@ -48,19 +51,22 @@ function nodeOn(replica: Replica, changes: Partial<AuthHost> = {}, known?: UserS
   const change = (name: string, fields: Partial<UserRecord>) =>
     users.apply(setUser({ ...users.find(name)!, ...fields }));
   const user = async (name: string, read: string[], write = read) => as(await logIn(name, add(name, read, write)));
-  return { state, users, lines, logIn, as, add, change, user };
+  return { state, keyring, users, lines, logIn, as, add, change, user };
 }
 
-type Start = (changes?: Partial<AuthHost>, users?: UserStore) => ReturnType<typeof nodeOn>;
+type Start = (changes?: Changes, users?: UserStore) => ReturnType<typeof nodeOn>;
 
 /** A test that needs no store. */
-const alone = (tell: (start: Start, now: () => number) => Promise<void>) => () =>
-  forSeeds(1, (runtime) =>
-    tell(
-      (...args) => nodeOn({ runtime, header: () => ({}) } as unknown as Replica, ...args),
-      () => runtime.clock.now(),
-    ),
-  );
+const alone =
+  (tell: (start: Start, now: () => number) => Promise<void>, cluster = 3) =>
+  () =>
+    forSeeds(1, (runtime) =>
+      tell(
+        (...args) =>
+          nodeOn({ runtime, header: () => ({}), server: { versions: { cluster } } } as unknown as Replica, ...args),
+        () => runtime.clock.now(),
+      ),
+    );
 
 describe("logging in", () => {
   test(
@@ -164,8 +170,49 @@ describe("a token", () => {
         "web",
       ]);
       expect(await usersOn({ ...SECRET, client: "a new secret" })).toEqual(["", null, "web"]);
-      expect(await usersOn({ ...SECRET, peer: "a new secret" })).toEqual([null, null, null]);
+      expect(await usersOn({ ...SECRET, peer: "a new secret" })).toEqual([null, null, "web"]);
       expect(await usersOn(SECRET, "another")).toEqual([null, null, null]);
+    }),
+  );
+
+  test.each([2, 3])("that rests on the nodes' secret ends with the previous secret, at cluster version %i", (version) =>
+    alone(async (start) => {
+      const { logIn, as, add, keyring } = start();
+      const secrets = { root: SECRET.peer, default: SECRET.client, web: add("web", [""]) };
+      const tokens = await Promise.all(Object.entries(secrets).map((login) => logIn(...login)));
+      const secret = { peer: "the new secret of the nodes", client: "the new secret of the clients" };
+      keyring.update({ secret, previousSecret: SECRET });
+      expect(await logIn("root", SECRET.peer)).toBe(tokens[0]);
+      const renewed = await logIn("root", secret.peer);
+      const open = tokens.map((token) => as(token));
+      keyring.update({ secret });
+      const ended = version === 3 ? 2 : 3;
+      for (const token of tokens.slice(0, ended)) expect(() => as(token)).toThrow(INVALID);
+      for (const rights of open.slice(0, ended)) expect(() => rights.check("read", "k", "")).toThrow(INVALID);
+      for (const rights of [...open.slice(ended), as(renewed)]) rights.check("read", "k", "");
+      await expect(logIn("root", SECRET.peer)).rejects.toThrow(FAILED);
+    }, version)(),
+  );
+
+  test(
+    "of a user's old secret lasts as long as the overlap, also in an open stream",
+    alone(async (start, now) => {
+      const { logIn, as, add, change, users } = start();
+      const old = add("web", [""]);
+      const { verifier } = users.find("web")!;
+      const token = await logIn("web", old);
+      const open = as(token);
+      const renewed = add("web", [""]);
+      const previous = { verifier: verifier!, untilMs: Math.ceil(now()) + 100 };
+      change("web", { nodesKey: new Uint8Array(32), previous });
+      expect(await logIn("web", old)).toBe(token);
+      for (const rights of [open, as(token)]) rights.check("read", "k", "");
+      // Each login with a secret that is new to the node takes time.
+      while (now() <= previous.untilMs) await logIn("other", add("other"));
+      expect(() => as(token)).toThrow(INVALID);
+      expect(() => open.check("read", "k", "")).toThrow(DENIED);
+      await expect(logIn("web", old)).rejects.toThrow(FAILED);
+      as(await logIn("web", renewed)).check("read", "k", "");
     }),
   );
 

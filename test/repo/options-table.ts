@@ -216,7 +216,11 @@ export const TABLE: Record<string, Row> = {
   inspectBackup: () => (options) => server.inspectBackup([], options),
   openStorage: withRequired((runtime) => ({ dir: "/data", disk: disk(runtime), runtime }), server.openStorage),
   startNode: withRequired(ofNode, server.startNode),
-  ...methods("KvNode", (runtime) => server.startNode(ofNode(runtime)), { transferLeadership: ["kv", 1], close: [] }),
+  ...methods("KvNode", (runtime) => server.startNode(ofNode(runtime)), {
+    reload: [],
+    transferLeadership: ["kv", 1],
+    close: [],
+  }),
   ...methods(
     "GroupClient",
     async (runtime) => {

@@ -10,6 +10,7 @@ import { groupServices } from "../../server/protocol/group-routes.js";
 import { FairQueue } from "../../transport/fair-queue.js";
 import { FrameKind } from "../../transport/frames.js";
 import { PROTOCOL_VERSION } from "../../transport/handshake.js";
+import { Keyring } from "../../transport/keyring.js";
 import { Session } from "../../transport/session.js";
 import type { SessionHost } from "../../transport/session.js";
 import { resolveEndpoint } from "../../transport/settings.js";
@@ -178,7 +179,7 @@ export function makeFeeder(secret?: string, world = runtime): Feeder {
     fairQueue: new FairQueue(runtime.clock, () => 0),
     endpoint: resolveEndpoint({ runtime: world, clusterId: CLUSTER, secret, limits }),
     nodeId: "n1",
-    authPolicy: { secret },
+    authPolicy: { keyring: new Keyring({ secret }), timeOfDay: () => 0 },
     services,
     advertised: { host: "127.0.0.1", port: 1 },
     isClosing: false,

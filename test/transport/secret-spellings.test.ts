@@ -5,6 +5,7 @@ import { authMethodsFor, type AuthPolicy } from "../../transport/auth-policy.js"
 import { parseUserSecret, randomUserSecret, sharedSecret, userCredential } from "../../transport/credentials.js";
 import type { Credential, Secret } from "../../transport/credentials.js";
 import { decodeHello, encodeHello, type Role } from "../../transport/handshake.js";
+import { Keyring } from "../../transport/keyring.js";
 
 const SECRET = "0123456789abcdef";
 const SPELLINGS = [SECRET, `${SECRET}\n`, `${SECRET}\r\n`];
@@ -17,7 +18,11 @@ const FROM_UTF16_FILES = [
 function roleOf(own: Credential, role: Role, secret: Secret, users?: AuthPolicy["users"]): unknown {
   const names = { clusterId: "c", role, name: "web", expectNodeId: "", engine: "raft" };
   const text = encodeHello({ ...names, ...own, maxFrameBytes: 10_000, nonce: new Uint8Array(32) });
-  const methods = authMethodsFor(decodeHello(text), { secret, members: undefined, users }, undefined);
+  const methods = authMethodsFor(
+    decodeHello(text),
+    { keyring: new Keyring({ secret }), timeOfDay: () => 0, users },
+    undefined,
+  );
   const found = methods.find(({ credential }) => credential.check("caller", text, own.prove("caller", text)));
   if (found === undefined || !own.check("called", text, found.credential.prove("called", text))) return null;
   return (found.caller as { role: string }).role;

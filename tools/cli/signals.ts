@@ -29,6 +29,11 @@ export function onStop(begin: (why: string) => void): void {
   process.channel?.unref();
 }
 
+/** Calls `reload` on each SIGHUP, which then no longer ends the process. */
+export function onHangUp(reload: () => void): void {
+  process.on("SIGHUP", reload);
+}
+
 /**
  * Calls `end` when a streaming command should stop: on Ctrl-C, SIGTERM or a closed pipe. Returns a function that unsubscribes.
  */

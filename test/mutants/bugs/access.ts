@@ -67,7 +67,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "removed-user-stays",
     bug: "the connections of a removed user stay open",
-    edits: [["server/users/users.ts", "before !== undefined && !isSame", "false"]],
+    edits: [["server/users/users.ts", "&& !isSame) this.#onChange", "&& false) this.#onChange"]],
     scripts: ["test/security/users.test.ts"],
   },
   {

@@ -2,6 +2,7 @@ import type { Command } from "commander";
 
 import { nonEmpty, setting, withDeprecatedNames } from "../../../runtime/index.js";
 import { resolveNode, type ResolvedNode } from "../../../server/config/config.js";
+import { CREDENTIAL_SETTINGS } from "../../../server/config/credential-files.js";
 import { nodeSettings, type NodeConfig } from "../../../server/config/settings.js";
 import { combine, readConfigFile, unknownVariables } from "../../../server/config/sources.js";
 import type { KvNode } from "../../../server/node.js";
@@ -10,7 +11,7 @@ import type { Logger } from "../../../transport/index.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { jsonLogger } from "../json-logger.js";
 import { Exit, type Outside } from "../outside.js";
-import { onStop } from "../signals.js";
+import { onHangUp, onStop } from "../signals.js";
 
 /** The IPC message that `serve` sends to its parent process once it is listening. */
 export interface ReadyMessage {
@@ -37,7 +38,7 @@ const ownFlags = {
 };
 
 export function serveCommand(program: Command, outside: Outside): void {
-  const description = "run one node of a cluster, until SIGTERM or SIGINT";
+  const description = "run one node of a cluster, until SIGTERM or SIGINT; SIGHUP reloads secrets and certificates";
   const flags = { ...ownFlags, ...nodeFlags };
   addCommand(program, outside, { usage: "serve", description, flags }, (texts) => serve(texts, outside));
 }
@@ -45,11 +46,12 @@ export function serveCommand(program: Command, outside: Outside): void {
 async function serve(texts: Texts, outside: Outside): Promise<number> {
   const { environment } = outside;
   const path = readFlags(ownFlags, texts).config ?? (environment["KVRAFT_CONFIG"] || undefined);
-  const file = path === undefined ? {} : readConfigFile(path);
+  const read = (): Partial<NodeConfig> =>
+    combine(nodeSettings, { file: path === undefined ? {} : readConfigFile(path), environment, flags: texts });
   const unknown = unknownVariables(environment);
   const configure = (): [Partial<NodeConfig>, ResolvedNode] => {
     try {
-      const given = combine(nodeSettings, { file, environment, flags: texts });
+      const given = read();
       return [given, resolveNode(given)];
     } catch (error) {
       // A misspelt variable is the likely cause of a missing setting, and there is no logger yet.
@@ -61,9 +63,28 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const logger = jsonLogger(logLevel, { node: myid }, outside.err);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
-  const node = await startNode({ ...(config as NodeConfig), logger });
+  const starting = startNode({ ...(config as NodeConfig), logger });
+  // A failed start is reported below.
+  onHangUp(
+    () =>
+      void starting.then(
+        (started) => reload(started, read, logger),
+        () => {},
+      ),
+  );
+  const node = await starting;
   announce(node, texts["json"] !== undefined, outside);
   return untilStopped(node, closeTimeout, logger);
+}
+
+/** Takes up the secrets and certificates that the configuration names now. Other settings need a restart. */
+function reload(node: KvNode, read: () => Partial<NodeConfig>, logger: Logger): void {
+  try {
+    const config = read();
+    node.reload(Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => [name, config[name]])));
+  } catch (err) {
+    logger.error({ err }, "the secrets and certificates were not reloaded; the node keeps those that it has");
+  }
 }
 
 function announce(node: KvNode, json: boolean, outside: Outside): void {

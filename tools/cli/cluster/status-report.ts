@@ -20,10 +20,22 @@ function isWhole({ electorates, samples }: Health): boolean {
   return electorates.every(({ voters }) => voters.every((id) => samples.some((sample) => sample.id === id)));
 }
 
+/** Says how far a change of the nodes' secret has come. */
+function rotationLines({ samples }: Health): string[] {
+  const rotating = samples.filter(({ status }) => status?.previousSecret !== undefined);
+  if (rotating.length === 0) return [];
+  const start = `node ${rotating.map(({ id }) => id).join(", ")}: the previous secret is still accepted`;
+  if (rotating.every(({ status }) => status?.previousSecret === "removable"))
+    return [`${start}; remove it once every node and client has the new one`];
+  return [
+    `${start}; keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3`,
+  ];
+}
+
 /** Reports on one cluster. If it is not the one that the user has named, each line begins with its `name`. */
 export function reportOn(health: Health, name?: string): StatusReport {
   const problems = problemLines(health.nodes);
-  const lines = [...problems, ...loneFounderWarnings(health.samples)].map((line) =>
+  const lines = [...problems, ...loneFounderWarnings(health.samples), ...rotationLines(health)].map((line) =>
     name === undefined ? line : `${name}: ${line}`,
   );
   if (!isWhole(health)) return { lines, isWell: problems.length === 0 };

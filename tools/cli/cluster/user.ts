@@ -1,6 +1,8 @@
 import type { Command } from "commander";
 
 import {
+  formatTimeOfDay,
+  integer,
   InvalidArgumentError,
   listOf,
   nonEmpty,
@@ -9,8 +11,7 @@ import {
   boolean,
   type Setting,
 } from "../../../runtime/index.js";
-import type { UserSettings } from "../../../server/client/cluster-users.js";
-import type { UserRecord } from "../../../server/users/users.js";
+import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { addActions, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
@@ -22,6 +23,7 @@ const prefixFlag = (help: string): Setting<readonly string[], undefined> =>
   Object.assign(setting(prefixes, undefined, "<prefixes>", help), {
     fromText: (text: string) => text.split(/,\s*/).filter((prefix) => prefix !== ""),
   });
+const overlap = integer(0, Number.MAX_SAFE_INTEGER, "milliseconds");
 const role = oneOf(["client", "operator"]);
 
 const userFlags = {
@@ -30,10 +32,15 @@ const userFlags = {
   write: prefixFlag("key prefixes the user may write"),
   role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
   newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
+  overlap: setting(overlap, undefined, "<ms>", "with --new-secret: keep the old secret valid for this long"),
 };
 
 const SECRET_NOTICE =
   "this is the user's secret; it cannot be shown again. Save it in a file, and pass that as secretFile\n";
+
+const REISSUE_NOTICE =
+  "(reissue): a holder of the nodes' earlier secret can pose as a node to this user; " +
+  'run "kvraft user add NAME --new-secret --overlap 1h"';
 
 type Action = (context: ClientContext, name: string, texts: Texts, outside: Outside) => Promise<CommandResult>;
 
@@ -75,9 +82,9 @@ async function add(
   texts: Texts,
   { err }: Outside,
 ): Promise<CommandResult> {
-  const { all, read, write, ...flags } = readFlags(userFlags, texts);
+  const { all, read, write, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
   const rights = { read: all ? [""] : read, write: all ? [""] : write };
-  const given = Object.entries({ ...flags, ...rights }).filter(([, value]) => value !== undefined);
+  const given = Object.entries({ ...flags, ...rights, overlapMs }).filter(([, value]) => value !== undefined);
   const isKnown = (await client.users.list(limits)).some((user) => user.name === name);
   if (!isKnown && !all && read === undefined && write === undefined) {
     throw new InvalidArgumentError(`user ${name} needs permissions; pass --all, or --read and --write with prefixes`);
@@ -98,10 +105,13 @@ async function list({ client, limits }: ClientContext): Promise<CommandResult> {
   const users = await client.users.list(limits);
   const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
   const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
-  return { json, text: table([["name", "role", "authentication", "reads", "writes"], ...rows]) };
+  const notes = users.some(({ needsReissue }) => needsReissue) ? [REISSUE_NOTICE] : [];
+  return { json, text: [table([["name", "role", "authentication", "reads", "writes"], ...rows]), ...notes].join("\n") };
 }
 
-function authMethodOf({ name, verifier }: UserRecord): string {
+function authMethodOf({ name, verifier, needsReissue, overlapUntilMs }: ListedUser): string {
+  if (needsReissue) return "its secret (reissue)";
+  if (overlapUntilMs !== undefined) return `its secret, and the old one until ${formatTimeOfDay(overlapUntilMs)}`;
   if (verifier !== null) return "its secret";
   return name === "default" ? "any unnamed credential" : "its certificate";
 }

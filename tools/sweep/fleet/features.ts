@@ -26,6 +26,7 @@ export const STEP_WEIGHTS = {
   addUser: 2,
   changeUser: 1,
   removeUser: 2,
+  rotateSecret: 1,
 } as const;
 export type StepKind = keyof typeof STEP_WEIGHTS;
 export const STEP_KINDS = Object.keys(STEP_WEIGHTS) as readonly StepKind[];

@@ -57,6 +57,8 @@ export class Fleet {
   #break: () => void = () => {};
   #hosts = 0;
   #streams = 0;
+  /** The nodes' secret, as the operator's commands use it. */
+  secret: string = SECRET;
   readonly #onLine: ((line: string) => void) | undefined;
 
   /** `onLine` gets the operator's steps, the faults, and what nodes and clients log. */
@@ -126,7 +128,7 @@ export class Fleet {
 
   /** Returns a new client of a cluster. By default it is the operator's, and has the addresses of all members. */
   connect(site: Site, options: ConnectOptions = {}): KvClient {
-    const { secret = SECRET, host = this.operatorHost, nodes = site.addresses, ...others } = options;
+    const { secret = this.secret, host = this.operatorHost, nodes = site.addresses, ...others } = options;
     const runtime = { clock: this.clock, random: this.makeRandom(), timeOfDay: this.timeOfDay };
     const logger = this.#loggerOf(`${host.name} of ${site.name}`);
     const { clusterId } = site;
@@ -168,7 +170,7 @@ export class Fleet {
     site: Site,
     name: string,
     act: (client: KvClient, report: (progress: string) => void) => Promise<T>,
-    secret = SECRET,
+    secret = this.secret,
   ): Promise<T> {
     const what = `"${name}" on ${site.name}`;
     let state = "it has reported nothing";

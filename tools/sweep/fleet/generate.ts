@@ -57,6 +57,7 @@ function generateShardedStore(random: Random, holdRate: number): StorePlan {
 
 function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[] {
   const isPossible = (kind: StepKind): boolean => {
+    if (kind === "rotateSecret") return false;
     if (SHARD_STEPS.includes(kind)) return stores.some(({ shards }) => shards > 0);
     return kind !== "upgrade" || stores.some(({ home, groups }) => [home, ...groups].some(({ isHeld }) => isHeld));
   };
@@ -65,7 +66,7 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
   const weighted = kinds.flatMap((kind) => Array.from({ length: STEP_WEIGHTS[kind] }, () => kind));
   const faultRate = pick(random, [0, 0.4, 0.4, 0.8]);
   const hasEtcd = stores.some(({ programs }) => programs.some(({ api }) => api === "etcd"));
-  return Array.from({ length: random.int(4, 7) }, (_, i) => {
+  const steps = Array.from({ length: random.int(4, 7) }, (_, i): StepPlan => {
     const own = forkRandom(random, `step ${i}`);
     return {
       kind: pick(own, weighted),
@@ -75,6 +76,12 @@ function generateSteps(random: Random, stores: readonly StorePlan[]): StepPlan[]
       faults: chance(own, faultRate) ? generateStepFaults(own, hasEtcd) : [],
     };
   });
+  // A rotation concerns the whole fleet, so it comes in addition to the steps of the single clusters.
+  const rotation = forkRandom(random, "rotation");
+  if (!chance(rotation, 0.15)) return steps;
+  const faults = chance(rotation, faultRate) ? generateStepFaults(rotation, hasEtcd) : [];
+  const step = { kind: "rotateSecret", choices: rotation.int(0, 1e6), pauseMs: 0, overlaps: false, faults } as const;
+  return steps.toSpliced(rotation.int(0, steps.length - 1), 0, step);
 }
 
 /** Picks up to three of the faults that an ordinary plan would have, and for etcd's clients those that make followers stale. */

@@ -12,6 +12,11 @@ const ETCD_PORT = 2379;
 /** Matches the advice to a removed node, and captures the directory. */
 const REJOIN_ADVICE = /remove (\S+) and start it with --join/;
 
+export interface Secrets {
+  readonly secret: string;
+  readonly previousSecret?: string;
+}
+
 export interface FleetMachineContext extends Omit<ConstructorParameters<typeof Machine>[1], "processor"> {
   /** The settings that all nodes share. */
   readonly settings: NodeSettings;
@@ -31,6 +36,8 @@ export class FleetMachine extends Machine {
   /** The retired services whose data are still on the disk. */
   readonly retired: Service[] = [];
   wasUsed = false;
+  /** The secrets in this machine's configuration. */
+  secrets: Secrets = { secret: SECRET };
   readonly #context: FleetMachineContext;
 
   constructor(number: number, context: FleetMachineContext) {
@@ -66,8 +73,10 @@ export class FleetMachine extends Machine {
     const service = this.service as Service;
     const isCurrent = (): boolean => this.boot === process.boot;
     const onError = (error: Error): void => void (isCurrent() && this.#onError(service, error));
+    const { secrets } = this;
     this.#startNode(service, process).then((node) => {
       if (!isCurrent()) return;
+      if (secrets !== this.secrets) node.reload(this.secrets);
       this.node = node;
       node.on("error", onError);
       node.on("removed", ({ reason }) => void (isCurrent() && this.#onRemoved(service, reason)));
@@ -84,7 +93,7 @@ export class FleetMachine extends Machine {
       ...settings,
       myid: address.id,
       clusterId: site.clusterId,
-      secret: SECRET,
+      ...this.secrets,
       runtime: process,
       disk: process.disk,
       sockets: process.sockets,

@@ -12,6 +12,7 @@ import * as damage from "./steps/damage.js";
 import { foundStore } from "./steps/founding.js";
 import * as members from "./steps/members.js";
 import * as nodes from "./steps/nodes.js";
+import { rotateSecret } from "./steps/secrets.js";
 import * as shards from "./steps/shards.js";
 import { fillDisks } from "./steps/space.js";
 import { killSpares } from "./steps/spares.js";
@@ -31,6 +32,7 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   abandonGroup,
   fillDisks,
   killSpares,
+  rotateSecret,
 };
 const STORE_NAMES = "abcdefghijklmnopqrstuvwxyz";
 

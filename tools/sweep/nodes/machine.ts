@@ -6,7 +6,7 @@ import { SECRET } from "./addresses.js";
  * The node options other than those that the machine provides. By default `nodes` are the founders, and `myid` is the machine's.
  * With `allowUnauthenticated` the node has no secret.
  */
-export type NodeSettings = Partial<Omit<NodeOptions, "secret" | "runtime" | "disk" | "sockets">>;
+export type NodeSettings = Partial<Omit<NodeOptions, "runtime" | "disk" | "sockets">>;
 
 /** A group that stopped because of an error. */
 export interface NodeFailure {
@@ -65,8 +65,8 @@ export class NodeMachine extends Machine {
     const secret = this.settings.allowUnauthenticated ? {} : { secret: SECRET };
     const { heapBytes } = this;
     const runtime = heapBytes === undefined ? process : Object.assign(process, { heapBytes });
-    const own = { ...secret, runtime, disk, sockets };
-    const node = await startNode({ dataDir: "/data", nodes, myid: this.id, ...this.settings, ...own });
+    const own = { runtime, disk, sockets };
+    const node = await startNode({ dataDir: "/data", nodes, myid: this.id, ...secret, ...this.settings, ...own });
     node.on("error", (error, group) => void failures.push({ id: this.id, group, error }));
     this.node = node;
     return node;

@@ -1,0 +1,131 @@
+// A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in the system
+// group (see transport/signing-keys.ts), and ends the overlap of a user's two secrets.
+
+import { KvraftError, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import type { Keyring, Logger, SigningKeys } from "../../transport/index.js";
+import type { OwnClients } from "../assembly/own-clients.js";
+import { CredentialFiles, type CredentialSettings } from "../config/credential-files.js";
+import { configured } from "../config/error.js";
+import { USERS_GROUP } from "../config/settings.js";
+import type { Group } from "../group/group.js";
+import type { UsersOverview } from "../protocol/admin.js";
+import type { NodeStatus } from "../protocol/status.js";
+import { retireKeys, type UserRecord, type UserStore } from "./users.js";
+
+interface Parts {
+  readonly keyring: Keyring;
+  readonly users: UserStore | null;
+  readonly groups: ReadonlyMap<string, Group>;
+  readonly clients: OwnClients;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  readonly shutdown: AbortSignal;
+}
+
+const CLOCK_CHECK_MS = 60_000;
+const RETRY_MS = 200;
+const SUBMIT_TIMEOUT_MS = 5000;
+
+export class Rotation {
+  readonly #parts: Parts;
+  #files: CredentialFiles;
+  #isStoring = false;
+  /** The keys for which `#missing` was computed. */
+  #examined: SigningKeys | undefined;
+  #missing: Uint8Array | null = null;
+
+  constructor(parts: Parts, settings: CredentialSettings) {
+    this.#parts = parts;
+    this.#files = new CredentialFiles(settings);
+  }
+
+  /** Reads the credentials again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
+  reload(settings?: CredentialSettings): void {
+    const { keyring, logger } = this.#parts;
+    const files = settings === undefined ? this.#files : new CredentialFiles(settings);
+    const wasNeeded = this.status() === "needed";
+    configured(() => keyring.update(files.read()));
+    this.#files = files;
+    logger.info({ hasPreviousSecret: keyring.secrets.length > 1 }, "the secrets and certificates were reloaded");
+    if (wasNeeded && keyring.secrets.length === 1) {
+      const advice = 'set it again until "kvraft status" says that it can be removed';
+      logger.warn({}, `previousSecret was removed too early, so users cannot connect; ${advice}`);
+    }
+    this.start();
+  }
+
+  /** Stores the signing keys of the previous secret in the background, unless the cluster has them. */
+  start(): void {
+    const { keyring, logger, runtime, shutdown: signal } = this.#parts;
+    if (this.#isStoring || keyring.secrets.length < 2) return;
+    this.#isStoring = true;
+    poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => this.#store())
+      .catch((err: unknown) => {
+        if (!signal.aborted) logger.error({ err }, "the keys of the previous secret could not be stored");
+      })
+      .finally(() => (this.#isStoring = false));
+  }
+
+  status(): NodeStatus["previousSecret"] {
+    const { keyring, users } = this.#parts;
+    if (keyring.secrets.length < 2 || users === null) return undefined;
+    if (this.#missingRecord() === null) return "removable";
+    return users.isCurrent() && users.list().every(({ verifier }) => verifier === null) ? "removable" : "needed";
+  }
+
+  /** Returns what an operator's client needs to issue secrets, or undefined if the cluster has no secret. */
+  overview(users: readonly UserRecord[]): UsersOverview | undefined {
+    const { keyring, runtime } = this.#parts;
+    if (keyring.secret === undefined) return undefined;
+    const keys = this.#signingKeys();
+    const isOutdated = ({ verifier, nodesKey }: UserRecord): boolean =>
+      verifier !== null && (nodesKey === undefined ? keys.hasRetired : !keys.isCurrent(nodesKey));
+    return {
+      nodesKey: keys.publicKey,
+      timeMs: timeOfDay(runtime),
+      toReissue: users.filter(isOutdated).map(({ name }) => name),
+      retiredKeys: keys.sealed,
+    };
+  }
+
+  /** Calls `end` when the previous secret of a user has expired. */
+  afterOverlap(name: string, end: () => void): void {
+    const { runtime, users, shutdown: signal } = this.#parts;
+    const previous = users?.find(name)?.previous;
+    if (previous === undefined) return;
+    // The wall clock may jump, so it is read again after each sleep.
+    const wait = async (): Promise<void> => {
+      for (let leftMs; (leftMs = previous.untilMs - timeOfDay(runtime)) > 0;) {
+        await runtime.clock.sleep(Math.min(leftMs, CLOCK_CHECK_MS), signal);
+      }
+    };
+    wait().then(end, () => {});
+  }
+
+  /** Returns whether nothing is left to store. */
+  async #store(): Promise<boolean> {
+    const { clients, groups, shutdown: signal } = this.#parts;
+    const group = groups.get(USERS_GROUP);
+    const record = this.#missingRecord();
+    if (record === null || group === undefined) return true;
+    if (!group.service.isCurrent || group.service.versions.cluster < CLUSTER_VERSION_3) return false;
+    try {
+      await clients.clientOf(group).submit(retireKeys(record), { timeoutMs: SUBMIT_TIMEOUT_MS, signal });
+    } catch (error) {
+      if (!(error instanceof KvraftError)) throw error;
+    }
+    return false;
+  }
+
+  #signingKeys(): SigningKeys {
+    return this.#parts.keyring.signingKeys(this.#parts.users?.retiredKeys);
+  }
+
+  #missingRecord(): Uint8Array | null {
+    const keys = this.#signingKeys();
+    if (keys !== this.#examined) this.#missing = keys.missingRecord();
+    this.#examined = keys;
+    return this.#missing;
+  }
+}

@@ -1,0 +1,174 @@
+import { describe, expect, test } from "vitest";
+
+import type { KvClient } from "../../server/index.js";
+import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { SigningKeys } from "../../transport/signing-keys.js";
+import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+
+const SECOND = "the second secret of the nodes";
+const THIRD = "the third secret of the nodes";
+const RIGHTS = { read: [""], write: [""] };
+
+const previousSecrets = (cluster: NodeCluster) => cluster.running.map((node) => node.status().previousSecret);
+
+/** Takes the two rounds of the manual, with a pause after each node. */
+async function rotate(cluster: NodeCluster, previousSecret: string, secret: string): Promise<void> {
+  for (const settings of [{ secret, previousSecret }, { secret }]) {
+    for (const id of cluster.ids) {
+      cluster.node(id).reload(settings);
+      await cluster.runtime.clock.sleep(300);
+    }
+    await cluster.until(() => !previousSecrets(cluster).includes("needed"));
+  }
+}
+
+async function outcomeWith(cluster: NodeCluster, secret: string | null): Promise<string> {
+  await using client = cluster.connect({ secret: String(secret) });
+  return await client.clerk.put("k", "v", { timeoutMs: 5000 }).then(
+    () => "served",
+    (error) => error.code,
+  );
+}
+
+const marked = async (client: KvClient): Promise<string[]> =>
+  (await client.users.list()).flatMap(({ name, needsReissue }) => (needsReissue ? name : []));
+
+describe("The nodes' secret changes without downtime, and the old one is refused afterwards", () => {
+  test(
+    "a lock and a writer go on, and no leader changes",
+    nodeStory(async (cluster, leader, ownerClerk) => {
+      const { clerk } = cluster.connect({ secret: (await cluster.connect().users.set("web", RIGHTS))! });
+      const lock = await clerk.lock("job", { ttlMs: 2000 });
+      const { term } = cluster.node(leader).status().groups["kv"]!;
+      const done = new AbortController();
+      const rotated = rotate(cluster, cluster.secret, SECOND).finally(() => done.abort());
+      while (!done.signal.aborted) {
+        await clerk.append("log", "x", { timeoutMs: 500 });
+        await cluster.runtime.clock.sleep(50);
+      }
+      await rotated;
+      expect(lock.signal.aborted).toBe(false);
+      expect(cluster.node(leader).status().groups["kv"]).toMatchObject({ role: "leader", term });
+      await expect(ownerClerk.get("k", { timeoutMs: 5000 })).rejects.toMatchObject({ code: "REFUSED" });
+      expect(await outcomeWith(cluster, cluster.secret)).toBe("REFUSED");
+      expect(await outcomeWith(cluster, SECOND)).toBe("served");
+    }),
+  );
+
+  test(
+    "a node that restarts with both secrets reaches those that have only the old one",
+    nodeStory(async (cluster, leader) => {
+      const id = (leader % 3) + 1;
+      cluster.crash(id);
+      const node = await cluster.start(id, { secret: SECOND, previousSecret: cluster.secret });
+      await node.clerk.put("k", "b", { timeoutMs: 1000 });
+      expect(node.status().peers.map(({ connection }) => connection)).toEqual(["ready", "ready"]);
+    }),
+  );
+
+  test(
+    "a reload with unusable settings changes nothing",
+    nodeStory(async (cluster) => {
+      const userSecret = (await cluster.connect().users.set("web", RIGHTS))!;
+      for (const node of cluster.running) {
+        expect(() => node.reload({})).toThrow("secret cannot be turned on or off");
+        expect(() => node.reload({ secret: "short" })).toThrow("at least 16 bytes");
+        expect(() => node.reload({ secret: SECOND, previousSecret: userSecret })).toThrow("the secret of a user");
+        expect(() => node.reload({ previousSecret: SECOND })).toThrow("without a new one");
+      }
+      expect(await outcomeWith(cluster, cluster.secret)).toBe("served");
+    }),
+  );
+});
+
+describe("Users' secrets outlive changes of the nodes' secret, and are marked for reissue", () => {
+  test(
+    "through two changes, a snapshot and a restart",
+    nodeStory(async (cluster) => {
+      const first = await cluster.connect().users.set("first", { role: "operator", ...RIGHTS });
+      await rotate(cluster, cluster.secret, SECOND);
+      const operator = cluster.connect({ secret: first! });
+      const second = await operator.users.set("second", RIGHTS);
+      expect(await marked(operator)).toEqual(["first"]);
+      await rotate(cluster, SECOND, THIRD);
+      for (const node of cluster.running) await node.snapshot("users");
+      for (const id of cluster.ids) cluster.crash(id);
+      for (const id of cluster.ids) await cluster.start(id, { secret: THIRD });
+      for (const secret of [first, second]) expect(await outcomeWith(cluster, secret)).toBe("served");
+      await operator.users.set("first", { read: ["a"] });
+      expect(await marked(operator)).toEqual(["first", "second"]);
+      const reissued = await operator.users.set("second", { newSecret: true });
+      expect(await marked(operator)).toEqual(["first"]);
+      expect(reissued?.split(":")[2]).not.toBe(first?.split(":")[2]);
+    }),
+  );
+
+  test("below cluster version 3, users need the previous secret until the cluster can store its keys", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const operator = cluster.connect();
+        const secret = await operator.users.set("web", RIGHTS);
+        const overlap = operator.users.set("web", { newSecret: true, overlapMs: 1000 });
+        await expect(overlap).rejects.toMatchObject({ code: "VERSION_TOO_LOW" });
+        const both = { secret: SECOND, previousSecret: cluster.secret };
+        for (const node of cluster.running) node.reload(both);
+        await cluster.runtime.clock.sleep(2000);
+        expect(previousSecrets(cluster)).toEqual(["needed", "needed", "needed"]);
+        expect(await outcomeWith(cluster, secret)).toBe("served");
+        for (const id of cluster.ids) cluster.crash(id);
+        for (const id of cluster.ids) await cluster.start(id, { ...both, maxClusterVersion: 3 });
+        await cluster.until(() => !previousSecrets(cluster).includes("needed"));
+        for (const node of cluster.running) node.reload({ secret: SECOND });
+        expect(await outcomeWith(cluster, secret)).toBe("served");
+        expect(await marked(cluster.connect({ secret: SECOND }))).toEqual(["web"]);
+      },
+      { settings: { maxClusterVersion: 2 } },
+    ));
+
+  test("the keys of a retired secret open only under a later secret, in any spelling", () => {
+    const old = "the first secret of the nodes";
+    const record = new SigningKeys([SECOND, old], []).missingRecord()!;
+    const publicKey = new SigningKeys([`${old}\n`], []).publicKey;
+    expect(new SigningKeys([SECOND, old], [record]).missingRecord()).toBeNull();
+    expect(new SigningKeys([`${SECOND}\r\n`], [new Uint8Array(3), record]).has(publicKey)).toBe(true);
+    expect(new SigningKeys([THIRD], [record]).has(publicKey)).toBe(false);
+    expect(new SigningKeys([old], [record]).hasRetired).toBe(false);
+  });
+});
+
+describe("A user's old secret lasts for the overlap, and no longer", () => {
+  test(
+    "both secrets work until the overlap ends",
+    nodeStory(async (cluster) => {
+      const { users } = cluster.connect();
+      const old = await users.set("web", RIGHTS);
+      const renewed = await users.set("web", { newSecret: true, overlapMs: 20_000 });
+      await users.set("web", { read: ["", "a"] });
+      for (const node of cluster.running) await node.snapshot("users");
+      for (const id of cluster.ids) cluster.crash(id);
+      await cluster.startAll();
+      const { clerk } = cluster.connect({ secret: old! });
+      await clerk.put("k", "old");
+      expect(await outcomeWith(cluster, renewed)).toBe("served");
+      const { overlapUntilMs = 0 } = (await users.list()).find(({ name }) => name === "web")!;
+      await cluster.runtime.clock.sleep(overlapUntilMs - cluster.runtime.clock.now() - 200);
+      await clerk.put("k", "still", { timeoutMs: 150 });
+      await cluster.runtime.clock.sleep(300);
+      await expect(clerk.put("k", "late", { timeoutMs: 5000 })).rejects.toMatchObject({ code: "REFUSED" });
+      expect(await outcomeWith(cluster, renewed)).toBe("served");
+      expect((await users.list()).find(({ name }) => name === "web")).not.toHaveProperty("overlapUntilMs");
+    }),
+  );
+
+  test(
+    "a new secret without an overlap ends both earlier ones",
+    nodeStory(async (cluster) => {
+      const { users } = cluster.connect();
+      const earlier = [await users.set("web", RIGHTS), await users.set("web", { newSecret: true, overlapMs: 1e9 })];
+      await expect(users.set("web", { overlapMs: 1 })).rejects.toThrow("an overlap needs a new secret");
+      await users.set("web", { newSecret: true });
+      for (const secret of earlier) expect(await outcomeWith(cluster, secret)).toBe("REFUSED");
+    }),
+  );
+});
