@@ -1,3 +1,5 @@
+import type { X509Certificate } from "node:crypto";
+
 import type { Caller } from "../labrpc/internal.js";
 import type { Keyring, User } from "../transport/index.js";
 
@@ -21,7 +23,9 @@ export interface AuthHost {
   readonly clusterId: string;
   readonly keyring: Keyring;
   /** Whether callers must present a certificate. */
-  readonly hasTls: boolean;
+  readonly needsCertificate: boolean;
+  /** Whether a certificate that the port has verified is a node's. */
+  isNode(certificate: X509Certificate): boolean;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: AuthUsers | null;
   /** Runs an operator command. @throws KvraftError (NOT_PERMITTED, BUSY) */

@@ -8,7 +8,7 @@ import type { X509Certificate } from "node:crypto";
 
 import { getOrMake, poll, Shares, timeOfDay } from "../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../service/internal.js";
-import { clientNamesOf, DEFAULT_USER, namesAnyNode, parseUserSecret, Passwords } from "../transport/index.js";
+import { clientNamesOf, DEFAULT_USER, parseUserSecret, Passwords } from "../transport/index.js";
 import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, SignedTokens, TokenKind, Tokens } from "./auth-tokens.js";
@@ -81,7 +81,7 @@ class Authenticator {
 
   /** @throws EtcdError */
   identify({ token, certificate, address }: Credentials): Login {
-    if (this.#host.hasTls && certificate === undefined) throw etcdError("userEmpty");
+    if (this.#host.needsCertificate && certificate === undefined) throw etcdError("userEmpty");
     if (this.#host.keyring.secret === undefined) {
       if (certificate !== undefined && this.#parse(certificate).isNode) return OWNER;
       const user = this.#clientOf(certificate);
@@ -118,7 +118,7 @@ class Authenticator {
   async logIn(request: AuthenticateRequest, credentials: Credentials): Promise<string> {
     const { certificate, address } = credentials;
     if (this.#host.keyring.secret === undefined) throw etcdError("authNotEnabled");
-    const hasCertificate = !this.#host.hasTls || certificate !== undefined;
+    const hasCertificate = !this.#host.needsCertificate || certificate !== undefined;
     const token = hasCertificate ? await this.#tokenFor(request, credentials) : undefined;
     if (token !== undefined) return token.toString();
     // The name stays out of the log, because it may be a misplaced password.
@@ -190,7 +190,7 @@ class Authenticator {
   #parse(certificate: X509Certificate): { readonly isNode: boolean; readonly names: string[] } {
     let parsed = this.#certificates.get(certificate);
     if (parsed === undefined) {
-      parsed = { isNode: namesAnyNode(certificate), names: clientNamesOf(certificate) };
+      parsed = { isNode: this.#host.isNode(certificate), names: clientNamesOf(certificate) };
       this.#certificates.set(certificate, parsed);
     }
     return parsed;

@@ -1,6 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 
 import type { Caller } from "../labrpc/internal.js";
+import { namesAnyNode, namesIn, namesNode, NODE_ID } from "./certificates.js";
 import {
   credentialForUser,
   noCredential,
@@ -58,8 +59,6 @@ export interface AuthMethod {
   readonly caller: Omit<Caller, "address"> | RefusedError;
 }
 
-const NODE_ID = /^\d+$/;
-
 /** The identity of a caller that holds the node secret or a node's certificate. It has every permission. */
 const OWNER = { role: "operator", name: "" } as const;
 
@@ -71,11 +70,12 @@ export function authMethodsFor(
 ): AuthMethod[] {
   const { keyring, members, anyNodeId = false } = authPolicy;
   const { secret, secrets } = keyring;
+  const nodeName = keyring.tls?.nodeName;
   const { role, name, proving } = hello;
   if (role === "peer") {
     const isNode = anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false;
     if (!isNode) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
-    if (certificate !== undefined && !namesNode(certificate, name)) {
+    if (certificate !== undefined && !namesNode(certificate, name, nodeName)) {
       throw new RefusedError(
         "auth",
         `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
@@ -104,7 +104,9 @@ export function authMethodsFor(
   if (secret === undefined) {
     const isOwner =
       certificate === undefined ||
-      (anyNodeId ? namesAnyNode(certificate) : members?.some((id) => namesNode(certificate, id)) === true);
+      (anyNodeId
+        ? namesAnyNode(certificate, nodeName)
+        : members?.some((id) => namesNode(certificate, id, nodeName)) === true);
     return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
   return secrets.flatMap((each) => sharedMethods(each, () => identifyClient(authPolicy, certificate)));
@@ -165,21 +167,4 @@ function notCurrent(): RefusedError {
     "busy",
     "this node has not caught up with the cluster's users, which takes a majority; try again",
   );
-}
-
-const namesNode = (certificate: X509Certificate, id: string): boolean =>
-  certificate.checkHost(id, { wildcards: false }) !== undefined;
-
-/** Whether a certificate names a node id. A user's name is never all digits. */
-export function namesAnyNode(certificate: X509Certificate): boolean {
-  return namesIn(certificate).some((name) => NODE_ID.test(name));
-}
-
-/** Returns the names in a certificate. As with host names, the common name counts only if there is no alternative name. */
-function namesIn({ subject, subjectAltName = "" }: X509Certificate): string[] {
-  // Node quotes a name that contains a comma. Such a name could pass for two, so none of the names is trusted.
-  if (subjectAltName.includes('"')) return [];
-  const names = Array.from(subjectAltName.matchAll(/(?:^|, )(?:DNS|email):([^,]+)/g), ([, name]) => name as string);
-  const [, common] = /^CN=(.*)$/m.exec(subject) ?? [];
-  return names.length > 0 || common === undefined ? names : [common];
 }

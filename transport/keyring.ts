@@ -19,6 +19,11 @@ export interface TransportTls {
   readonly ca: Pem;
   readonly cert: Pem;
   readonly key: Pem;
+  /**
+   * The DNS name or common name that makes a certificate a node's, with `{id}` for the node's id: "kvraft-{id}.example.com". Without
+   * `{id}`, all nodes share the name. If it is set, a caller accepts no other certificate from a server. By default the name is the id.
+   */
+  readonly nodeName?: string | undefined;
 }
 
 export interface Keys {

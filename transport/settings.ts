@@ -2,7 +2,7 @@ import { X509Certificate } from "node:crypto";
 import { checkServerIdentity, type ConnectionOptions, type TlsOptions } from "node:tls";
 
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
-import { namesAnyNode } from "./auth-policy.js";
+import { namesAnyNode } from "./certificates.js";
 import { RefusedError, UnsafeBindError } from "./errors.js";
 import { checkSecret, type Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
@@ -102,7 +102,7 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
   if (expectNodeId !== "") options.servername = expectNodeId;
   options.checkServerIdentity = (host, certificate) => {
     const mismatch = checkServerIdentity(host, certificate);
-    if (mismatch === undefined || !namesAnyNode(new X509Certificate(certificate.raw))) return mismatch;
+    if (mismatch === undefined || !namesAnyNode(new X509Certificate(certificate.raw), tls.nodeName)) return mismatch;
     // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
     if (expectNodeId === "") return undefined;
     // The authority vouches for the certificate, so the caller treats this as it treats another node id without TLS.

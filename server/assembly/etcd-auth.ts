@@ -1,4 +1,5 @@
 import type { AuthHost } from "../../etcd/index.js";
+import { namesAnyNode } from "../../transport/index.js";
 import type { NodeParts } from "./node-parts.js";
 
 /** Gives the etcd port the secrets, users and audit log of the native port. */
@@ -11,7 +12,8 @@ export function authHostOf({
   return {
     clusterId: config.clusterId,
     keyring,
-    hasTls: config.tls !== undefined,
+    needsCertificate: config.tls !== undefined,
+    isNode: (certificate) => namesAnyNode(certificate, keyring.tls?.nodeName),
     users,
     operate: (caller, what, act) => access.operate(caller, what, act),
     logDenial: (caller, what) => access.logDenial(caller, what),

@@ -8,7 +8,7 @@ import type { Credentials, Rights } from "../../etcd/rpc.js";
 import { OpKind, StepKind } from "../../kvraft/internal.js";
 import { Access } from "../../server/users/access.js";
 import { removeUser, setUser, UserStore, type UserRecord } from "../../server/users/users.js";
-import { Keyring, randomUserSecret, silentLogger, type Secret } from "../../transport/index.js";
+import { namesAnyNode, Keyring, randomUserSecret, silentLogger, type Secret } from "../../transport/index.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { Authority } from "../transport/certificates.js";
@@ -32,7 +32,8 @@ function nodeOn(replica: Replica, changes: Changes = {}, known?: UserStore) {
   const { authenticate, identify } = authService(replica, {
     clusterId: "kvraft",
     keyring,
-    hasTls: false,
+    needsCertificate: false,
+    isNode: (certificate) => namesAnyNode(certificate, undefined),
     users,
     operate: (...args) => access.operate(...args),
     logDenial: (...args) => access.logDenial(...args),
@@ -266,13 +267,13 @@ test(
   alone(async (start) => {
     const authority = new Authority("the cluster's");
     const [node, web, other] = ["1", "web", "other"].map((name) => new X509Certificate(authority.issue(name).cert));
-    const plain = start({ hasTls: true, secret: undefined });
+    const plain = start({ needsCertificate: true, secret: undefined });
     plain.add("web");
     expect([node, web, other].map((each) => plain.as(undefined, each).user)).toEqual(["", "web", "default"]);
     expect(() => plain.as()).toThrow("user name is empty");
     await expect(plain.logIn("web", "x", web)).rejects.toThrow("authentication is not enabled");
 
-    const { as, logIn } = start({ hasTls: true }, plain.users);
+    const { as, logIn } = start({ needsCertificate: true }, plain.users);
     for (const each of [node, web]) expect(() => as(undefined, each)).toThrow("user name is empty");
     await expect(logIn("root", SECRET.peer)).rejects.toThrow(FAILED);
     const token = await logIn("web", SECRET.client, web);

@@ -41,7 +41,9 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "certificate-of-another-node",
     bug: "a node's certificate also proves that it is another node",
-    edits: [["transport/auth-policy.ts", "certificate !== undefined && !namesNode(certificate, name)", "false"]],
+    edits: [
+      ["transport/auth-policy.ts", "certificate !== undefined && !namesNode(certificate, name, nodeName)", "false"],
+    ],
     scripts: ["test/security/users.test.ts"],
   },
   {
