@@ -30,6 +30,8 @@ export interface AuthHost {
   readonly users: AuthUsers | null;
   /** Runs an operator command. @throws KvraftError (NOT_PERMITTED, BUSY) */
   operate<T>(caller: Caller, what: string, act: () => Promise<T>): Promise<T>;
+  /** Writes to the audit log if the caller is an operator. */
+  logLogin?(caller: Caller): void;
   /** Writes to the audit log, at a limited rate. */
   logDenial(caller: Partial<Caller>, what: string): void;
 }

@@ -68,6 +68,8 @@ class Authenticator {
   readonly #signed: SignedTokens;
   /** Parsing a certificate's names is too slow for every call. */
   readonly #certificates = new WeakMap<X509Certificate, { readonly isNode: boolean; readonly names: string[] }>();
+  /** Each connection has its own certificate object, and its first call counts as its login. */
+  readonly #loggedIn = new WeakSet<X509Certificate>();
   /** The right to verify a secret, which is held for one interval, and the logins that wait for it. */
   readonly #turn = new Shares(1);
   readonly #waiting = new Shares(MAX_WAITING_LOGINS);
@@ -83,9 +85,14 @@ class Authenticator {
   identify({ token, certificate, address }: Credentials): Login {
     if (this.#host.needsCertificate && certificate === undefined) throw etcdError("userEmpty");
     if (this.#host.keyring.secret === undefined) {
-      if (certificate !== undefined && this.#parse(certificate).isNode) return OWNER;
-      const user = this.#clientOf(certificate);
-      if (user !== undefined) return { user };
+      const user = certificate !== undefined && this.#parse(certificate).isNode ? null : this.#clientOf(certificate);
+      if (user !== undefined) {
+        if (certificate !== undefined && !this.#loggedIn.has(certificate)) {
+          this.#loggedIn.add(certificate);
+          this.#logLogin(user, address);
+        }
+        return { user };
+      }
       this.#host.logDenial({ address }, "call the etcd port with a certificate that names no user");
       throw etcdError("permissionDenied");
     }
@@ -129,13 +136,18 @@ class Authenticator {
   async #tokenFor(request: AuthenticateRequest, { certificate, address }: Credentials): Promise<Buffer | undefined> {
     const { name, password } = request;
     const ofOwner = name === ROOT_USER && this.#accepted.find(({ passwords }) => passwords.isNodeSecret(password));
-    if (ofOwner) return ofOwner.tokens.ofOwner;
+    if (ofOwner) {
+      this.#logLogin(null, address);
+      return ofOwner.tokens.ofOwner;
+    }
     const ofClients = this.#accepted.find(({ passwords }) => passwords.isClientSecret(password));
     if (ofClients === undefined) return this.#tokenForUser(request, address);
     await this.#catchUp();
     const user = this.#clientOf(certificate);
     const isNamed = name === DEFAULT_USER || name === user?.name;
-    return user !== undefined && isNamed ? ofClients.tokens.of(TokenKind.clientSecret, user) : undefined;
+    if (user === undefined || !isNamed) return undefined;
+    this.#logLogin(user, address);
+    return ofClients.tokens.of(TokenKind.clientSecret, user);
   }
 
   async #tokenForUser({ name, password }: AuthenticateRequest, address: string): Promise<Buffer | undefined> {
@@ -156,9 +168,15 @@ class Authenticator {
     const verifiers = this.#verifiersOf(user);
     const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);
     if (user === undefined || verifier === undefined) return undefined;
+    this.#logLogin(user, address);
     const maySign = this.#replica.server.versions.cluster >= CLUSTER_VERSION_3 || verifier !== user.verifier;
     if (maySign) return this.#signed.issue(user, verifier, secret.seed);
     return this.#accepted[0]?.tokens.of(TokenKind.userSecret, user);
+  }
+
+  /** A null user is the owner. */
+  #logLogin(user: AuthUser | null, address: string): void {
+    this.#host.logLogin?.({ role: user?.role ?? "operator", name: user?.name ?? "", address });
   }
 
   /** The secrets that the nodes accept, the current one first. */

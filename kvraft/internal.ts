@@ -78,5 +78,6 @@ export {
   RenewLeaseQueryAt,
   RevokeAt,
   TransactionAt,
+  TransactionResultAt,
 } from "./commands.js";
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";

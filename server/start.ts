@@ -1,5 +1,6 @@
 import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
 import type { NodeOptions } from "./assembly/node-options.js";
+import { auditingAtAnyLevel } from "./audit/any-level.js";
 import { resolveNode } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./config/settings.js";
@@ -79,7 +80,8 @@ export function makeNode(options: NodeOptions): KvNode {
     );
   }
   const inBytes = Object.entries(groupSettings).map(([group, each]) => [group, withBytes(group, each)] as const);
-  return new KvNode(config, { ...options, groupSettings: Object.fromEntries(inBytes) });
+  const logger = options.logger && { logger: auditingAtAnyLevel(options.logger) };
+  return new KvNode(config, { ...options, ...logger, groupSettings: Object.fromEntries(inBytes) });
 }
 
 /** Converts a group's `maxRaftState` to bytes if it has a unit. */

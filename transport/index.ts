@@ -23,7 +23,7 @@ export {
 } from "./instance.js";
 export { memoryFor, transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
 export { HandshakeLimiter } from "./handshake-limiter.js";
-export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";
+export { silentLogger, isAuditLine, RateLimitedLogger, type Logger } from "./logger.js";
 export { COVERED_BYTES, holderOf, Memory, Reservation } from "./memory.js";
 export { Keyring, type Keys, type TransportTls } from "./keyring.js";
 export { deriveKey, Passwords, UserPasswords } from "./passwords.js";

@@ -11,6 +11,11 @@ export interface Logger {
   error: LogMethod;
 }
 
+/** Whether a line belongs to the audit log, which no log level hides. */
+export function isAuditLine(details: object): boolean {
+  return "audit" in details && details.audit === true;
+}
+
 const nothing: LogMethod = () => {};
 
 /** The default logger, which discards everything. */
@@ -28,6 +33,8 @@ const MAX_MESSAGE_LENGTH = 400;
 interface Kind {
   readonly log: LogMethod;
   readonly text: string;
+  /** The details of the line that counts the suppressed ones. */
+  readonly details: object;
   sinceMs: number;
   lines: number;
 }
@@ -83,6 +90,7 @@ export class RateLimitedLogger implements Logger {
     return getOrMake(kinds, isExcess ? level : key, () => ({
       log: (...line) => this.#inner[level](...line),
       text: isExcess ? "lines of other kinds" : text.trimEnd(),
+      details: isAuditLine(details) ? shortened({ audit: true, user: (details as { user?: string }).user }) : {},
       sinceMs: this.#clock.now(),
       lines: 0,
     }));
@@ -95,9 +103,9 @@ export class RateLimitedLogger implements Logger {
   };
 }
 
-function logSuppressed({ log, text, lines }: Kind): void {
+function logSuppressed({ log, text, details, lines }: Kind): void {
   const count = lines - MAX_LINES;
-  if (count > 0) log({ count }, `${text}: ${count} more times within a minute`);
+  if (count > 0) log({ ...details, count }, `${text}: ${count} more times within a minute`);
 }
 
 /** Returns a copy of `details` with long strings and errors truncated. */

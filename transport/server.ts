@@ -40,6 +40,8 @@ export interface ListenOptions extends EndpointOptions {
   onPeer?: (nodeId: string, advertised: string) => void;
   /** @internal Like `onPeer`, for a peer that is refused because it belongs to another cluster. */
   onStranger?: (nodeId: string, advertised: string) => void;
+  /** @internal Called for each client that has authenticated with this node. A forwarded one has done so with another. */
+  onLogin?: ((caller: Caller) => void) | undefined;
   /** The cluster's users. By default, all clients are the same user. */
   users?: Users | undefined;
   /** Allows binding to a non-loopback address without `tls` or `secret`. */
@@ -295,12 +297,13 @@ class TcpServer implements TransportServer, SessionHost {
   admit(session: Session): RefusedError | null {
     const { maxClientConnections } = this.endpoint.limits;
     if (this.isClosing) return new RefusedError("busy", "this node is closing");
-    const { role, name, advertised = "" } = session.hello as Hello;
+    const { role, name, advertised = "", onBehalfOf } = session.hello as Hello;
     if (role === "peer" && advertised !== "") this.#options.onPeer?.(name, advertised);
     if (role === "client" && !this.#makeRoomFor(session)) {
       return new RefusedError("busy", `this node serves ${maxClientConnections} clients already; try another node`);
     }
     this.#handshakes.leave(session.remoteAddress);
+    if (role === "client" && onBehalfOf === undefined) this.#options.onLogin?.(session.caller as Caller);
     this.#logger.debug({ ...session.caller }, "a connection was accepted");
     return null;
   }

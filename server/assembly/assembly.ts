@@ -334,6 +334,7 @@ export class Assembly implements NodeParts {
 
   #startGroup(group: string, admission: AdmissionFilter): Group {
     const { config, identity, peers, runtime } = this;
+    const { guard, audit } = this.access;
     const stateMachine = this.#stateMachines[group];
     const isListed = this.#isListed(group);
     const endOf = (member: Member): ClientEnd =>
@@ -378,7 +379,7 @@ export class Assembly implements NodeParts {
       },
       state:
         stateMachine === undefined
-          ? { kind: "kv", guard: this.users === null ? undefined : this.access.guard, maxWatches: config.maxWatches }
+          ? { kind: "kv", guard: this.users === null ? undefined : guard, audit, maxWatches: config.maxWatches }
           : { kind: "custom", stateMachine, settings: this.options.groupSettings?.[group] ?? {} },
     });
     return this.files.adopt(started, (this.options.groupSettings?.[group]?.maxRaftState ?? maxRaftState) !== -1);

@@ -16,6 +16,7 @@ export function authHostOf({
     isNode: (certificate) => namesAnyNode(certificate, keyring.tls?.nodeName),
     users,
     operate: (caller, what, act) => access.operate(caller, what, act),
+    logLogin: (caller) => access.audit.recordLogin(caller, "etcd"),
     logDenial: (caller, what) => access.logDenial(caller, what),
   };
 }

@@ -58,6 +58,8 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
     users: parts.users === null ? undefined : observed(parts.users, observer),
+    // Without authentication every client is an operator, and a connection is no login.
+    onLogin: parts.users === null ? undefined : (caller) => parts.access.audit.recordLogin(caller, "native"),
     server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
     roundTripMs: () => parts.peers.roundTripMs(),
   });

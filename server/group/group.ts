@@ -11,6 +11,7 @@ import type { Replicated, ReplicatedService } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage } from "../../storage/index.js";
+import { auditingShards } from "../audit/shard-calls.js";
 import { AnswerCounter, timedHandler } from "../monitoring/answer-counter.js";
 import { GroupWatch, type GroupObserver, type GroupWatcher } from "../monitoring/observer.js";
 import { forwarding } from "../peers/forward.js";
@@ -130,7 +131,8 @@ export class Group {
       const shards = this.kv.group;
       const guarded = space.guard(this.kv.service, name, (command) => addsNoKeys(command, shards));
       const service = observer === undefined ? guarded : this.#timed(guarded, observer);
-      for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
+      this.servers.peer.addService(service);
+      this.servers.client.addService(state.audit ? auditingShards(service, name, shards, state.audit) : service);
     } else {
       const { stateMachine } = state;
       const { isOpen, addsNoData = () => false, ...settings } = state.settings;

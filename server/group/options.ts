@@ -7,6 +7,7 @@ import type { ClusterView, Guard, ServiceOptions, StateLimits, StateMachine } fr
 import type { Logger } from "../../transport/index.js";
 import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
+import type { AuditLog } from "../audit/audit-log.js";
 import type { GroupObserver, GroupWatcher } from "../monitoring/observer.js";
 import type { Engine } from "./engines.js";
 import type { IntegritySettings } from "./integrity.js";
@@ -78,6 +79,7 @@ interface StoreOptions {
   readonly kind: "kv";
   /** Authorizes the requests. */
   readonly guard: Guard<WriteOp, Query> | undefined;
+  readonly audit?: AuditLog;
   readonly maxWatches: number | undefined;
 }
 

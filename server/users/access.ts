@@ -2,7 +2,8 @@ import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } fr
 import type { Caller } from "../../labrpc/internal.js";
 import { errorOf, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
-import { quote, RateLimitedLogger, type Logger } from "../../transport/index.js";
+import { quote, type Logger } from "../../transport/index.js";
+import { AuditLog } from "../audit/audit-log.js";
 import type { UserRecord, UserStore } from "./users.js";
 
 /** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
@@ -38,12 +39,10 @@ export class Access {
       read: async () => new Set((await this.#readUsers()).filter(mayWrite).map(({ name }) => name)),
     },
   };
+  readonly audit: AuditLog;
   readonly #users: UserStore;
   readonly #readUsers: () => Promise<readonly UserRecord[]>;
   readonly #clock: Clock;
-  readonly #logger: Logger;
-  /** Denials are logged at a limited rate, because any client can cause them. */
-  readonly #denials: RateLimitedLogger;
   /** Resolves when the last queued operator command has finished. */
   #queueTail: Promise<void> = Promise.resolve();
   #cooldownUntilMs = 0;
@@ -59,13 +58,12 @@ export class Access {
     this.#readUsers = readUsers;
     this.#users = users;
     this.#clock = clock;
-    this.#logger = logger;
-    this.#denials = new RateLimitedLogger(logger, clock);
+    this.audit = new AuditLog(logger, clock);
   }
 
   /** Cancels the timer of the denial log. */
   close(): void {
-    this.#denials.close();
+    this.audit.close();
   }
 
   /**
@@ -80,8 +78,12 @@ export class Access {
     act: () => Promise<T>,
     { isCheap = false } = {},
   ): Promise<T> {
-    if (caller === undefined || caller.role === "node") return act();
-    await this.checkOperator(caller, what);
+    if (caller === undefined) return act();
+    if (caller.role === "node") {
+      this.audit.recordOnce(caller, what);
+      return act();
+    }
+    await this.#requireOperator(caller, what);
     if (this.#waiting >= MAX_WAITING)
       throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
     const end = await this.#acquire();
@@ -89,10 +91,11 @@ export class Access {
     const timer = this.#clock.setTimeout(end, MAX_HOLD_MS);
     try {
       const result = await act();
-      this.#audit("info", caller, what);
+      this.audit.record(caller, what);
       return result;
     } catch (error) {
-      this.#audit("info", caller, `${what}: ${error instanceof KvraftError ? error.code : "failed"}`);
+      // Clients retry many failures, such as NOT_LEADER.
+      this.audit.recordOnce(caller, `${what}: ${error instanceof KvraftError ? error.code : "failed"}`);
       throw error;
     } finally {
       const now = this.#clock.now();
@@ -104,11 +107,18 @@ export class Access {
   }
 
   /**
-   * Checks that the caller is an operator, after waiting for this node's replica of the users to catch up.
+   * Checks that the caller is an operator, after waiting for this node's replica of the users to catch up. It is for calls that
+   * clients may poll, so the audit log leaves out their repetitions.
    * @throws NotPermittedError; BusyError if catching up takes too long.
    */
   async checkOperator(caller: Caller | undefined, what: string): Promise<void> {
-    if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;
+    if (caller === undefined) return;
+    await this.#requireOperator(caller, what);
+    this.audit.recordOnce(caller, what);
+  }
+
+  async #requireOperator(caller: Caller, what: string): Promise<void> {
+    if (!isUser(caller) && caller.role !== "client") return;
     const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS };
     const isCurrent = await poll(this.#clock, limits, () => this.#users.isCurrent());
     if (!isCurrent) throw new BusyError("this node has not caught up with the cluster's users; try again");
@@ -124,7 +134,7 @@ export class Access {
 
   /** Records a denied request in the audit log. The role of a caller that has failed to authenticate is unknown. */
   logDenial(caller: Partial<Caller>, what: string): void {
-    this.#audit("warn", caller, `denied: ${what}`);
+    this.audit.recordDenial(caller, what);
   }
 
   /** Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one run. */
@@ -159,12 +169,6 @@ export class Access {
       return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
     }
     return null;
-  }
-
-  /** Writes one line of the audit log. */
-  #audit(level: "info" | "warn", { role, name, address }: Partial<Caller>, text: string): void {
-    const logger = level === "info" ? this.#logger : this.#denials;
-    logger[level]({ audit: true, role, user: name, address }, text);
   }
 }
 

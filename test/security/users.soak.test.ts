@@ -201,7 +201,8 @@ test("a client cannot act as a node", async () => {
 test("the log records what operators did and what was denied", async () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
-    if ("audit" in details) lines.push(`${(details as { user?: string }).user}: ${message}`);
+    if ("audit" in details && !message.startsWith("log in"))
+      lines.push(`${(details as { user?: string }).user}: ${message}`);
   };
   const logger = { debug: note, info: note, warn: note, error: note };
   const [nodes, owner] = await start({ logger });

@@ -1,15 +1,19 @@
 import type { LogLevel } from "../../server/config/settings.js";
-import type { Logger } from "../../transport/index.js";
+import { isAuditLine, type Logger } from "../../transport/index.js";
 import { visible } from "./visible.js";
 
 /** The numeric log levels of pino. */
 const LEVELS = { debug: 20, info: 30, warn: 40, error: 50, silent: 100 } as const satisfies Record<LogLevel, number>;
 
-/** Returns a logger that writes one JSON line per message at `minLevel` or above. It uses pino's format, for `pino-pretty`. */
+/**
+ * Returns a logger that writes one JSON line per message at `minLevel` or above, and audit lines at any level. It uses pino's format,
+ * for `pino-pretty`.
+ */
 export function jsonLogger(minLevel: LogLevel, bindings: object, write: (line: string) => void): Logger {
   const at = (level: Exclude<LogLevel, "silent">): Logger["info"] => {
-    if (LEVELS[level] < LEVELS[minLevel]) return () => {};
+    const isHidden = LEVELS[level] < LEVELS[minLevel];
     return (details, message) => {
+      if (isHidden && !isAuditLine(details)) return;
       const line = { level: LEVELS[level], time: Date.now(), ...bindings, ...details, msg: message };
       write(visible(`${JSON.stringify(line, plainErrors)}\n`));
     };

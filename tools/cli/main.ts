@@ -9,6 +9,7 @@ import { nearest } from "../../runtime/index.js";
 import { addCommands, commandFirst } from "./index.js";
 import { handleStreamErrors } from "./output.js";
 import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
+import { onHangUp } from "./signals.js";
 
 /** Returns the package's version. Its package.json is next to `tools/` in the sources, and next to `dist/` when installed. */
 function version(): string {
@@ -58,6 +59,8 @@ const FLUSH_MS = 1000;
 /** Runs the command line as this process's program. */
 async function runProgram(argv: readonly string[]): Promise<void> {
   const isNode = ["serve", "cluster"].includes(commandFirst(argv)[0] ?? "");
+  // A node that has not read its credentials yet has nothing to reload.
+  if (commandFirst(argv)[0] === "serve") onHangUp(() => {});
   let isOutputLost = false;
   handleStreamErrors(({ code }) => {
     isOutputLost = !isNode;

@@ -75,13 +75,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "clients-operate",
     bug: "a client may transfer leadership, take snapshots and change users",
-    edits: [
-      [
-        "server/users/access.ts",
-        'if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;',
-        "return;",
-      ],
-    ],
+    edits: [["server/users/access.ts", 'if (!isUser(caller) && caller.role !== "client") return;', "return;"]],
     scripts: ["test/security/users.test.ts"],
   },
   {
