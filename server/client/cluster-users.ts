@@ -18,7 +18,10 @@ export interface UserSettings {
   readonly write?: readonly string[];
   /** Generates a new secret for an existing user, which invalidates the old one. */
   readonly newSecret?: boolean;
-  /** With `newSecret`: the old secret stays valid for this many milliseconds. It needs cluster version 3. Default 0. */
+  /**
+   * With `newSecret`, the old secret stays valid for this many milliseconds, which needs cluster version 3. Default 0.
+   * Without `newSecret`, 0 ends a running overlap.
+   */
   readonly overlapMs?: number;
 }
 
@@ -109,7 +112,8 @@ export class ClusterUsers {
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
     const needsSecret = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);
     const generated = needsSecret ? randomUserSecret(runtime, name, own, overview?.nodesKey) : null;
-    const ofSecret = generated === null ? known : issued(generated.verifier, known, overview, overlapMs);
+    const kept = settings.overlapMs === 0 ? known && withoutOverlap(known) : known;
+    const ofSecret = generated === null ? kept : issued(generated.verifier, known, overview, overlapMs);
     const record = { verifier: null, ...ofSecret, name, role, read, write };
     const command = setUser(record);
     if (!isUserCommand(command)) {
@@ -196,6 +200,8 @@ const versionIn = ({ groups }: NodeStatus): number => groups[USERS_GROUP]?.clust
 const hasDetails = (status: NodeStatus): boolean => versionIn(status) >= CLUSTER_VERSION_3;
 const tooLow = (status: NodeStatus): VersionError =>
   new VersionError(versionTooLow(CLUSTER_VERSION_3, versionIn(status), true));
+
+const withoutOverlap = ({ previous: _previous, ...user }: UserRecord): UserRecord => user;
 
 /** Returns the fields of a user that describe its new secret. */
 function issued(

@@ -1,7 +1,7 @@
 import { KvraftError } from "../../runtime/index.js";
 import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
 import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
-import { isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
+import { isSameOverlap, isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users/users.js";
 import type { ClusterShards } from "./cluster-shards.js";
 
 /** The parts of a client of one cluster that this file needs. */
@@ -68,7 +68,7 @@ async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, 
       // The caller changes the map's cluster itself, even if that cluster also holds shards.
       if (holdsMapOf(status, store)) return false;
       const known = users.find((user) => user.name === name);
-      return record === null ? known !== undefined : !isSameUser(record, known);
+      return record === null ? known !== undefined : !isSameUser(record, known) || !isSameOverlap(record, known);
     };
     const command = record === null ? removeUser(name) : setUser(record);
     const checks = clusters.map((cluster) => needsChange(cluster).catch(note(cluster.place)));

@@ -66,6 +66,9 @@ export function isSameUser(user: UserRecord, other: UserRecord | undefined): boo
   return other !== undefined && Buffer.compare(bytesOf(user), bytesOf(other)) === 0;
 }
 
+export const isSameOverlap = (user: User | undefined, other: User | undefined): boolean =>
+  user?.previous?.untilMs === other?.previous?.untilMs;
+
 /** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
 const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };
 
@@ -81,7 +84,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
   retiredKeys: readonly Uint8Array[] = [];
   #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);
 
-  /** `onChange` is called with the name of each user that is removed, or whose secret or role changes, or that comes with an overlap. */
+  /** `onChange` is called with the name of each user that is removed, or whose secret, overlap or role changes, or that comes with an overlap. */
   constructor(onChange: (name: string) => void = () => {}, isCurrent: () => boolean = () => true) {
     this.#onChange = onChange;
     this.isCurrent = isCurrent;
@@ -155,7 +158,8 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
 
   #notifyIfChanged(name: string, before: UserRecord | undefined): void {
     const now = this.#users.get(name);
-    const isSame = before?.role === now?.role && isSameVerifier(before?.verifier, now?.verifier);
+    const isSame =
+      before?.role === now?.role && isSameVerifier(before?.verifier, now?.verifier) && isSameOverlap(before, now);
     if ((before !== undefined || now?.previous !== undefined) && !isSame) this.#onChange(name);
   }
 }

@@ -4,6 +4,7 @@ import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SigningKeys } from "../../transport/signing-keys.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 
 const SECOND = "the second secret of the nodes";
 const THIRD = "the third secret of the nodes";
@@ -158,6 +159,24 @@ describe("A user's old secret lasts for the overlap, and no longer", () => {
       await expect(clerk.put("k", "late", { timeoutMs: 5000 })).rejects.toMatchObject({ code: "REFUSED" });
       expect(await outcomeWith(cluster, renewed)).toBe("served");
       expect((await users.list()).find(({ name }) => name === "web")).not.toHaveProperty("overlapUntilMs");
+    }),
+  );
+
+  test(
+    "an overlap of 0 ends it early, in every cluster of a store, and closes the old secret's connections",
+    shardedStory(async (nodes) => {
+      const owner = await nodes.startStore();
+      const keys = [`${await folderAt(owner, "east")}/k`, `${await folderAt(owner, "west")}/k`];
+      const old = nodes.connect([1], { secret: (await owner.users.set("web", RIGHTS))! });
+      const renewed = nodes.connect([1], {
+        secret: (await owner.users.set("web", { newSecret: true, overlapMs: 1e9 }))!,
+      });
+      for (const key of keys) await old.clerk.put(key, "old");
+      expect(await owner.users.set("web", { overlapMs: 0 })).toBeNull();
+      for (const key of keys) {
+        await expect(old.clerk.put(key, "late", { timeoutMs: 5000 })).rejects.toMatchObject({ code: "REFUSED" });
+        expect(await renewed.clerk.get(key)).toBe("old");
+      }
     }),
   );
 

@@ -32,7 +32,12 @@ const userFlags = {
   write: prefixFlag("key prefixes the user may write"),
   role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
   newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
-  overlap: setting(overlap, undefined, "<ms>", "with --new-secret: keep the old secret valid for this long"),
+  overlap: setting(
+    overlap,
+    undefined,
+    "<ms>",
+    "with --new-secret: keep the old secret valid for this long; 0 alone ends that time",
+  ),
 };
 
 const SECRET_NOTICE =
