@@ -26,6 +26,8 @@ import type { Call, KvService, Rights } from "./rpc.js";
 
 /** The ranges of one transaction may together return this many keys, or as many as the store has if that is more. */
 const MAX_TXN_ROWS = 500_000;
+/** A compaction affects all users, so it needs the right to write this key, in which Kubernetes records its compactions. */
+const COMPACTION_KEY = "compact_rev_key";
 
 export function kvService(replica: Replica): KvService {
   const compacted = (): number => replica.store.view.compacted;
@@ -75,7 +77,7 @@ export function kvService(replica: Replica): KvService {
     },
 
     async compact(request, { rights }) {
-      for (const right of ["read", "write"] as const) rights.check(right, "\0", "\0");
+      rights.check("write", COMPACTION_KEY, "");
       if (request.revision < 0) throw etcdError("compacted");
       const revision = await replica.write<number>([OpKind.compact, request.revision]);
       // A compaction adds no revision, so `catchUp` would not make later serializable reads wait for it.

@@ -22,6 +22,14 @@ test("the etcd port serves no call without authentication", async () => {
 });
 
 describe("permissions hold for every call of etcd's API", () => {
+  test("a user may compact if it may write the key in which Kubernetes records that", async () => {
+    const { owner, web } = await scene();
+    const { header } = await web.call("put", { key: "a/1", value: "x" });
+    await owner.users.set("web", { write: ["a/", "compact_rev_key"] });
+    await web.call("compact", { revision: header.revision });
+    await expect(web.call("compact", { revision: header.revision })).rejects.toThrow("has been compacted");
+  });
+
   test.each(VARIANTS)("%s, %s", async (protocol, engine) => {
     const { root, web, keys, lines } = await scene(protocol, { engine });
     for (const key of ["a", "a/1", "a0", "news/1"]) await root.call("put", { key, value: "x" });
