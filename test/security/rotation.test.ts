@@ -4,6 +4,7 @@ import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SigningKeys } from "../../transport/signing-keys.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+import { Pool } from "../harness/sim/pool.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 
 const SECOND = "the second secret of the nodes";
@@ -13,9 +14,9 @@ const RIGHTS = { read: [""], write: [""] };
 const previousSecrets = (cluster: NodeCluster) => cluster.running.map((node) => node.status().previousSecret);
 
 /** Takes the two rounds of the manual, with a pause after each node. */
-async function rotate(cluster: NodeCluster, previousSecret: string, secret: string): Promise<void> {
+async function rotate(cluster: NodeCluster, previousSecret: string, secret: string, ids = cluster.ids): Promise<void> {
   for (const settings of [{ secret, previousSecret }, { secret }]) {
-    for (const id of cluster.ids) {
+    for (const id of ids) {
       cluster.node(id).reload(settings);
       await cluster.runtime.clock.sleep(300);
     }
@@ -103,6 +104,38 @@ describe("Users' secrets outlive changes of the nodes' secret, and are marked fo
       expect(reissued?.split(":")[2]).not.toBe(first?.split(":")[2]);
     }),
   );
+
+  test(
+    "in every cluster of a store, and in one that joins after the change",
+    shardedStory(async (nodes) => {
+      const secret = (await (await nodes.startStore()).users.set("web", RIGHTS))!;
+      await rotate(nodes.machines, nodes.machines.secret, SECOND, [1, 2, 3]);
+      const owner = nodes.connect([1], { secret: SECOND });
+      await owner.shards.join("north", await nodes.start([4], { secret: SECOND }));
+      const { clerk } = nodes.connect([1], { secret });
+      for (const group of ["east", "west", "north"]) {
+        const key = `${await folderAt(owner, group)}/k`;
+        await clerk.put(key, group, { timeoutMs: 5000 });
+        expect(await clerk.get(key)).toBe(group);
+      }
+    }),
+  );
+
+  test("in a backup from before the change, if the restored node has the previous secret", () =>
+    withNodes(async (cluster) => {
+      const pool = new Pool(cluster);
+      await pool.found(1);
+      const secret = (await pool.connect(1).users.set("web", RIGHTS))!;
+      await pool.restore(await pool.backup(1), [2]);
+      cluster.crash(2);
+      const both = { secret: SECOND, previousSecret: cluster.secret };
+      const node = await cluster.start(2, { dataDir: "/restored", nodes: pool.nodes(2), ...both });
+      await cluster.until(() => node.status().previousSecret === "removable");
+      node.reload({ secret: SECOND });
+      const { clerk } = cluster.connect({ nodes: [pool.at(2)], secret });
+      await clerk.put("k", "restored", { timeoutMs: 5000 });
+      expect(await clerk.get("k")).toBe("restored");
+    }));
 
   test("below cluster version 3, users need the previous secret until the cluster can store its keys", () =>
     withNodes(
