@@ -12,6 +12,7 @@ export interface AuthUser extends User {
 
 export interface AuthUsers {
   find(name: string): AuthUser | undefined;
+  isRemoved?(name: string): boolean;
   /** Returns false while `find` may be stale. */
   isCurrent(): boolean;
   /** The sealed signing keys of the nodes' earlier secrets. */

@@ -3,20 +3,23 @@
 // With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the caller must also
 // log in, and gets a token for its calls: as "root" with the node secret, under its own name with a user's secret, or as "default"
 // with the client secret, in which case a certificate that names a user takes precedence.
+//
+// While the node is confirming its users, it accepts a caller by those that it last confirmed, and waits before it refuses one.
 
 import type { X509Certificate } from "node:crypto";
 
-import { getOrMake, poll, Shares, timeOfDay } from "../runtime/index.js";
+import { getOrMake, Shares, timeOfDay } from "../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../service/internal.js";
-import { clientNamesOf, DEFAULT_USER, parseUserSecret, Passwords } from "../transport/index.js";
+import { clientNamesOf, clientOf, DEFAULT_USER, parseUserSecret, Passwords } from "../transport/index.js";
 import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, SignedTokens, TokenKind, Tokens } from "./auth-tokens.js";
+import { Confirmation } from "./confirmation.js";
 import { etcdError } from "./errors.js";
 import type { AuthenticateRequest } from "./messages.js";
 import type { Replica } from "./replica.js";
-import { CallerRights, checkCurrent, type Login } from "./rights.js";
-import type { AuthService, Credentials } from "./rpc.js";
+import { CallerRights, type Login } from "./rights.js";
+import type { AuthService, Call, Credentials, Rights } from "./rpc.js";
 
 export type { AuthHost };
 
@@ -26,12 +29,12 @@ export const ROOT_USER = "root";
 /** A user's secret takes up to a millisecond to verify for the first time. One is verified per interval, and addresses take turns. */
 const VERIFY_INTERVAL_MS = 10;
 const MAX_WAITING_LOGINS = 256;
-/** A login waits this long for the node's replica of the users. */
-const CATCH_UP_TIMEOUT_MS = 3000;
-const CATCH_UP_POLL_MS = 50;
+const USER_KINDS = new Set<string | undefined>([TokenKind.clientSecret, TokenKind.userSecret, TokenKind.signed]);
 
 /** The owner holds the node secret, or in a cluster without a secret a node's certificate. It has every right. */
 const OWNER: Login = { user: null };
+
+type UserSecret = NonNullable<ReturnType<typeof parseUserSecret>>;
 
 /** One of the secrets that the nodes accept, with what derives from it. */
 interface Accepted {
@@ -40,26 +43,49 @@ interface Accepted {
   readonly tokens: Tokens;
 }
 
-export function authService(replica: Replica, host: AuthHost): AuthService {
+/** Why a caller is refused. The reason goes to the log only, and never holds text that the caller has chosen. */
+class Refusal {
+  readonly reason: string;
+  /** The user that the caller has tried to be, if the cluster knows that name. Any other may be a misplaced password. */
+  readonly name: string | undefined;
+
+  constructor(reason: string, name?: string) {
+    this.reason = reason;
+    this.name = name;
+  }
+}
+
+/** A successful login. The user is null for the owner. */
+interface Grant {
+  readonly user: AuthUser | null;
+  readonly token: Buffer;
+}
+
+const NO_CERTIFICATE = new Refusal("the caller has no certificate of the port's authority");
+
+export function authService(replica: Replica, host: AuthHost): AuthService & { close(): void } {
   const { users } = host;
   const authenticator = users && new Authenticator(host, users, replica);
+  const rightsHost = { replica, host, confirmation: authenticator?.confirmation };
   return {
-    authenticate: async (request, { credentials }) => {
+    authenticate: async (request, call) => {
       if (authenticator === null) throw etcdError("authNotEnabled");
-      const token = await authenticator.logIn(request, credentials);
+      const token = await authenticator.logIn(request, call);
       return { header: replica.header(), token };
     },
-    identify: (credentials) =>
-      new CallerRights(
-        replica,
-        host,
-        authenticator === null ? OWNER : authenticator.identify(credentials),
-        credentials,
-      ),
+    identify: (credentials) => {
+      const rightsOf = (login: Login): Rights => new CallerRights(rightsHost, login, credentials);
+      if (authenticator === null) return rightsOf(OWNER);
+      const login = authenticator.identify(credentials);
+      if (login !== undefined) return rightsOf(login);
+      return (signal) => authenticator.identifyLater(credentials, signal).then(rightsOf);
+    },
+    close: () => authenticator?.confirmation.close(),
   };
 }
 
 class Authenticator {
+  readonly confirmation: Confirmation;
   readonly #host: AuthHost;
   readonly #users: AuthUsers;
   readonly #replica: Replica;
@@ -78,100 +104,140 @@ class Authenticator {
     this.#host = host;
     this.#users = users;
     this.#replica = replica;
+    this.confirmation = new Confirmation(replica, users);
     this.#signed = new SignedTokens(host.clusterId);
   }
 
-  /** @throws EtcdError */
-  identify({ token, certificate, address }: Credentials): Login {
-    if (this.#host.needsCertificate && certificate === undefined) throw etcdError("userEmpty");
-    if (this.#host.keyring.secret === undefined) {
-      const user = certificate !== undefined && this.#parse(certificate).isNode ? null : this.#clientOf(certificate);
-      if (user !== undefined) {
-        if (certificate !== undefined && !this.#loggedIn.has(certificate)) {
-          this.#loggedIn.add(certificate);
-          this.#logLogin(user, address);
-        }
-        return { user };
-      }
-      this.#host.logDenial({ address }, "call the etcd port with a certificate that names no user");
-      throw etcdError("permissionDenied");
-    }
-    if (token === undefined || token === "") throw etcdError("userEmpty");
-    const login = this.#loginOf(token, certificate);
-    if (login !== undefined) return login;
-    this.#host.logDenial({ address }, "call the etcd port with an invalid token");
-    throw etcdError("invalidAuthToken");
+  /** Returns undefined if the verdict has to wait for a confirmation of the users. @throws EtcdError */
+  identify(credentials: Credentials): Login | undefined {
+    const { token = "", certificate } = credentials;
+    const hasSecret = this.#host.keyring.secret !== undefined;
+    if (this.#host.needsCertificate && certificate === undefined)
+      this.#refuse(credentials, NO_CERTIFICATE, "userEmpty");
+    // etcd's clients send this on purpose, to learn whether they must log in.
+    if (hasSecret && token === "") throw etcdError("userEmpty");
+    const login = this.#loginOf(credentials);
+    const isRefused = login instanceof Refusal;
+    const restsOnUsers = isRefused ? !hasSecret || USER_KINDS.has(token[0]) : login.user !== null;
+    return restsOnUsers && !this.confirmation.isFinal(!isRefused) ? undefined : this.#accept(credentials, login);
   }
 
-  #loginOf(token: string, certificate: X509Certificate | undefined): Login | undefined {
+  /** @throws EtcdError */
+  async identifyLater(credentials: Credentials, signal: AbortSignal): Promise<Login> {
+    await this.confirmation.awaitFinal(signal);
+    return this.#accept(credentials, this.#loginOf(credentials));
+  }
+
+  #accept(credentials: Credentials, login: Login | Refusal): Login {
+    const { certificate, address } = credentials;
+    const hasSecret = this.#host.keyring.secret !== undefined;
+    if (login instanceof Refusal) this.#refuse(credentials, login, hasSecret ? "invalidAuthToken" : "permissionDenied");
+    if (!hasSecret && certificate !== undefined && !this.#loggedIn.has(certificate)) {
+      this.#loggedIn.add(certificate);
+      this.#logLogin(login.user, address);
+    }
+    return login;
+  }
+
+  #refuse({ address }: Credentials, { reason, name }: Refusal, error: Parameters<typeof etcdError>[0]): never {
+    const what = error === "authFailed" ? "log in on the etcd port" : "call the etcd port";
+    this.#host.logDenial({ ...(name !== undefined && { name }), address }, `${what}: ${reason}`);
+    throw etcdError(error);
+  }
+
+  #loginOf({ token = "", certificate }: Credentials): Login | Refusal {
+    if (this.#host.keyring.secret === undefined)
+      return certificate !== undefined && this.#parse(certificate).isNode ? OWNER : this.#clientOf(certificate);
     const kind = token[0];
     if (kind === TokenKind.nodeSecret) {
       const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.ofOwner));
-      return accepted && { user: null, secret: accepted.secret };
+      return accepted ? { user: null, secret: accepted.secret } : new Refusal("the token is not of the nodes' secret");
     }
-    if (kind !== TokenKind.clientSecret && kind !== TokenKind.userSecret && kind !== TokenKind.signed) return undefined;
-    checkCurrent(this.#users);
-    const user = kind === TokenKind.clientSecret ? this.#clientOf(certificate) : this.#users.find(nameInToken(token));
-    if (user === undefined) return undefined;
+    if (kind === TokenKind.clientSecret) {
+      const client = this.#clientOf(certificate);
+      if (client instanceof Refusal) return client;
+      const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.of(kind, client.user)));
+      return accepted ? { ...client, secret: accepted.secret } : outdatedToken(client.user);
+    }
+    if (kind !== TokenKind.userSecret && kind !== TokenKind.signed) return new Refusal("the token is malformed");
+    const user = this.#users.find(nameInToken(token));
+    if (user === undefined) return this.#noSuchUser(nameInToken(token));
     if (kind === TokenKind.signed) {
       const verifier = this.#verifiersOf(user).find((each) => this.#signed.isValid(token, user, each));
-      return verifier && { user, verifier };
+      return verifier ? { user, verifier } : outdatedToken(user);
     }
     const accepted = this.#accepted.find(({ tokens }) => isToken(token, tokens.of(kind, user)));
-    return accepted && { user, secret: accepted.secret };
+    return accepted ? { user, secret: accepted.secret } : outdatedToken(user);
+  }
+
+  #noSuchUser(name: string): Refusal {
+    if (this.#users.isRemoved?.(name) === true) return new Refusal("the user was removed", name);
+    return new Refusal("there is no such user");
   }
 
   /** Returns a token. @throws EtcdError, which is the same for an unknown user as for a wrong password. */
-  async logIn(request: AuthenticateRequest, credentials: Credentials): Promise<string> {
-    const { certificate, address } = credentials;
+  async logIn(request: AuthenticateRequest, call: Call): Promise<string> {
+    const { credentials } = call;
     if (this.#host.keyring.secret === undefined) throw etcdError("authNotEnabled");
-    const hasCertificate = !this.#host.needsCertificate || certificate !== undefined;
-    const token = hasCertificate ? await this.#tokenFor(request, credentials) : undefined;
-    if (token !== undefined) return token.toString();
-    // The name stays out of the log, because it may be a misplaced password.
-    this.#host.logDenial({ address }, "log in on the etcd port");
-    throw etcdError("authFailed");
+    const hasCertificate = !this.#host.needsCertificate || credentials.certificate !== undefined;
+    const grant = hasCertificate ? await this.#grantFor(request, call) : NO_CERTIFICATE;
+    if (grant instanceof Refusal) this.#refuse(credentials, grant, "authFailed");
+    this.#logLogin(grant.user, credentials.address);
+    return grant.token.toString();
   }
 
-  async #tokenFor(request: AuthenticateRequest, { certificate, address }: Credentials): Promise<Buffer | undefined> {
-    const { name, password } = request;
+  async #grantFor({ name, password }: AuthenticateRequest, call: Call): Promise<Grant | Refusal> {
+    const { certificate, address } = call.credentials;
     const ofOwner = name === ROOT_USER && this.#accepted.find(({ passwords }) => passwords.isNodeSecret(password));
-    if (ofOwner) {
-      this.#logLogin(null, address);
-      return ofOwner.tokens.ofOwner;
-    }
+    if (ofOwner) return { user: null, token: ofOwner.tokens.ofOwner };
     const ofClients = this.#accepted.find(({ passwords }) => passwords.isClientSecret(password));
-    if (ofClients === undefined) return this.#tokenForUser(request, address);
-    await this.#catchUp();
-    const user = this.#clientOf(certificate);
-    const isNamed = name === DEFAULT_USER || name === user?.name;
-    if (user === undefined || !isNamed) return undefined;
-    this.#logLogin(user, address);
-    return ofClients.tokens.of(TokenKind.clientSecret, user);
-  }
-
-  async #tokenForUser({ name, password }: AuthenticateRequest, address: string): Promise<Buffer | undefined> {
+    if (ofClients !== undefined) return this.#decide(call, () => this.#grantForClient(name, ofClients, certificate));
     // `etcdctl --user SECRET` splits a user's secret at its first colon, into the name and the rest.
     const secret = parseUserSecret(password.trim()) ?? parseUserSecret(`${name}:${password.trim()}`);
-    if (secret?.name !== name) return undefined;
+    if (secret?.name === name) return this.#decide(call, () => this.#grantForUser(secret, address));
+    const wrong = name === ROOT_USER ? "is not the nodes' secret" : "is neither a user's nor the clients' secret";
+    return new Refusal(
+      `the password ${secret ? "is the secret of another user" : wrong}`,
+      this.#users.find(name)?.name,
+    );
+  }
+
+  /** Makes an attempt by the present users, and a second one if its verdict has to wait for a confirmation. */
+  async #decide(call: Call, attempt: () => Grant | Refusal | Promise<Grant | Refusal>): Promise<Grant | Refusal> {
+    const { confirmation } = this;
+    const wasConfirmed = confirmation.isConfirmed();
+    if (confirmation.revision >= 0) {
+      const outcome = await attempt();
+      if (wasConfirmed || !(outcome instanceof Refusal)) return outcome;
+    }
+    await confirmation.awaitFinal(call.signal);
+    return attempt();
+  }
+
+  #grantForClient(name: string, { tokens }: Accepted, certificate: X509Certificate | undefined): Grant | Refusal {
+    const client = this.#clientOf(certificate);
+    if (client instanceof Refusal) return client;
+    const { user } = client;
+    if (name === DEFAULT_USER || name === user.name) return { user, token: tokens.of(TokenKind.clientSecret, user) };
+    return new Refusal("the clients' secret logs in only as default, or as the user of the certificate", user.name);
+  }
+
+  async #grantForUser(secret: UserSecret, address: string): Promise<Grant | Refusal> {
+    const { name } = secret;
     // This cheap test fails for callers that never had a secret of this cluster. The retired keys come with the users.
-    const isOfCluster = (): boolean => this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes);
-    if (!isOfCluster() && this.#users.isCurrent()) return undefined;
-    await this.#catchUp();
-    checkCurrent(this.#users);
-    if (!isOfCluster()) return undefined;
+    if (!this.#host.keyring.signingKeys(this.#users.retiredKeys).has(secret.nodes))
+      return new Refusal("the password is a secret of another cluster", this.#users.find(name)?.name);
     const passwords = this.#userPasswords;
     if (passwords.findVerified(secret, this.#verifiersOf(this.#users.find(name))) === undefined)
       await this.#pace(address);
-    checkCurrent(this.#users);
     const user = this.#users.find(name);
     const verifiers = this.#verifiersOf(user);
     const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);
-    if (user === undefined || verifier === undefined) return undefined;
-    this.#logLogin(user, address);
+    if (user === undefined) return this.#noSuchUser(name);
+    if (verifier === undefined) return new Refusal("the password is not the user's present secret", name);
     const maySign = this.#replica.server.versions.cluster >= CLUSTER_VERSION_3 || verifier !== user.verifier;
-    if (maySign) return this.#signed.issue(user, verifier, secret.seed);
-    return this.#accepted[0]?.tokens.of(TokenKind.userSecret, user);
+    if (maySign) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
+    return { user, token: (this.#accepted[0] as Accepted).tokens.of(TokenKind.userSecret, user) };
   }
 
   /** A null user is the owner. */
@@ -195,14 +261,11 @@ class Authenticator {
     return verifiersOf(user, timeOfDay(this.#replica.runtime));
   }
 
-  /** Identifies a caller without a user's secret: the user that its certificate names, or else the default user. */
-  #clientOf(certificate: X509Certificate | undefined): AuthUser | undefined {
-    checkCurrent(this.#users);
-    for (const name of certificate === undefined ? [DEFAULT_USER] : this.#parse(certificate).names) {
-      const user = this.#users.find(name);
-      if (user !== undefined) return user;
-    }
-    return undefined;
+  /** Identifies a caller without a user's secret. */
+  #clientOf(certificate: X509Certificate | undefined): (Login & { readonly user: AuthUser }) | Refusal {
+    const names = certificate === undefined ? [] : this.#parse(certificate).names;
+    const client = clientOf(this.#users, names);
+    return typeof client === "string" ? new Refusal(client) : { user: client.user, names };
   }
 
   #parse(certificate: X509Certificate): { readonly isNode: boolean; readonly names: string[] } {
@@ -214,12 +277,6 @@ class Authenticator {
     return parsed;
   }
 
-  async #catchUp(): Promise<void> {
-    await poll(this.#replica.runtime.clock, { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS }, () =>
-      this.#users.isCurrent(),
-    );
-  }
-
   /** Waits until one interval after the previous verification. @throws EtcdError if too many logins are waiting. */
   async #pace(address: string): Promise<void> {
     if (!this.#waiting.tryTake(address, 1)) throw etcdError("tooManyRequests");
@@ -227,4 +284,8 @@ class Authenticator {
     this.#waiting.change(address, -1);
     void this.#replica.runtime.clock.sleep(VERIFY_INTERVAL_MS).then(() => this.#turn.change(address, -1));
   }
+}
+
+function outdatedToken({ name }: AuthUser): Refusal {
+  return new Refusal("the token is not of the user's present secret and role", name);
 }

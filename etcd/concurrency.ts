@@ -7,7 +7,8 @@
 import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
 import type { ByteString, EtcdCompare, Int64 } from "../kvraft/internal.js";
-import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
+import { untilConfirmed } from "./confirmed-calls.js";
+import { cancelledError, etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { EventType, FilterType } from "./messages.js";
@@ -47,7 +48,6 @@ type Span = { readonly key: ByteString; readonly rangeEnd: ByteString };
 const queueOf = (name: ByteString): Span => ({ key: `${name}/`, rangeEnd: `${name}0` });
 /** etcd sends the errors of these services with the status "unknown". */
 const failure = (message: string): EtcdError => new EtcdError(Status.unknown, message);
-const cancelled = (): EtcdError => new EtcdError(Status.cancelled, "context canceled");
 
 /** A contender that has reached the head of its queue. */
 interface Holder {
@@ -117,6 +117,7 @@ function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): 
   let onDrain = (): void => {};
   const observe = async (name: ByteString): Promise<void> => {
     for await (const response of queues.leaders(name, call, stop.signal)) {
+      await untilConfirmed(call, Infinity);
       if (stop.signal.aborted) return;
       call.rights.check("read", response.kv.key, "");
       if (!out.send(response) && !stop.signal.aborted) await new Promise<void>((resolve) => (onDrain = resolve));
@@ -173,7 +174,7 @@ class Queues {
         const [acquired, own, predecessor] = await this.#position(queue, key, created, call);
         if (own?.createRevision !== created) throw failure(`${kind}: session is expired`);
         mayRemove ||= predecessor !== undefined;
-        if (call.signal.aborted) throw cancelled();
+        if (call.signal.aborted) throw cancelledError();
         if (predecessor === undefined) return { key, lease, created, joined, acquired };
         const deletes = [predecessor.key, key].map((each) => ({ key: each, filters: [FilterType.noPut] }));
         await this.#nextEvents(deletes, acquired.revision as number, call, call.signal);
@@ -200,6 +201,7 @@ class Queues {
       ...NO_OP,
       requestRange: { ...RANGE, ...range, keysOnly: true },
     }));
+    await untilConfirmed(call, Infinity);
     const { header, responses = [] } = await this.#kv.txn({ compare: [], success, failure: [] }, call);
     const [own, predecessor] = responses.map(({ responseRange }) => responseRange?.kvs?.at(0));
     return [header, own, predecessor];
@@ -223,6 +225,7 @@ class Queues {
     const queue = queueOf(name);
     let lastModified = 0;
     for (let serializable = false; ; serializable = true) {
+      if (serializable) await untilConfirmed(call, Infinity);
       const { header, kvs } = await this.#kv.range({ ...RANGE, ...queue, serializable }, call);
       let [leader] = kvs ?? [];
       if (leader !== undefined && leader.modRevision !== lastModified) yield { header, kv: leader };
@@ -248,7 +251,7 @@ class Queues {
     call: Call,
     signal: AbortSignal,
   ): Promise<readonly M.WatchEvent[]> {
-    if (signal.aborted) throw cancelled();
+    if (signal.aborted) throw cancelledError();
     let stream: Inbound<M.WatchRequest> | undefined;
     let removeListener = (): void => {};
     try {
@@ -259,7 +262,7 @@ class Queues {
           return events.length === 0;
         };
         const end = (error?: Error): void => reject(error ?? etcdError("stopped"));
-        removeListener = onAbort(signal, () => reject(cancelled()));
+        removeListener = onAbort(signal, () => reject(cancelledError()));
         // The port has reserved the memory of these requests with the call's own (`Method.copies`).
         const { holder, credentials, rights, requiresLeader } = call;
         const inner = { holder, credentials, rights, requiresLeader, signal, memory: UNLIMITED_MEMORY };

@@ -64,6 +64,11 @@ export function etcdError(name: keyof typeof ERRORS): EtcdError {
   return new EtcdError(status, `etcdserver: ${text}`);
 }
 
+/** Returns gRPC's error for a call that its client has cancelled. */
+export const cancelledError = (): EtcdError => new EtcdError(Status.cancelled, "context canceled");
+/** Returns gRPC's error for a call whose deadline has passed. */
+export const deadlineError = (): EtcdError => new EtcdError(Status.deadlineExceeded, "context deadline exceeded");
+
 export const SHARDED_REASON =
   "this store is sharded, and etcd's API needs one sequence of revisions for all keys, while each shard has its own; " +
   "use kvraft's client, or a store that is not sharded";

@@ -7,11 +7,12 @@ import { authService, type AuthHost } from "./auth.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
 import { CommitNotices } from "./commit-notices.js";
 import { concurrencyService } from "./concurrency.js";
+import { confirmed } from "./confirmed-calls.js";
 import { etcdError, SHARDED_REASON, shardedError, Status } from "./errors.js";
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { Replica } from "./replica.js";
-import type { Services, Unary } from "./rpc.js";
+import type { Rights, Services, Unary } from "./rpc.js";
 import { watchService } from "./watch/index.js";
 import { CALL_BYTES, listen } from "./wire/index.js";
 
@@ -72,36 +73,42 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const notices = new CommitNotices(replica, () => listener.connections > 0);
   const watches = watchService(replica, { memory, maxWatches });
   const auth = authService(replica, options.auth);
-  const { health, ...cluster } = clusterService(replica, options.cluster);
+  const { range, txn, ...kv } = kvService(replica);
+  const { health, status, memberList, ...cluster } = clusterService(replica, options.cluster);
   const { leaseKeepAlive, ...leases } = leaseService(replica);
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
   const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
+  // These may work by the last confirmed rights. Range and Txn decide that for each request.
+  const withoutMajority = { range, txn, status, memberList };
   let isSharded = false;
+  const accept = (rights: Rights): Rights => {
+    if (isSharded) throw shardedError();
+    notices.onCall();
+    return rights;
+  };
   const services: Services = {
-    ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, maxInFlight),
+    ...bounded({ ...withoutMajority, ...confirmed({ ...kv, ...leases, ...concurrency, ...cluster }) }, maxInFlight),
+    ...confirmed({ lock, campaign }),
     health,
     leaseKeepAlive,
-    lock,
-    campaign,
     observe,
     watch: watches.watch,
     authenticate: auth.authenticate,
     identify: (credentials) => {
       const rights = auth.identify(credentials);
-      if (isSharded) throw shardedError();
-      notices.onCall();
-      return rights;
+      return typeof rights === "function" ? (signal) => rights(signal).then(accept) : accept(rights);
     },
   };
   const counts = new Map<string, number[]>();
-  const onCall = (method: string, status: number): void => {
+  const onCall = (method: string, code: number): void => {
     let byStatus = counts.get(method);
     if (byStatus === undefined) counts.set(method, (byStatus = []));
-    byStatus[status] = (byStatus[status] ?? 0) + 1;
+    byStatus[code] = (byStatus[code] ?? 0) + 1;
   };
   const stop = (): void => {
     notices.close();
     watches.close();
+    auth.close();
     replica.close();
   };
   const listener = await openPort({

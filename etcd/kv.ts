@@ -16,6 +16,7 @@ import {
 } from "../kvraft/internal.js";
 import type { ByteString, DeleteResult, DeleteStep, EtcdTxnResult, Int64, PutResult } from "../kvraft/internal.js";
 import type { PutStep, RangeResult, RangeStep } from "../kvraft/internal.js";
+import { readAs, whenConfirmed, type Read } from "./confirmed-calls.js";
 import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import { atRevision, writeWithOldRanges } from "./kv-history.js";
 import { bytesOfReads, bytesOfResult, bytesOfWrites, MIN_CHANGE_BYTES } from "./kv-memory.js";
@@ -34,10 +35,14 @@ export function kvService(replica: Replica): KvService {
   return {
     async range(request, call) {
       const step = rangeStepOf(request);
-      call.rights.check("read", step[RangeStepAt.key], step[RangeStepAt.rangeEnd]);
-      await (request.serializable ? replica.catchUp() : replica.linearize());
-      if (step[RangeStepAt.rangeEnd] !== "") await call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
-      const [revision, , results] = await replica.read([[], [step], []], call);
+      const [, key, rangeEnd] = step;
+      const isSerializable = request.serializable;
+      const prepare = async (): Promise<void> => {
+        await (isSerializable ? replica.catchUp() : replica.linearize());
+        if (rangeEnd !== "") await call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
+      };
+      const read: Read = { branches: [[], [step], []], isSerializable, ranges: [[key, rangeEnd]], prepare };
+      const [revision, , results] = await readAs(replica, read, call);
       return rangeResponseOf(replica.header(revision), results[0] as RangeResult);
     },
 
@@ -67,12 +72,9 @@ export function kvService(replica: Replica): KvService {
 
     async txn(request, call) {
       const txn = new ParsedTxn(request, compacted);
-      const { rights } = call;
-      for (const [key, rangeEnd] of txn.compares) rights.check("read", key, rangeEnd);
-      for (const [, key, rangeEnd] of txn.ranges) rights.check("read", key, rangeEnd);
-      for (const step of txn.writes) checkWrite(rights, step);
-      if (txn.writes.some(hasLease)) await checkLeases(call, txn.writes.filter(hasLease));
-      const [result, oldRanges] = await (txn.writes.length === 0 ? read : write)(replica, txn, call);
+      const [result, oldRanges] = await (txn.writes.length === 0
+        ? readOnly(replica, txn, call)
+        : whenConfirmed(call, () => write(replica, txn, call)));
       return txnResponseOf(replica.header(result[0]), txn.branches, result, oldRanges);
     },
 
@@ -108,14 +110,26 @@ function checkLeases(call: Call, puts: readonly PutStep[]): Promise<unknown> {
 
 type Outcome = readonly [result: EtcdTxnResult, oldRanges?: OldRanges];
 
-async function read(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {
-  await (txn.isSerializable ? replica.catchUp() : replica.linearize());
-  if (txn.ranges.length > 1) await checkRowCount(replica, txn.ranges, call);
-  await call.memory.reserveResponse(bytesOfReads(replica.store, txn.ranges));
-  return [await replica.read(txn.branches, call)];
+/** Returns the ranges for which a transaction needs the right to read. */
+function rangesReadBy({ compares, ranges }: ParsedTxn): Read["ranges"] {
+  return [...compares, ...ranges.map(([, key, rangeEnd]) => [key, rangeEnd] as const)];
 }
 
-async function write(replica: Replica, { branches, ranges, writes }: ParsedTxn, call: Call): Promise<Outcome> {
+async function readOnly(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {
+  const { branches, isSerializable } = txn;
+  const prepare = async (): Promise<void> => {
+    await (isSerializable ? replica.catchUp() : replica.linearize());
+    if (txn.ranges.length > 1) await checkRowCount(replica, txn.ranges, call);
+    await call.memory.reserveResponse(bytesOfReads(replica.store, txn.ranges));
+  };
+  return [await readAs(replica, { branches, isSerializable, ranges: rangesReadBy(txn), prepare }, call)];
+}
+
+async function write(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {
+  const { branches, ranges, writes } = txn;
+  for (const [key, rangeEnd] of rangesReadBy(txn)) call.rights.check("read", key, rangeEnd);
+  for (const step of writes) checkWrite(call.rights, step);
+  if (writes.some(hasLease)) await checkLeases(call, writes.filter(hasLease));
   const oldRanges = ranges.filter((step) => step[RangeStepAt.revision] > 0);
   if (oldRanges.length > 0) {
     await replica.linearize();

@@ -4,6 +4,7 @@
 import { Queue } from "../runtime/index.js";
 import { LeaseTtlResultAt, MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
+import { untilConfirmed } from "./confirmed-calls.js";
 import { etcdError, isEtcdError } from "./errors.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
@@ -167,6 +168,8 @@ class KeepAliveStream implements Inbound<M.LeaseRequest> {
   async #renew(id: Int64): Promise<M.LeaseResponse> {
     const replica = this.#replica;
     const { rights } = this.#call;
+    const waiting = untilConfirmed(this.#call);
+    if (waiting !== undefined) await waiting;
     // The check of a lease's keys waits for the backlog. Its owner has passed that check for each key when it was attached.
     if (replica.server.isBacklogged && replica.store.leases.get(id)?.owner === rights.user) rights.checkGrant();
     else await rights.checkLease("write", id, this.#call);

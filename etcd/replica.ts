@@ -63,8 +63,9 @@ export class Replica {
   readonly server: KVServer;
   readonly store: KvStore;
   readonly runtime: Runtime;
+  /** Called after the store has applied entries or a snapshot. */
+  onApplied: (() => void) | undefined;
   readonly #options: ReplicaOptions;
-  /** The highest revision that a write has returned through this node. */
   #answered = 0;
   /** A restarted node begins at its snapshot, so only its first barrier or write covers the writes that it answered before. */
   #knowsAnswered = false;
@@ -88,7 +89,15 @@ export class Replica {
     this.runtime = options.runtime;
     this.#paused = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
     this.#starting = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
-    this.server.onApplied = () => this.#wake();
+    this.server.onApplied = () => {
+      this.onApplied?.();
+      this.#wake();
+    };
+  }
+
+  /** The highest revision that a write has returned through this node. */
+  get answered(): number {
+    return this.#answered;
   }
 
   /** The id of the leader, as far as this node knows. */

@@ -6,12 +6,13 @@
 import { fromByteString, toByteString, type ByteString } from "../kvraft/internal.js";
 import type { Caller } from "../labrpc/internal.js";
 import { isWellFormed, KvraftError, timeOfDay } from "../runtime/index.js";
-import { verifiersOf, type Secret } from "../transport/index.js";
+import { clientOf, verifiersOf, type Secret } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
+import type { Confirmation } from "./confirmation.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import type { Int64 } from "./messages.js";
 import type { Replica } from "./replica.js";
-import type { Call, Credentials, Rights } from "./rpc.js";
+import type { Call, Credentials, Rights, UserLogin } from "./rpc.js";
 
 type Right = "read" | "write";
 
@@ -50,13 +51,6 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
 
 const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
-/** @throws EtcdError with a status after which clients retry, if the node's replica of the users may be stale. */
-export function checkCurrent(users: AuthUsers): void {
-  if (users.isCurrent()) return;
-  const text = "this node has not caught up with the cluster's users, which takes a majority; try again";
-  throw new EtcdError(Status.unavailable, `kvraft: ${text}`);
-}
-
 /** Who a caller is, and the credential that it has shown. A stream loses its rights when that credential ends. */
 export interface Login {
   /** The user's record at the start of the call, or null for the cluster's owner. */
@@ -65,33 +59,60 @@ export interface Login {
   readonly secret?: Secret;
   /** The verifier of the secret with which the user has signed its token. */
   readonly verifier?: Uint8Array;
+  /** The names in the certificate that has decided the user. */
+  readonly names?: readonly string[];
+}
+
+/** The parts of a node that all callers' rights share. There is no confirmation in a cluster without users. */
+export interface RightsHost {
+  readonly replica: Replica;
+  readonly host: AuthHost;
+  readonly confirmation: Confirmation | undefined;
 }
 
 export class CallerRights implements Rights {
   readonly user: string;
+  readonly login: UserLogin | undefined;
   readonly #replica: Replica;
   readonly #host: AuthHost;
+  readonly #confirmation: Confirmation | undefined;
   /** The user's record at the start of the call, or null for the cluster's owner. */
   readonly #authenticated: AuthUser | null;
   readonly #login: Login;
   readonly #address: string;
 
-  constructor(replica: Replica, host: AuthHost, login: Login, { address }: Credentials) {
+  constructor({ replica, host, confirmation }: RightsHost, login: Login, { address, token }: Credentials) {
     const { user } = login;
+    if (user !== null && confirmation !== undefined) {
+      this.login = {
+        confirmation,
+        check: () => {
+          if (this.#record !== undefined) return;
+          host.logDenial(this.#caller, "call the etcd port: the user or its credential has ended");
+          // After an invalid token, etcd's clients log in again.
+          throw etcdError(token === undefined ? "permissionDenied" : "invalidAuthToken");
+        },
+        mayRead: (key, rangeEnd) => this.#permits("read", key, rangeEnd),
+      };
+    }
     this.#login = login;
     this.user = user?.name ?? "";
     this.#replica = replica;
     this.#host = host;
+    this.#confirmation = confirmation;
     this.#authenticated = user;
     this.#address = address;
   }
 
   check(right: Right, key: ByteString, rangeEnd: ByteString): void {
     this.#checkSecret();
-    if (this.#authenticated === null) return;
-    const end = prefixAround(this.#prefixes(right), key)?.end;
-    if (end !== undefined && (rangeEnd === "" || end === "" || (rangeEnd !== "\0" && rangeEnd <= end))) return;
+    if (this.#authenticated === null || this.#permits(right, key, rangeEnd)) return;
     this.#deny(`${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`);
+  }
+
+  #permits(right: Right, key: ByteString, rangeEnd: ByteString): boolean {
+    const end = prefixAround(this.#prefixes(right), key)?.end;
+    return end !== undefined && (rangeEnd === "" || end === "" || (rangeEnd !== "\0" && rangeEnd <= end));
   }
 
   checkGrant(): void {
@@ -99,7 +120,7 @@ export class CallerRights implements Rights {
     if (this.#authenticated !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
   }
 
-  checkLease(right: Right, id: Int64, _call: Call, attaching: readonly ByteString[] = []): Promise<void> | undefined {
+  checkLease(right: Right, id: Int64, call: Call, attaching: readonly ByteString[] = []): Promise<void> | undefined {
     if (id === 0 || this.#host.users === null) return undefined;
     this.#checkSecret();
     if (this.#hasAllKeys(right)) {
@@ -108,14 +129,18 @@ export class CallerRights implements Rights {
       const lease = this.#replica.server.isReadable ? this.#replica.store.leaseOf(id) : undefined;
       if (lease !== undefined && this.#keyDeniedTo(lease.owner, attaching) === undefined) return undefined;
     }
-    return this.#checkLease(right, id, attaching);
+    return this.#checkLease(right, id, attaching, call);
   }
 
-  async #checkLease(right: Right, id: Int64, attaching: readonly ByteString[]): Promise<void> {
+  async #checkLease(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> {
     const { server, store } = this.#replica;
     // The store is empty while a snapshot is restored, and a lease without keys would be open to any caller.
-    do await this.#replica.linearize();
-    while (!server.isReadable);
+    do {
+      await this.#replica.linearize();
+      if (this.#needsUsers(id, attaching) && !this.#confirmation?.isConfirmed())
+        await this.#confirmation?.wait(call.signal);
+    } while (!server.isReadable);
+    if (this.#authenticated !== null && this.#record === undefined) this.#deny(`use lease ${id}`);
     const lease = store.leaseOf(id);
     if (lease === undefined) return;
     if (!this.#hasAllKeys(right)) {
@@ -128,6 +153,12 @@ export class CallerRights implements Rights {
     }
     const key = this.#keyDeniedTo(lease.owner, attaching);
     if (key !== undefined) this.#deny(`attach ${shown(key)} to lease ${id}, whose owner may not write that key`);
+  }
+
+  /** The owner of the cluster waits for the users only if they would refuse a key for the owner of the lease. */
+  #needsUsers(id: Int64, attaching: readonly ByteString[]): boolean {
+    if (this.#authenticated !== null) return true;
+    return this.#keyDeniedTo(this.#replica.store.leases.get(id)?.owner, attaching) !== undefined;
   }
 
   async operate<T>(what: string, act: () => Promise<T>): Promise<T> {
@@ -154,10 +185,18 @@ export class CallerRights implements Rights {
     return this.#authenticated === null || this.#prefixes(right)[0]?.start === "";
   }
 
-  /** Returns the user's current prefixes. A stream that was opened with a secret that has since been replaced has none. */
   #prefixes(right: Right): readonly Prefix[] {
-    const now = this.#find(this.user);
-    return now !== undefined && this.#hasSecretOf(now) ? prefixesOf(now, right) : [];
+    return prefixesOf(this.#record, right);
+  }
+
+  /** The user's present record, or undefined if the login's secret or certificate no longer stands for that user. */
+  get #record(): AuthUser | undefined {
+    const users = this.#host.users as AuthUsers;
+    const { names } = this.#login;
+    const client = names && clientOf(users, names);
+    if (typeof client === "string" || (client !== undefined && client.name !== this.user)) return undefined;
+    const now = users.find(this.user);
+    return now !== undefined && this.#hasSecretOf(now) ? now : undefined;
   }
 
   #hasSecretOf(now: AuthUser): boolean {
@@ -169,14 +208,8 @@ export class CallerRights implements Rights {
   /** Returns a key that a lease's owner may not write. With that key attached, the owner could no longer renew the lease. */
   #keyDeniedTo(owner: string | undefined, keys: readonly ByteString[]): ByteString | undefined {
     if (owner === undefined || owner === "" || keys.length === 0) return undefined;
-    const prefixes = prefixesOf(this.#find(owner), "write");
+    const prefixes = prefixesOf(this.#host.users?.find(owner), "write");
     return keys.find((key) => prefixAround(prefixes, key) === undefined);
-  }
-
-  #find(name: string): AuthUser | undefined {
-    const users = this.#host.users as AuthUsers;
-    checkCurrent(users);
-    return users.find(name);
   }
 
   #deny(what: string): never {

@@ -3,6 +3,7 @@
 import type { X509Certificate } from "node:crypto";
 
 import type { ByteString } from "../kvraft/internal.js";
+import type { Confirmation } from "./confirmation.js";
 import type * as M from "./messages.js";
 
 /** The identity claims that arrive with a call. */
@@ -14,10 +15,24 @@ export interface Credentials {
   readonly address: string;
 }
 
-/** A caller's rights. They are looked up at each check, so a change of the user applies to open streams too. */
+/** The login of a caller whose rights depend on the node's replica of the users. See confirmation.ts. */
+export interface UserLogin {
+  readonly confirmation: Confirmation;
+  /** @throws EtcdError if the user or the credential of this login has ended. */
+  check(): void;
+  /** Like `Rights.check` for a read, but it returns the verdict and logs nothing. */
+  mayRead(key: ByteString, rangeEnd: ByteString): boolean;
+}
+
+/**
+ * A caller's rights. They are looked up at each check, so a change of the user applies to open streams too. The checks use the
+ * users that the node has, so a service first waits until those are confirmed: see confirmed-calls.ts.
+ */
 export interface Rights {
   /** The user's name, or "" for a caller with every right. */
   readonly user: string;
+  /** It is absent for a caller with every right, which never waits for the users. */
+  readonly login?: UserLogin | undefined;
   /** Checks a range in etcd's form. @throws EtcdError if the range does not lie within one permitted prefix. */
   check(right: "read" | "write", key: ByteString, rangeEnd: ByteString): void;
   /**
@@ -35,6 +50,9 @@ export interface Rights {
   /** Runs a command that needs the operator role, through the node's audit log and its queue of such commands. */
   operate<T>(what: string, act: () => Promise<T>): Promise<T>;
 }
+
+/** Identifies a caller once the node has confirmed its users. @throws EtcdError */
+export type PendingRights = (signal: AbortSignal) => Promise<Rights>;
 
 /** The heap that a service takes for a call, beyond its request. The port gives it back when the call ends. */
 export interface CallMemory {
@@ -138,7 +156,7 @@ export interface AuthService {
   /** The only method that is called without `identify`, so it must not use `call.rights`. */
   readonly authenticate: Unary<M.AuthenticateRequest, M.AuthenticateResponse>;
   /** Authenticates a call before its request is read. @throws EtcdError */
-  readonly identify: (credentials: Credentials) => Rights;
+  readonly identify: (credentials: Credentials) => Rights | PendingRights;
 }
 
 export type Services = KvService & WatchService & LeaseService & ConcurrencyService & ClusterService & AuthService;

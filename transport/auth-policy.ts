@@ -1,7 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 
 import type { Caller } from "../labrpc/internal.js";
-import { namesAnyNode, namesIn, namesNode, NODE_ID } from "./certificates.js";
+import { alternativeNamesIn, commonNameOf, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
 import {
   credentialForUser,
   noCredential,
@@ -27,6 +27,8 @@ export interface User {
 /** A node's current view of the cluster's users. */
 export interface Users {
   find(name: string): User | undefined;
+  /** Whether a user of this name has been removed, and not added again. Its certificates are refused. Default: false. */
+  isRemoved?(name: string): boolean;
   /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
   isCurrent?(): boolean;
   /** @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array. */
@@ -58,6 +60,8 @@ export interface AuthMethod {
   /** The identity granted, or the error with which a caller that has this credential is refused. */
   readonly caller: Omit<Caller, "address"> | RefusedError;
 }
+
+const ADD_USER = "kvraft user add NAME --read PREFIXES --write PREFIXES";
 
 /** The identity of a caller that holds the node secret or a node's certificate. It has every permission. */
 const OWNER = { role: "operator", name: "" } as const;
@@ -96,10 +100,7 @@ export function authMethodsFor(
         caller: { role: user.role, name },
       }));
     }
-    throw new RefusedError(
-      "auth",
-      `there is no user "${name}" with a secret; an operator can add it: kvraft user add NAME --read PREFIXES --write PREFIXES`,
-    );
+    throw new RefusedError("auth", `there is no user "${name}" with a secret; an operator can add it: ${ADD_USER}`);
   }
   if (secret === undefined) {
     const isOwner =
@@ -129,22 +130,39 @@ export function verifiersOf(user: User | undefined, timeMs: number): Uint8Array[
   return previous !== undefined && timeMs < previous.untilMs ? [verifier, previous.verifier] : [verifier];
 }
 
-/** Identifies a caller without a user secret: the user named in its certificate, or else the default user. */
+/** Identifies a caller without a user secret. */
 function identifyClient(
   { users = DEFAULT_USERS }: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod["caller"] {
   if (users.isCurrent?.() === false) return notCurrent();
-  for (const name of clientNamesOf(certificate)) {
-    const user = users.find(name);
-    if (user !== undefined) return { role: user.role, name };
-  }
-  return new RefusedError("auth", "this cluster accepts only named users; ask an operator for a user secret");
+  const client = clientOf(users, clientNamesOf(certificate));
+  return typeof client === "string" ? new RefusedError("auth", client) : { role: client.user.role, name: client.name };
 }
 
-/** Returns the names of a caller without a user secret. The first one that is a user's counts. */
+/** Returns the names in a certificate that may be a user's. Unlike for a node, the common name always counts. */
 export function clientNamesOf(certificate: X509Certificate | undefined): string[] {
-  return [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER];
+  if (certificate === undefined) return [];
+  const names = [alternativeNamesIn(certificate) ?? [], commonNameOf(certificate) ?? []].flat();
+  return [...new Set(names)].filter((name) => name !== DEFAULT_USER);
+}
+
+/**
+ * Returns the user of a caller without a user secret, or the reason for refusing it. That user is the only one among the `names` of
+ * its certificate, or the default user if none of them has ever been a user's.
+ */
+export function clientOf<U extends User>(
+  users: Pick<Users, "isRemoved"> & { find(name: string): U | undefined },
+  names: readonly string[],
+): { readonly name: string; readonly user: U } | string {
+  const removed = names.find((each) => users.isRemoved?.(each));
+  if (removed !== undefined)
+    return `the certificate names user "${removed}", which was removed; an operator can add it again: ${ADD_USER}`;
+  const [name = DEFAULT_USER, other] = names.filter((each) => users.find(each) !== undefined);
+  if (other !== undefined)
+    return `the certificate names several users, "${name}" and "${other}"; issue a certificate that names only one`;
+  const user = users.find(name);
+  return user ? { name, user } : "this cluster accepts only named users; ask an operator for a user secret";
 }
 
 /** Returns the identity that a node claims when it forwards for a caller that it has just authenticated. */

@@ -8,7 +8,7 @@ export {
   type RefusalReason,
 } from "./errors.js";
 export { ADDRESS_MARK } from "./forwarder.js";
-export { clientNamesOf, DEFAULT_USER, verifiersOf, type User, type Users } from "./auth-policy.js";
+export { clientNamesOf, clientOf, DEFAULT_USER, verifiersOf, type User, type Users } from "./auth-policy.js";
 export { namesAnyNode } from "./certificates.js";
 export { isSignedStatement, parseUserSecret, randomUserSecret, signStatement, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";

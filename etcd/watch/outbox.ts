@@ -1,4 +1,5 @@
-// The responses of one stream, in order. They go straight to the client, and wait here only while the client is behind.
+// The responses of one stream, in order. They go straight to the client, and wait here only while the client is behind, or
+// the stream is held.
 
 import { Queue, type WorkBudget } from "../../runtime/index.js";
 import type { WatchResponse } from "../messages.js";
@@ -33,6 +34,8 @@ export class Outbox {
   /** Whether the last `send` has returned false, and the client has not drained the stream since. */
   #isBlocked = false;
   #isClosed = false;
+  /** While this is set, responses wait in the queue as if the client were behind. */
+  isHeld = false;
 
   constructor(out: Outbound<WatchResponse>, memory: MemoryShare, slice: WorkBudget) {
     this.#out = out;
@@ -42,11 +45,11 @@ export class Outbox {
 
   /** Whether the next response would go straight to the client. */
   get isIdle(): boolean {
-    return !this.#isBlocked && this.#queue.length === 0;
+    return !this.#isBlocked && !this.isHeld && this.#queue.length === 0;
   }
 
   get canFlush(): boolean {
-    return !this.#isBlocked && this.#queue.length > 0;
+    return !this.#isBlocked && !this.isHeld && this.#queue.length > 0;
   }
 
   /** Whether a response with this many bytes of events may wait in the queue. */

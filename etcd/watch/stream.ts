@@ -4,8 +4,11 @@
 // behind when its events find no room in the outbox, and is synced again when it has read up to the store's revision. All responses
 // pass through the outbox in order, so a progress response cannot overtake an event. Everything but the feed's events is done in
 // `work`, which the service runs in slices.
+//
+// While the node is confirming its users, a user's stream is held: it sends nothing, as if its client were slow, and stays open.
 
 import type { Shares, TimerHandle, WorkBudget } from "../../runtime/index.js";
+import { untilConfirmed } from "../confirmed-calls.js";
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../messages.js";
 import type { Replica } from "../replica.js";
 import type { Call, Inbound, Outbound } from "../rpc.js";
@@ -119,6 +122,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     let lagging: Iterator<Watch> | undefined;
     while (!this.#isClosed) {
       if (slice.isSpent) return this.#host.wake(this);
+      if (this.#holdIfUnconfirmed()) return;
       if (outbox.canFlush) outbox.flush();
       // The store is empty during a restore.
       else if (replica.server.isRestoring) return this.#retryLater();
@@ -133,6 +137,20 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
       if (slice.isSpent) return this.#host.wake(this);
       this.#remove(watch);
     }
+  }
+
+  /** Returns whether the stream is held. Call it before anything that may send a response. */
+  #holdIfUnconfirmed(): boolean {
+    const outbox = this.#outbox;
+    if (outbox.isHeld || this.#isClosed) return outbox.isHeld;
+    const waiting = untilConfirmed(this.#call, Infinity);
+    if (waiting === undefined) return false;
+    const release = (): void => {
+      outbox.isHeld = false;
+      this.#host.wake(this);
+    };
+    waiting.then(release, (error: Error) => this.end(error));
+    return (outbox.isHeld = true);
   }
 
   #retryLater(): void {
@@ -214,6 +232,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
 
   onEvents(watch: Watch, batch: Batch, header: ResponseHeader): void {
     if (this.#isClosed) return;
+    this.#holdIfUnconfirmed();
     const revision = header.revision as number;
     const isDirect = this.#outbox.isIdle && !isFragmented(watch, batch);
     // While watches are lagging, the outbox must run empty, or they would never be served.
@@ -280,7 +299,7 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     const page = yield* readPage(store, watch, maxBytes, slice);
     if (!this.#lagging.delete(watch) || this.#isClosed) return;
     this.#lagging.add(watch);
-    if (page === undefined) return;
+    if (page === undefined || this.#holdIfUnconfirmed()) return;
     const { batch, revision } = page;
     if (batch.bytes > responses.maxBytes) return this.#endAsCompacted(watch, revision + 1);
     if ((!this.#outbox.isIdle || isFragmented(watch, batch)) && !this.#outbox.hasRoom(batch.bytes)) {
@@ -321,6 +340,8 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   #sendProgress(): void {
     const { feed, replica, slice } = this.#host;
     const revision = feed.dispatched;
+    if (this.#holdIfUnconfirmed()) return;
+    this.#call.rights.login?.check();
     if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#floor) return this.#host.wake(this);
     const response = { header: replica.header(revision), watchId: NO_WATCH };
     while (this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {

@@ -48,16 +48,13 @@ export class Watch implements Subscriber, Sender {
     return 1 + (Math.max(this.from.length, this.#rangeEnd.length) >> 8);
   }
 
-  /**
-   * Returns the reason why the caller may not read the range, or undefined if it may.
-   * @throws EtcdError if this node cannot tell. That ends the stream, and the client opens it again.
-   */
+  /** Returns the reason why the caller may not read the range, or undefined if it may. */
   denial(rights: Rights): string | undefined {
     try {
       rights.check("read", this.from, this.#rangeEnd);
       return undefined;
     } catch (error) {
-      if (!(error instanceof EtcdError) || error.status === Status.unavailable) throw error;
+      if (!(error instanceof EtcdError)) throw error;
       // etcd sends the text of a gRPC error, which its Go client compares to decide whether to authenticate again.
       return `rpc error: code = ${CODE_NAMES[error.status] ?? "PermissionDenied"} desc = ${error.message}`;
     }

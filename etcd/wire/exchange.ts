@@ -7,13 +7,13 @@
 
 import type { Clock, FairSlicer, Shares } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
-import { etcdError, EtcdError, Status } from "../errors.js";
+import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../errors.js";
 import type { Call, Credentials, Inbound, Outbound, Rights, Services, Stream, Unary } from "../rpc.js";
 import type { Budget, Evictable } from "./budget.js";
 import { ReservedMemory } from "./call-memory.js";
 import { LOGIN_LIMITS, REQUEST_LIMITS } from "./decoding.js";
 import type { Deframer } from "./framing.js";
-import type { WireLimits } from "./limits.js";
+import { WINDOW_BYTES, type WireLimits } from "./limits.js";
 import type { Link } from "./links.js";
 import type { Method, MethodName } from "./methods.js";
 import { Outbox, type OutboxOwner } from "./outbox.js";
@@ -57,9 +57,7 @@ const REQUEST_WORK = 512;
 const FIELD_WORK = 32;
 /** An estimate of the heap that a decoded field takes, with its part of the command that a service makes of it. */
 const FIELD_BYTES = 48;
-/** HTTP/2's flow control window, which a client can fill while its stream is paused. */
-const WINDOW_BYTES = 64 << 10;
-const CANCELLED = new EtcdError(Status.cancelled, "context canceled");
+const CANCELLED = cancelledError();
 
 /** Returns the error that the client gets. Any other than an `EtcdError` is a bug, whose details go to the log only. */
 export function publicError(error: unknown, method: string, logger: Logger): EtcdError {
@@ -358,7 +356,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     } else if (this.#isOver) {
       if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
     } else if (nowMs - this.#startMs >= this.#admitted.timeoutMs) {
-      this.fail(new EtcdError(Status.deadlineExceeded, "context deadline exceeded"));
+      this.fail(deadlineError());
     } else if (isLeaderLost && this.requiresLeader && this.method.isStream) {
       this.end(etcdError("noLeader"));
     } else if (isReceiving && nowMs - this.#inputSinceMs >= stallMs) {

@@ -30,6 +30,8 @@ export type WireLimits = typeof WIRE_LIMITS;
 /** Estimates of the memory that Node needs for a connection and for a call, apart from their buffers. */
 export const CONNECTION_BYTES = 32 << 10;
 export const CALL_BYTES = 4 << 10;
+/** HTTP/2's flow control window, which a client can fill while its stream is paused. */
+export const WINDOW_BYTES = 64 << 10;
 /** The part of a connection's memory that lies in the heap. */
 export const CONNECTION_HEAP_BYTES = 8 << 10;
 /** `CALL_BYTES` covers headers of this size. A header takes its name and value, and a fixed amount as in HPACK. */

@@ -235,7 +235,7 @@ class Listener implements WireServer {
 
   async #close(timeoutMs: number): Promise<void> {
     const { clock, budget, limits } = this.#host;
-    this.#router.isClosing = true;
+    this.#router.close();
     const closed = new Promise((resolve) => this.#tcp.close(resolve));
     // GOAWAY sends gRPC clients to another node, and lets their open calls finish.
     for (const { session } of this.#connections.values()) session?.close();

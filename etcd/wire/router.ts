@@ -3,15 +3,16 @@
 import { isIP } from "node:net";
 
 import { heaviestGroup, Shares } from "../../runtime/index.js";
-import { etcdError, EtcdError, Status } from "../errors.js";
-import { ETCD_VERSION, type Rights } from "../rpc.js";
+import { cancelledError, etcdError, EtcdError, Status } from "../errors.js";
+import { ETCD_VERSION, type PendingRights, type Rights } from "../rpc.js";
 import type { Connection } from "./connection.js";
 import type { Connections } from "./connections.js";
 import { REQUEST_LIMITS } from "./decoding.js";
-import { Exchange, publicError, type Host } from "./exchange.js";
+import { Exchange, publicError, type Admitted, type Host } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
 import { callBytesOf } from "./limits.js";
 import { Http2Link, type Link } from "./links.js";
+import { Lobby } from "./lobby.js";
 import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
 
@@ -24,8 +25,19 @@ function deny(): never {
 /** The rights of a caller of `authenticate`. */
 const NO_RIGHTS: Rights = { user: "(unauthenticated)", check: deny, checkGrant: deny, checkLease: deny, operate: deny };
 
+/** A request for a method of the API. The method is undefined if it is not implemented. */
+interface Arrival {
+  readonly link: Link;
+  readonly connection: Connection;
+  readonly protocol: Protocol;
+  readonly method: Method | undefined;
+}
+
+type Routed = Arrival & Pick<Admitted, "method" | "credentials" | "requiresLeader" | "timeoutMs">;
+
 export class Router {
-  isClosing = false;
+  #isClosing = false;
+  readonly #lobby: Lobby;
   readonly #host: Host;
   readonly #hasLeader: () => boolean;
   readonly #names: ReadonlySet<string>;
@@ -38,21 +50,28 @@ export class Router {
 
   constructor(host: Host, connections: Connections, hasLeader: () => boolean, names: readonly string[]) {
     this.#host = host;
+    this.#lobby = new Lobby(host);
     this.#connections = connections;
     this.#loginShares = new Shares(host.limits.maxLogins);
     this.#hasLeader = hasLeader;
     this.#names = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
   }
 
+  /** Refuses all further calls, and those that have not been admitted yet. */
+  close(): void {
+    this.#isClosing = true;
+    this.#lobby.close();
+  }
+
   route(link: Link, connection: Connection): void {
     if (link instanceof Http2Link && link.verb === "POST" && isGrpc(link.headers["content-type"])) {
-      return this.#call(link, connection, GRPC, BY_GRPC_PATH.get(link.path));
+      return this.#call({ link, connection, protocol: GRPC, method: BY_GRPC_PATH.get(link.path) });
     }
     const [path = ""] = link.path.split("?", 1);
     const refusal = this.#browserRefusal(link, connection);
     const isApi = /^\/v3(beta)?\//.test(path);
     if (refusal === undefined && isApi && link.verb === "POST") {
-      return this.#call(link, connection, GATEWAY, BY_JSON_PATH.get(path));
+      return this.#call({ link, connection, protocol: GATEWAY, method: BY_JSON_PATH.get(path) });
     }
     connection.trackReply(link);
     if (refusal !== undefined) return refuse(link, 403, Status.permissionDenied, refusal);
@@ -85,48 +104,71 @@ export class Router {
 
   async #checkHealth(): Promise<boolean> {
     try {
-      return !this.isClosing && (await this.#host.services.health());
+      return !this.#isClosing && (await this.#host.services.health());
     } catch (error) {
       publicError(error, "health", this.#host.logger);
       return false;
     }
   }
 
-  #call(link: Link, connection: Connection, protocol: Protocol, method: Method | undefined): void {
-    let exchange: Exchange;
+  #call(arrival: Arrival): void {
+    const { link, connection, protocol, method } = arrival;
     try {
       if (method === undefined) throw unimplemented(link.path);
-      exchange = this.#admit(link, connection, protocol, method);
-    } catch (thrown) {
-      const name = method?.name ?? "unknown";
-      const error = publicError(thrown, name, this.#host.logger);
-      protocol.refuse(link, error, method?.isStream ?? false);
-      connection.trackReply(link);
-      return this.#host.onCall?.(name, error.status, 0);
+      if (this.#isClosing) throw etcdError("stopped");
+      const token = protocol.metadata(link.headers, "token") ?? link.headers.authorization;
+      const credentials = { token, certificate: connection.certificate, address: connection.address };
+      const rights = method.name === "authenticate" ? NO_RIGHTS : this.#host.services.identify(credentials);
+      const call = { link, connection, protocol, method, credentials, ...this.#termsOf(arrival) };
+      if (typeof rights === "function") this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
+      else this.#admit(call, rights).start();
+    } catch (error) {
+      this.#refuse(arrival, error);
     }
-    connection.calls.add(exchange);
-    exchange.start();
   }
 
-  /** @throws EtcdError */
-  #admit(link: Link, connection: Connection, protocol: Protocol, method: Method): Exchange {
-    const host = this.#host;
-    const { headers } = link;
-    if (this.isClosing) throw etcdError("stopped");
-    const token = protocol.metadata(headers, "token") ?? headers.authorization;
-    const credentials = { token, certificate: connection.certificate, address: connection.address };
-    const isLogin = method.name === "authenticate";
-    const rights = isLogin ? NO_RIGHTS : host.services.identify(credentials);
-    const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
-    if (!isLogin && !connection.hasAuthenticated && !this.#connections.authenticate(connection, holder)) {
-      throw new EtcdError(Status.unavailable, "kvraft: this node has too many connections; try another node");
+  #refuse({ link, connection, protocol, method }: Arrival, thrown: unknown): void {
+    const name = method?.name ?? "unknown";
+    const error = publicError(thrown, name, this.#host.logger);
+    // A call that was cancelled in the lobby has no client left, and its link would never report its end again.
+    if (error.status === Status.cancelled || connection.socket.destroyed) link.reset();
+    else {
+      protocol.refuse(link, error, method?.isStream ?? false);
+      connection.trackReply(link);
     }
+    this.#host.onCall?.(name, error.status, 0);
+  }
+
+  /** Reads what a call's headers demand. @throws EtcdError if the node cannot meet that. */
+  #termsOf({ link: { headers }, protocol }: Arrival): Pick<Admitted, "requiresLeader" | "timeoutMs"> {
     const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
     if (requiresLeader && !this.#hasLeader()) throw etcdError("noLeader");
     const timeout = headers["grpc-timeout"] as string | undefined;
     const timeoutMs = timeout === undefined ? Infinity : timeoutMsOf(timeout);
     if (Number.isNaN(timeoutMs)) {
       throw new EtcdError(Status.invalidArgument, `kvraft: malformed grpc-timeout "${timeout?.slice(0, 20)}"`);
+    }
+    return { requiresLeader, timeoutMs };
+  }
+
+  async #admitLater(call: Routed, pending: PendingRights): Promise<void> {
+    const { link, connection, timeoutMs } = call;
+    const { clock } = this.#host;
+    const deadlineMs = clock.now() + timeoutMs;
+    const rights = await this.#lobby.wait(link, connection.strangerHolder, timeoutMs, pending);
+    if (connection.socket.destroyed) throw cancelledError();
+    this.#admit({ ...call, timeoutMs: deadlineMs - clock.now() }, rights).start();
+  }
+
+  /** @throws EtcdError */
+  #admit(routed: Routed, rights: Rights): Exchange {
+    const { link, connection, protocol, method, credentials, requiresLeader, timeoutMs } = routed;
+    const host = this.#host;
+    const { headers } = link;
+    const isLogin = method.name === "authenticate";
+    const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
+    if (!isLogin && !connection.hasAuthenticated && !this.#connections.authenticate(connection, holder)) {
+      throw new EtcdError(Status.unavailable, "kvraft: this node has too many connections; try another node");
     }
     if (protocol === GATEWAY && !method.isStream && Number(headers["content-length"]) > maxJsonBytes(REQUEST_LIMITS)) {
       throw etcdError("requestTooLarge");
@@ -145,6 +187,7 @@ export class Router {
       this.#logins.set(exchange, connection);
       this.#loginShares.change(holder, 1);
     }
+    connection.calls.add(exchange);
     return exchange;
   }
 

@@ -66,7 +66,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
 }
 
 /** Tells `followers` of each login that is refused because this node has not caught up with the users. */
-function observed(users: Required<Users>, followers: Followers): Users {
+function observed(users: Required<Omit<Users, "isRemoved">>, followers: Followers): Users {
   return {
     find: (name) => users.find(name),
     get retiredKeys() {

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import { authService, type AuthHost } from "../../etcd/auth.js";
 import type { Replica } from "../../etcd/replica.js";
-import type { Credentials, Rights } from "../../etcd/rpc.js";
+import type { Credentials, PendingRights, Rights } from "../../etcd/rpc.js";
 import { OpKind, StepKind } from "../../kvraft/internal.js";
 import { Access } from "../../server/users/access.js";
 import { removeUser, setUser, UserStore, type UserRecord } from "../../server/users/users.js";
@@ -42,7 +42,9 @@ function nodeOn(replica: Replica, changes: Changes = {}, known?: UserStore) {
   const from = (more: Partial<Credentials>): Credentials => ({ ...callOf().credentials, ...more });
   const logIn = async (name: string, password: string, certificate?: X509Certificate): Promise<string> =>
     (await authenticate({ name, password }, callOf({ credentials: from({ certificate }) }))).token;
-  const as = (token?: string, certificate?: X509Certificate): Rights => identify(from({ token, certificate }));
+  const as = (token?: string, certificate?: X509Certificate): Rights =>
+    identify(from({ token, certificate })) as Rights;
+  const asLater = (token: string) => (identify(from({ token })) as PendingRights)(callOf().signal);
   /** Adds a user, or replaces its secret. */
   const add = (name: string, read: string[] = [], write = read): string => {
     const { secret, verifier } = randomUserSecret(replica.runtime, name, SECRET);
@@ -52,7 +54,7 @@ function nodeOn(replica: Replica, changes: Changes = {}, known?: UserStore) {
   const change = (name: string, fields: Partial<UserRecord>) =>
     users.apply(setUser({ ...users.find(name)!, ...fields }));
   const user = async (name: string, read: string[], write = read) => as(await logIn(name, add(name, read, write)));
-  return { state, keyring, users, lines, logIn, as, add, change, user };
+  return { state, keyring, users, lines, logIn, as, asLater, add, change, user };
 }
 
 type Start = (changes?: Changes, users?: UserStore) => ReturnType<typeof nodeOn>;
@@ -64,7 +66,15 @@ const alone =
     forSeeds(1, (runtime) =>
       tell(
         (...args) =>
-          nodeOn({ runtime, header: () => ({}), server: { versions: { cluster } } } as unknown as Replica, ...args),
+          nodeOn(
+            {
+              runtime,
+              header: () => ({}),
+              store: { revision: 1 },
+              server: { versions: { cluster } },
+            } as unknown as Replica,
+            ...args,
+          ),
         () => runtime.clock.now(),
       ),
     );
@@ -97,18 +107,23 @@ describe("logging in", () => {
         ["root", root, "root"],
       ] as const;
       for (const [name, password, user] of logins) expect(as(await logIn(name, password)).user).toBe(user);
+      const NOT_ROOT = "the password is not the nodes' secret";
+      const NOT_ITS = "the password is not the user's present secret";
       const wrong = [
-        ["root", SECRET.client],
-        ["root", ""],
-        ["root", web],
-        ["web", SECRET.client],
-        ["web", root.replace("root", "web")],
-        ["absent", web.replace("web", "absent")],
-        ["default", web.replace("web", "default")],
-        [SECRET.peer, "root"],
+        ["root", SECRET.client, "the clients' secret logs in only as default, or as the user of the certificate"],
+        ["root", "", NOT_ROOT],
+        ["root", web, "the password is the secret of another user"],
+        ["web", `web:${"A".repeat(43)}:${"A".repeat(43)}`, "the password is a secret of another cluster"],
+        ["web", root.replace("root", "web"), NOT_ITS],
+        ["absent", web.replace("web", "absent"), "there is no such user"],
+        ["default", web.replace("web", "default"), NOT_ITS],
+        [SECRET.peer, "root", "the password is neither a user's nor the clients' secret"],
       ] as const;
       for (const [name, password] of wrong) await expect(logIn(name, password)).rejects.toThrow(FAILED);
-      expect(lines).toEqual(wrong.map(() => 'denied: log in on the etcd port {"audit":true,"address":"127.0.0.1"}'));
+      expect(lines.map((line) => line.split(" {")[0])).toEqual(
+        wrong.map(([, , reason]) => `denied: log in on the etcd port: ${reason}`),
+      );
+      expect(lines[4]).toContain('{"audit":true,"user":"web","address":"127.0.0.1"}');
       expect(() => as()).toThrow("user name is empty");
     }),
   );
@@ -135,21 +150,41 @@ describe("logging in", () => {
   );
 
   test(
-    "a node whose users may be stale tells users to retry, and still serves root",
-    alone(async (start) => {
-      const { logIn, as, add, state } = start();
+    "a node that is confirming its users accepts a caller by the last ones, and waits before it refuses one",
+    alone(async (start, now) => {
+      const { logIn, as, asLater, add, state, users } = start();
       const secret = add("web", [""]);
       const tokens = [await logIn("web", secret), await logIn("default", SECRET.client)];
-      const open = as(tokens[0]);
       state.isCurrent = false;
-      const retry = expect.objectContaining({ status: 14 }) as Error;
-      for (const token of tokens) expect(() => as(token)).toThrow(retry);
-      expect(() => open.check("read", "k", "")).toThrow(retry);
-      await expect(logIn("web", secret)).rejects.toThrow(retry);
+      const startedAt = now();
+      expect([await logIn("web", secret), await logIn("default", SECRET.client)]).toEqual(tokens);
+      expect(tokens.map((token) => as(token).user)).toEqual(["web", "default"]);
+      expect(now()).toBe(startedAt);
+      await expect(asLater(`${tokens[0]}x`)).rejects.toThrow(INVALID);
+      await expect(logIn("absent", secret.replace("web", "absent"))).rejects.toThrow(FAILED);
+      expect(now() - startedAt).toBeGreaterThanOrEqual(6000);
+
+      const other = start();
+      const early = other.add("new");
+      const waiting = Promise.all([logIn("new", early), asLater(await other.logIn("new", early))]);
       as(await logIn("root", SECRET.peer)).check("write", "k", "");
-      const waiting = logIn("web", secret);
+      users.apply(setUser(other.users.find("new")!));
       state.isCurrent = true;
-      expect(await waiting).toBe(tokens[0]);
+      expect((await waiting)[1].user).toBe("new");
+    }),
+  );
+
+  test(
+    "a node that has never confirmed its users accepts only root",
+    alone(async (start) => {
+      const other = start();
+      const secret = other.add("web");
+      const users = new UserStore(undefined, () => false);
+      users.apply(setUser(other.users.find("web")!));
+      const { logIn, as, asLater } = start({}, users);
+      await expect(logIn("web", secret)).rejects.toThrow("request timed out");
+      await expect(asLater(await other.logIn("web", secret))).rejects.toThrow("request timed out");
+      expect(as(await logIn("root", SECRET.peer)).user).toBe("");
     }),
   );
 });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { Confirmation } from "../../../etcd/confirmation.js";
 import { etcdError } from "../../../etcd/errors.js";
 import { FilterType } from "../../../etcd/messages.js";
 import { watchService } from "../../../etcd/watch/index.js";
@@ -355,20 +356,28 @@ describe("rights", () => {
   );
 
   test(
-    "that the node cannot check end the stream, so that the client opens it again",
+    "that the node is confirming hold the stream, which then goes on under the new rights",
     nodeStory(async (node) => {
-      const client = new Client(
-        node.service,
-        callWith(() => {
-          if (node.store.revision > 1) throw etcdError("noLeader");
-        }),
-      );
-      client.create({ key: "k" });
-      const other = await node.watch({ key: "k" });
-      node.apply(put("k"));
-      await node.settle();
-      expect([client.lines(), client.error?.message]).toEqual([["0 @1 created"], "etcdserver: no leader"]);
-      expect(other.lines()).toEqual(["0 @2 put k@2"]);
+      let isCurrent = true;
+      const readable = new Set(["a", "b"]);
+      const confirmation = new Confirmation(node.replica, { isCurrent: () => isCurrent });
+      const call = callWith((_right, key) => {
+        if (!readable.has(key)) throw etcdError("permissionDenied");
+      });
+      const login = { confirmation, check: () => {}, mayRead: () => true };
+      const client = new Client(node.service, { ...call, rights: { ...call.rights, login } });
+      for (const key of ["a", "b"]) client.create({ key });
+      const other = await node.watch({ key: "b" });
+      client.take();
+      isCurrent = false;
+      for (const key of ["a", "b"]) node.apply(put(key));
+      client.create({ key: "b", startRevision: 1 });
+      await node.settle(60_000);
+      expect([client.lines(), client.error, other.lines()]).toEqual([[], undefined, ["0 @3 put b@3"]]);
+      readable.delete("a");
+      isCurrent = true;
+      await node.settle(100);
+      expect(client.lines()).toEqual([`0 @0 canceled ${DENIED}`, "1 @3 put b@3", "2 @3 created", "2 @3 put b@3"]);
     }),
   );
 });

@@ -29,7 +29,7 @@ export const etcdAccessMutants: readonly Mutant[] = [
   {
     name: "etcd-trusts-stale-users",
     bug: "the etcd port authorizes callers against an outdated list of users",
-    edits: [["etcd/rights.ts", "if (users.isCurrent())", "if (users.isCurrent() || true)"]],
+    edits: [["etcd/confirmation.ts", "if (!this.#users.isCurrent())", "if (!this.#users.isCurrent() && false)"]],
     scripts: ["test/etcd/auth.test.ts"],
   },
   {
@@ -41,13 +41,13 @@ export const etcdAccessMutants: readonly Mutant[] = [
   {
     name: "lease-checked-on-stale-replica",
     bug: "a replica that has not applied a lease's keys lets any user revoke it",
-    edits: [["etcd/rights.ts", "do await this.#replica.linearize();", "do await Promise.resolve();"]],
+    edits: [["etcd/rights.ts", "await this.#replica.linearize();", "await Promise.resolve();"]],
     scripts: ["test/etcd/auth.test.ts"],
   },
   {
     name: "etcd-compare-needs-no-right",
     bug: "a user learns the value of any key through comparisons",
-    edits: [["etcd/kv.ts", 'for (const [key, rangeEnd] of txn.compares) rights.check("read", key, rangeEnd);', ""]],
+    edits: [["etcd/kv.ts", "[...compares, ...ranges", "[...compares.slice(0, 0), ...ranges"]],
     scripts: ["test/etcd/kv.test.ts"],
   },
   {

@@ -36,9 +36,10 @@ export function etcdPortOf(process: Process): (options: ListenOptions) => Promis
       const credentials = { token, certificate: undefined, address: "" };
       try {
         // A login has no rights yet, and must not use them.
-        const rights = method === "authenticate" ? undefined : services.identify(credentials);
-        const share = { holder: rights?.user ?? "", memory: UNLIMITED_MEMORY };
+        const identified = method === "authenticate" ? undefined : services.identify(credentials);
         const { signal } = new AbortController();
+        const rights = typeof identified === "function" ? await identified(signal) : identified;
+        const share = { holder: rights?.user ?? "", memory: UNLIMITED_MEMORY };
         const call = { ...share, credentials, rights, requiresLeader: false, signal } as Call;
         // The wire leaves out the fields that are undefined.
         return { response: JSON.parse(JSON.stringify(await services[method](request as never, call), withoutBigInts)) };

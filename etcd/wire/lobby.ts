@@ -1,0 +1,66 @@
+// The calls whose caller the node cannot identify until it has confirmed its users, as after a restart.
+//
+// Such a call has no user yet, so it counts against its address, like a login. Its request stays unread. Once its caller is known,
+// it leaves the lobby and is admitted like any other call.
+
+import { Shares } from "../../runtime/index.js";
+import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../errors.js";
+import type { PendingRights, Rights } from "../rpc.js";
+import type { Host } from "./exchange.js";
+import { callBytesOf, WINDOW_BYTES } from "./limits.js";
+import type { Link } from "./links.js";
+
+/** The waiting calls may take this fraction of the node's buffers. */
+const BUFFER_FRACTION = 1 / 4;
+
+export class Lobby {
+  readonly #host: Host;
+  /** The bytes of the waiting calls, by address. */
+  readonly #shares: Shares;
+  readonly #waiting = new Set<AbortController>();
+
+  constructor(host: Host) {
+    this.#host = host;
+    this.#shares = new Shares(Math.floor(host.budget.memory.maxBytes * BUFFER_FRACTION));
+  }
+
+  /** Resolves to the caller's rights. @throws EtcdError if there is no room, the caller is refused, or the call ends first. */
+  async wait(link: Link, holder: string, timeoutMs: number, pending: PendingRights): Promise<Rights> {
+    const { budget, clock } = this.#host;
+    const heapBytes = callBytesOf(link.headers);
+    const bytes = heapBytes + Math.min(WINDOW_BYTES, Number(link.headers["content-length"]) || Infinity);
+    const hasRoom = this.#shares.fits(holder, bytes) && budget.memory.calls.fits(holder, heapBytes);
+    if (!hasRoom || !budget.makeRoom(holder, bytes)) {
+      const what = "too many calls are waiting for this node to catch up with the cluster's users";
+      throw new EtcdError(Status.unavailable, `kvraft: ${what}; try another node`);
+    }
+    const charge = (sign: number): void => {
+      this.#shares.change(holder, sign * bytes);
+      budget.memory.calls.change(holder, sign * heapBytes);
+      budget.memory.change(sign * bytes);
+    };
+    const controller = new AbortController();
+    const { signal } = controller;
+    const expire = (): void => controller.abort(deadlineError());
+    const timer = timeoutMs < this.#host.limits.stallMs ? clock.setTimeout(expire, timeoutMs) : undefined;
+    link.onClose(() => controller.abort(cancelledError()));
+    this.#waiting.add(controller);
+    charge(1);
+    try {
+      const rights = await pending(signal);
+      signal.throwIfAborted();
+      return rights;
+    } catch (error) {
+      throw signal.aborted ? signal.reason : error;
+    } finally {
+      charge(-1);
+      this.#waiting.delete(controller);
+      if (timer !== undefined) clock.clearTimeout(timer);
+    }
+  }
+
+  /** Ends the waiting calls because the port closes. */
+  close(): void {
+    for (const controller of this.#waiting) controller.abort(etcdError("stopped"));
+  }
+}
