@@ -37,6 +37,8 @@ interface Unaware {
   /** The map of a store of which this cluster has shards, and that of a store of which it has none. */
   readonly map: boolean;
   readonly idleMap?: boolean;
+  /** Whether the node's replica of the system group is current. A node that has left that group never sees another receipt. */
+  readonly isCurrent?: boolean;
   readonly clients: boolean;
   /** Whether clients may be waiting to reconnect to the node. That matters only if it is about to leave. */
   readonly reconnecting?: boolean;
@@ -157,7 +159,8 @@ export class Announcements {
     const nowMs = runtime.clock.now();
     const waitedMs = nowMs - inquiry.beganAtMs;
     const isReconnecting = [peers.myid, ...asked].some((id, i) => removes?.(id) && answers[i]?.reconnecting);
-    const needsMap = answers.some(({ map }) => map);
+    const current = answers.filter(({ isCurrent }) => isCurrent);
+    const needsMap = (current.length > 0 ? current : answers).some(({ map }) => map);
     const needsOthers = isReconnecting || answers.some(({ clients, idleMap }) => clients || idleMap);
     const mustWait = (needsMap && waitedMs < mapTimeoutMs) || (needsOthers && waitedMs < CLIENTS_MS);
     if (!mustWait) inquiry.allowedAtMs = nowMs;
@@ -170,6 +173,7 @@ export class Announcements {
     return {
       map: addresses.some((address) => this.#mapLacks(address)),
       idleMap: addresses.some((address) => this.#mapLacks(address, false)),
+      isCurrent: this.#system?.service.isCurrent === true,
       clients: addresses.some(clientsLack),
       reconnecting: this.followers.mayReconnect,
     };

@@ -48,6 +48,18 @@ export function sizedTests(size: Size): void {
       expect(await read(pool.connect(1))).toBe("kept");
     }));
 
+  test("a replacement does not wait for a node that has left the system group, and so misses the map's receipt", () =>
+    withStore(seeds, [2, 3, 4], async (pool, client) => {
+      const leaders = ["kv", "users"].map((group) => pool.net.node(2).status().groups[group].leader!);
+      const old = [2, 3, 4].find((id) => !leaders.includes(id))!;
+      await pool.join(5, leaders[0]);
+      // The node stays connected to the other groups, but learns nothing of the system group any more.
+      const { raft } = pool.net.node(old).groupOf("users");
+      raft.kill();
+      await pool.connect(leaders[0]).members.replace(old, pool.net.addressOf(5), { timeoutMs: 40_000 });
+      expect(await read(client)).toBe("kept");
+    }));
+
   test("a replacement waits while the map has no leader, also across a restart, and says so", () =>
     withStore(seeds, [2], async (pool, client) => {
       pool.net.crash(1);
