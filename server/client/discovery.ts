@@ -322,8 +322,8 @@ export class Discovery {
       const { isRemoved: wasRemoved, nodeId } = seed;
       const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
       const isListed = listed?.members.some((member) => seed.isAt(member));
-      // Without a connection, `nodeId` is that of the last node at the address, which a new member may have taken since.
-      const hasSuccessor = isListed === true && !seed.isReady && seed.address.id === undefined;
+      // Without a live connection, `nodeId` is that of the last node at the address, which a new member may have taken since.
+      const hasSuccessor = isListed === true && !seed.end.isResponsive && seed.address.id === undefined;
       seed.isRemoved = hasChanged && !hasSuccessor && !listed.members.some(({ id }) => id === nodeId);
       if (isListed === true) this.#advertised.add(seed);
       if (isListed !== undefined) seed.isRetired = !isListed && this.#advertised.has(seed);

@@ -159,6 +159,26 @@ test(
 );
 
 test(
+  "a client waits for a new member at an address whose last connection has only gone silent",
+  story(async (pool) => {
+    await pool.found(1, 2);
+    const { clerk } = pool.connect(1, 2);
+    await clerk.put("k", "v");
+    const backup = await pool.backup(1);
+    pool.net.crash(1, true);
+    pool.net.crash(2);
+    await pool.restore(backup, [2]);
+    await clerk.get("k");
+    const node = { ...pool.net.addressOf(1), id: 3 };
+    await pool.net.start(1, { join: true, myid: 3, nodes: [node, pool.net.addressOf(2)], dataDir: "/as-3" });
+    await pool.connect(2).members.replace(2, node);
+    pool.net.crash(2);
+    await pool.net.start(2, { nodes: pool.nodes(2), dataDir: "/other" });
+    expect(await clerk.get("k", LIMIT)).toBe("v");
+  }),
+);
+
+test(
   "a waiting node can be added only to the cluster that it was told to join",
   story(async (pool) => {
     const [told, other] = await Promise.all([pool.found(1), pool.found(2)]);
