@@ -81,3 +81,4 @@ export {
   TransactionResultAt,
 } from "./commands.js";
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
+export { prefixEnd } from "./store/ordered-map.js";

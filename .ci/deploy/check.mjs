@@ -112,7 +112,7 @@ async function monitoring(metrics) {
   const asRules = write(join(scratch, "panels.yml"), JSON.stringify({ groups: [{ name: "panels", rules }] }));
   await run(["promtool", "check", "rules", join(deploy, "prometheus/alerts.yml"), asRules]);
   await run(["promtool", "test", "rules", join(deploy, "prometheus/alerts.test.yml")]);
-  const named = new Set((read("prometheus/alerts.yml") + read("grafana/dashboard.json")).match(/kvraft_\w+/g));
+  const named = new Set((read("prometheus/alerts.yml") + read("grafana/dashboard.json")).match(/(?<!:)kvraft_\w+/g));
   const missing = [...named].filter((name) => !new RegExp(`^${name}[{ ]`, "m").test(metrics));
   assert.deepEqual(missing, []);
 }

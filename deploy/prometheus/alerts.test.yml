@@ -17,6 +17,178 @@ tests:
           - exp_labels: { severity: warning, job: kvraft, instance: a }
             exp_annotations:
               summary: "a does not answer. Restart it, or run kvraft member replace ID ID=HOST:PORT."
+  - name: KvraftNodeDown, under any job name
+    interval: 1m
+    input_series:
+      - series: 'up{job="pods",instance="a"}'
+        values: 1x9 0x90
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+        values: 1x9 stale
+      - series: 'up{job="pods",instance="b"}'
+        values: 1x100
+      - series: 'kvraft_build_info{job="pods",instance="b",release="0.3.0"}'
+        values: 1x100
+      - series: 'up{job="pods",instance="web"}'
+        values: 1x9 0x90
+    alert_rule_test:
+      - alertname: KvraftNodeDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: pods, instance: a }
+            exp_annotations:
+              summary: "a does not answer. Restart it, or run kvraft member replace ID ID=HOST:PORT."
+      - { alertname: KvraftClusterDown, eval_time: 30m, exp_alerts: [] }
+      - { alertname: KvraftNoMetrics, eval_time: 30m, exp_alerts: [] }
+  - name: KvraftClusterDown, beside another program, and for more than a day
+    interval: 1m
+    input_series:
+      - series: 'up{job="pods",instance="a"}'
+        values: 1x9 0x1600
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+        values: 1x9 stale
+      - series: 'up{job="pods",instance="web"}'
+        values: 1x1600
+      - series: 'up{job="other",instance="web"}'
+        values: 0x1600
+    alert_rule_test:
+      - { alertname: KvraftClusterDown, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftClusterDown
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: pods }
+            exp_annotations:
+              summary: "No node of cluster pods answers. Start a majority of the voters."
+      - alertname: KvraftClusterDown
+        eval_time: 26h
+        exp_alerts:
+          - exp_labels: { severity: critical, job: pods }
+            exp_annotations:
+              summary: "No node of cluster pods answers. Start a majority of the voters."
+      - { alertname: KvraftNoMetrics, eval_time: 26h, exp_alerts: [] }
+  - name: KvraftClusterDown, if its targets vanish while another cluster runs
+    interval: 1m
+    input_series:
+      - series: 'up{job="pods",instance="a"}'
+        values: 1x9 stale
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+        values: 1x9 stale
+      - series: 'up{job="second",instance="b"}'
+        values: 1x100
+      - series: 'kvraft_build_info{job="second",instance="b",release="0.3.0"}'
+        values: 1x100
+    alert_rule_test:
+      - { alertname: KvraftClusterDown, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftClusterDown
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: pods }
+            exp_annotations:
+              summary: "No node of cluster pods answers. Start a majority of the voters."
+      - alertname: KvraftClusterDown
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: pods }
+            exp_annotations:
+              summary: "No node of cluster pods answers. Start a majority of the voters."
+  - name: KvraftClusterDown ends when a node answers at a new address
+    interval: 1m
+    input_series:
+      - series: 'up{job="pods",instance="a"}'
+        values: 1x9 stale
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+        values: 1x9 stale
+      - series: 'up{job="pods",instance="b"}'
+        values: _x20 1x80
+      - series: 'kvraft_build_info{job="pods",instance="b",release="0.3.0"}'
+        values: _x20 1x80
+    alert_rule_test:
+      - alertname: KvraftClusterDown
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: pods }
+            exp_annotations:
+              summary: "No node of cluster pods answers. Start a majority of the voters."
+      - { alertname: KvraftClusterDown, eval_time: 21m, exp_alerts: [] }
+      - { alertname: KvraftNodeDown, eval_time: 30m, exp_alerts: [] }
+  - name: KvraftNoMetrics, if no node was ever seen
+    interval: 1m
+    input_series:
+      - series: 'up{job="pods",instance="a"}'
+        values: 0x100
+    alert_rule_test:
+      - { alertname: KvraftNoMetrics, eval_time: 4m, exp_alerts: [] }
+      - alertname: KvraftNoMetrics
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Prometheus scrapes no kvraft node. Check the nodes, exposeMetrics and the scrape configuration."
+  - name: KvraftShardFrozen
+    interval: 1m
+    input_series:
+      - series: 'kvraft_shard_is_frozen{job="east",instance="a",group="kv",shard="1"}'
+        values: 0x9 1x90
+      - series: 'kvraft_shard_is_frozen{job="east",instance="a",group="kv",shard="2"}'
+        values: 0x9 1x2 stale
+      - series: 'kvraft_caught_up{job="east",instance="a",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_shard_is_frozen{job="east",instance="b",group="kv",shard="3"}'
+        values: 1x100
+      - series: 'kvraft_caught_up{job="east",instance="b",group="kv"}'
+        values: 0x100
+    alert_rule_test:
+      - { alertname: KvraftShardFrozen, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftShardFrozen
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: east, group: kv, shard: "1" }
+            exp_annotations:
+              summary: "Shard 1 stays frozen in cluster east, so its calls may be waiting. See kvraft shards."
+  - name: KvraftShardMoveBlocked
+    interval: 1m
+    input_series:
+      - series: 'kvraft_shard_moves_blocked{job="map",instance="a",group="kv"}'
+        values: 0x9 2x90
+    alert_rule_test:
+      - { alertname: KvraftShardMoveBlocked, eval_time: 24m, exp_alerts: [] }
+      - alertname: KvraftShardMoveBlocked
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: map, group: kv }
+            exp_annotations:
+              summary: "A move in the shard map of cluster map makes no progress. See kvraft shards."
+  - name: KvraftEtcdCallsFailing
+    interval: 1m
+    input_series:
+      - series: 'kvraft_etcd_calls_total{job="kvraft",instance="a",group="kv",method="Put",status="ok"}'
+        values: 0+600x100
+      - series: 'kvraft_etcd_calls_total{job="kvraft",instance="a",group="kv",method="LeaseRevoke",status="not_found"}'
+        values: 0+600x100
+      - series: 'kvraft_etcd_calls_total{job="kvraft",instance="a",group="kv",method="Put",status="unavailable"}'
+        values: 0x9 600+600x90
+    alert_rule_test:
+      - { alertname: KvraftEtcdCallsFailing, eval_time: 19m, exp_alerts: [] }
+      - alertname: KvraftEtcdCallsFailing
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "Over 5 % of the calls to the etcd port of a fail. See the statuses in kvraft_etcd_calls_total."
+  - name: KvraftEtcdLoginsFailing
+    interval: 1m
+    input_series:
+      - series: 'kvraft_etcd_calls_total{job="kvraft",instance="a",group="kv",method="Authenticate",status="ok"}'
+        values: 0+600x100
+      - series: 'kvraft_etcd_calls_total{job="kvraft",instance="a",group="kv",method="Authenticate",status="invalid_argument"}'
+        values: 0x9 60+60x90
+    alert_rule_test:
+      - { alertname: KvraftEtcdLoginsFailing, eval_time: 19m, exp_alerts: [] }
+      - alertname: KvraftEtcdLoginsFailing
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "Logins on the etcd port of a keep failing. The node's log says from where, and why."
   - name: KvraftNoLeader
     interval: 1m
     input_series:

@@ -1,9 +1,32 @@
-# Each cluster needs its own scrape job, whose name contains "kvraft".
+# Each cluster needs its own scrape job. The job may have any name, and other targets too.
 groups:
   - name: kvraft
     rules:
+      # A target counts as a node from its first kvraft metric on, and stays one for as long as it is down.
+      - record: instance:kvraft_node:up
+        expr: |
+          max by (job, instance) (
+            up == 1 and on (job, instance) kvraft_build_info
+            or up == 0 and on (job, instance) last_over_time(instance:kvraft_node:up[1d])
+          )
+      # The range also covers targets that have left service discovery, as the pods of a StatefulSet do.
+      - alert: KvraftClusterDown
+        expr: |
+          group by (job) (last_over_time(instance:kvraft_node:up[1d])) unless on (job) kvraft_build_info
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node of cluster {{ $labels.job }} answers. Start a majority of the voters."
+      # This covers an outage that began before Prometheus did, or has outlasted that range.
+      - alert: KvraftNoMetrics
+        expr: absent(kvraft_build_info) unless on () last_over_time(instance:kvraft_node:up[1d])
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus scrapes no kvraft node. Check the nodes, exposeMetrics and the scrape configuration."
+      # If the job's name says that a target is a node, it need never have answered.
       - alert: KvraftNodeDown
-        expr: up{job=~".*kvraft.*"} == 0
+        expr: instance:kvraft_node:up == 0 or max by (job, instance) (up{job=~".*kvraft.*"}) == 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -124,3 +147,30 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The nodes run different releases. Finish the upgrade."
+      - alert: KvraftShardFrozen
+        expr: max by (job, group, shard) (kvraft_shard_is_frozen and on (job, instance, group) kvraft_caught_up == 1) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Shard {{ $labels.shard }} stays frozen in cluster {{ $labels.job }}, so its calls may be waiting. See kvraft shards."
+      - alert: KvraftShardMoveBlocked
+        expr: max by (job, group) (kvraft_shard_moves_blocked) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A move in the shard map of cluster {{ $labels.job }} makes no progress. See kvraft shards."
+      - alert: KvraftEtcdCallsFailing
+        expr: |
+          sum by (job, instance) (
+            rate(kvraft_etcd_calls_total{status=~"unknown|deadline_exceeded|resource_exhausted|internal|unavailable"}[5m])
+          ) > 0.05 * sum by (job, instance) (rate(kvraft_etcd_calls_total[5m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Over 5 % of the calls to the etcd port of {{ $labels.instance }} fail. See the statuses in kvraft_etcd_calls_total."
+      - alert: KvraftEtcdLoginsFailing
+        expr: sum by (job, instance) (rate(kvraft_etcd_calls_total{method="Authenticate", status="invalid_argument"}[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Logins on the etcd port of {{ $labels.instance }} keep failing. The node's log says from where, and why."

@@ -47,6 +47,7 @@ export function shardingStatus(server: NodeShardServer): ShardingStatus {
     store: enrollment?.member[ShardMemberAt.store] ?? mapOf ?? "",
     name: enrollment?.member[ShardMemberAt.name] ?? null,
     hasMap: mapOf !== null,
+    ...(mapOf !== null && { blockedMoves: server.group.blockedMoves }),
     shards: held.map(({ shard, epoch, state, keys, bytes, revision }) => ({
       shard,
       epoch,

@@ -93,6 +93,10 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   ],
   kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
   kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],
+  kvraft_shard_moves_blocked: [
+    "moves that make no progress, in the group with the shard map",
+    ({ sharding }) => sharding?.blockedMoves ?? null,
+  ],
   kvraft_shards: ["shards that the group serves", (group) => countShards(group, "serving")],
   kvraft_shards_arriving: [
     "shards that the group is receiving",
@@ -195,6 +199,14 @@ export class NodeMetrics {
         }),
       );
     }
+    this.#gauge("kvraft_shard_is_frozen", "1 while the group's copy of the shard is frozen", ["group", "shard"], () =>
+      Object.entries(status().groups).flatMap(([group, { sharding }]) =>
+        (sharding?.shards ?? []).map(({ shard, state }): GaugeSample => [
+          { group, shard: String(shard) },
+          state === "frozen" ? 1 : 0,
+        ]),
+      ),
+    );
     for (const [name, [help, read]] of Object.entries(PEER_GAUGES)) {
       this.#gauge(name, help, ["peer"], () =>
         status().peers.map((peer) => [{ peer: String(peer.id) }, read(peer, status())]),

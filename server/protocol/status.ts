@@ -44,6 +44,8 @@ export interface ShardingStatus {
   /** The name under which the group has joined, or null if it only holds the map. */
   readonly name: string | null;
   readonly hasMap: boolean;
+  /** In the group with the map, the number of shards whose move makes no progress. Release 0.2.0 does not report it. */
+  readonly blockedMoves?: number;
   /** The shards that the group serves, receives or has frozen. */
   readonly shards: readonly Pick<ShardReport, "shard" | "epoch" | "state" | "keys" | "bytes" | "revision">[];
 }

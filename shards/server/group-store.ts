@@ -6,10 +6,10 @@
 
 import { type Steps } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
-import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite } from "../../kvraft/internal.js";
+import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite, prefixEnd } from "../../kvraft/internal.js";
 import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
-import { STORE_KEY } from "../map.js";
+import { PROBLEMS, STORE_KEY } from "../map.js";
 import {
   AdminCommandAt,
   EnrollAt,
@@ -65,6 +65,11 @@ export class GroupStore extends KvStore {
     // An operator can write any value to the key, and `apply` must not throw.
     const [, id = ""] = /"id":"([^"]*)"/.exec(String(map.query(STORE_KEY)?.[0])) ?? [];
     return id;
+  }
+
+  /** The number of shards for whose move the map records a problem. */
+  get blockedMoves(): number {
+    return this.#slots.get(MAP_SHARD)?.store?.view.items.countIn(PROBLEMS, prefixEnd(PROBLEMS)) ?? 0;
   }
 
   /** Whether the plain store has keys, or leases that are not dedicated to one. */

@@ -311,7 +311,7 @@ function expectInputsFor(kinds: object, inputs: object): void {
 }
 
 /** Lists the methods that a client can reach, from the names that the node offers in place of an unknown one. */
-async function routesOf(end: TcpEnd): Promise<string[]> {
+export async function routesOf(end: TcpEnd): Promise<string[]> {
   const namesFor = async (route: string): Promise<string[]> => {
     const { message } = (await end.call(route, []).catch((error: unknown) => error)) as Error;
     return Array.from(message.slice(message.indexOf(";")).matchAll(/"(.+?)"/g), ([, name]) => name!);

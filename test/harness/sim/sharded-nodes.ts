@@ -43,8 +43,8 @@ export class ShardedNodes {
   }
 
   /** Starts a store with its map on node 1, and the groups "east" on node 2 and "west" on node 3. Returns an operator's client. */
-  async startStore(): Promise<KvClient> {
-    const [, east, west] = await Promise.all([1, 2, 3].map((id) => this.start([id])));
+  async startStore(settings: NodeSettings = {}): Promise<KvClient> {
+    const [, east, west] = await Promise.all([1, 2, 3].map((id) => this.start([id], settings)));
     const client = this.connect([1]);
     await client.shards.init({ count: SHARDS });
     await client.shards.join("east", east!);

@@ -38,8 +38,10 @@ describe("a sharded store of whole nodes in trouble", () => {
         { name: "west", keys: null, isLeaving: true, error: expect.stringContaining("s2:7000") },
       ]);
       expect(shards[0]).toMatchObject({ owner: "west", target: "east", problem: expect.stringContaining("west") });
+      expect(await nodes.machines.node(1).metrics()).toMatch(/^kvraft_shard_moves_blocked\{group="kv"\} [12]$/m);
       await nodes.start([3]);
       await Promise.all([put, client.shards.leave("west")]);
+      expect(await nodes.machines.node(1).metrics()).toContain('kvraft_shard_moves_blocked{group="kv"} 0');
       expect(await client.clerk.get(`${west}/k`)).toBe("late");
     }),
   );
