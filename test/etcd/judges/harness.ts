@@ -2,10 +2,11 @@
 // loopback. They may be started in a test or in `beforeAll`, and are killed after the file's last test at the latest.
 import { join } from "node:path";
 
-import type { NodeAddress } from "../../../server/index.js";
+import type { NodeAddress, NodeConfig } from "../../../server/index.js";
 import { addresses, freePorts, LocalCluster, type Child as Server } from "../../../tools/launcher/index.js";
 import { PROGRAM } from "../../harness/process/processes.js";
 import { adopt, Child, eventually, scratchDirectory, whileRunning } from "./children.js";
+import { gateway, type Identity } from "./gateway.js";
 import { program } from "./programs.js";
 
 export { Child, eventually, run, scratchDirectory } from "./children.js";
@@ -20,42 +21,64 @@ export interface ClusterOptions {
 
 /** The election timeout is long, so that a busy machine causes no elections that a test has not asked for. */
 const ELECTION_TIMEOUT = "2s";
-const REQUEST_MS = 10_000;
 
-/** Calls a method of the JSON gateway, such as `kv/range`. Throws unless the status is 200. */
-export async function gateway<T>(url: string, path: string, request: object = {}): Promise<T> {
-  const response = await fetch(`${url}/v3/${path}`, {
-    method: "POST",
-    body: JSON.stringify(request),
-    signal: AbortSignal.timeout(REQUEST_MS),
-  });
-  if (!response.ok) throw new Error(`${url}/v3/${path}: ${response.status} ${await response.text()}`);
-  return (await response.json()) as T;
+interface Place {
+  readonly nodes: readonly NodeAddress[];
+  readonly etcdPorts: readonly number[];
 }
 
 /** Resolves once a server answers a linearizable read, which needs a leader. */
-async function serves(server: Server, url: string): Promise<void> {
-  await whileRunning(server, `${server.name} serves a read`, () => gateway(url, "kv/range", { key: btoa("ready") }));
+async function serves(server: Server, url: string, identify?: () => Promise<Identity>): Promise<void> {
+  await whileRunning(server, `${server.name} serves a read`, async () =>
+    gateway(url, "kv/range", { key: btoa("ready") }, await identify?.()),
+  );
 }
 
-/** Three nodes with the ids 1, 2 and 3. */
+/** Three nodes with the ids 1, 2 and 3, which any caller may use. */
 export class Cluster extends LocalCluster {
-  /** The URLs for etcd's clients, in the order of the ids. */
-  readonly urls: readonly string[];
+  protected readonly scheme: string = "http";
+  readonly #etcdPorts: readonly number[];
 
-  private constructor(nodes: readonly NodeAddress[], etcdPorts: readonly number[], options: ClusterOptions) {
+  protected constructor({ nodes, etcdPorts }: Place) {
     super({ script: PROGRAM, nodes, folder: scratchDirectory() });
-    const { engine = "raft" } = options;
-    this.urls = etcdPorts.map((port) => `http://127.0.0.1:${port}`);
-    for (const [i, etcdPort] of etcdPorts.entries())
-      this.configure(i + 1, { engine, etcdPort, electionTimeout: ELECTION_TIMEOUT });
+    this.#etcdPorts = etcdPorts;
   }
 
   /** Starts the nodes, and resolves once each of them serves reads. */
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
-    const cluster = new Cluster(await addresses(3), await freePorts(3), options);
-    await cluster.restart(...cluster.ids);
-    return cluster;
+    return new Cluster(await Cluster.place()).begin(options);
+  }
+
+  protected static async place(): Promise<Place> {
+    return { nodes: await addresses(3), etcdPorts: await freePorts(3) };
+  }
+
+  protected async begin({ engine = "raft" }: ClusterOptions): Promise<this> {
+    for (const [i, etcdPort] of this.#etcdPorts.entries())
+      this.configure(i + 1, { engine, etcdPort, electionTimeout: ELECTION_TIMEOUT, ...this.credentialsOf(i + 1) });
+    await this.restart(...this.ids);
+    return this;
+  }
+
+  /** Returns the settings with which a node authenticates. */
+  protected credentialsOf(_id: number): Partial<NodeConfig> {
+    return {};
+  }
+
+  /** Resolves to an identity with every right. A login goes to `url`. */
+  rootOn(_url: string): Promise<Identity> {
+    return Promise.resolve({});
+  }
+
+  /** The URLs for etcd's clients, in the order of the ids. */
+  get urls(): readonly string[] {
+    return this.#etcdPorts.map((port) => `${this.scheme}://127.0.0.1:${port}`);
+  }
+
+  /** Calls a method of a node's JSON gateway, with every right. */
+  async call<T>(id: number, path: string, request: object = {}): Promise<T> {
+    const url = this.urlOf(id);
+    return gateway<T>(url, path, request, await this.rootOn(url));
   }
 
   /** Linux shares the CPU equally between sessions. Without one of its own, a node starves beside the clients, which each have one. */
@@ -73,7 +96,7 @@ export class Cluster extends LocalCluster {
       ids.map(async (id) => {
         const node = await this.start(id);
         adopt(node);
-        await serves(node, this.urlOf(id));
+        await serves(node, this.urlOf(id), () => this.rootOn(this.urlOf(id)));
       }),
     );
   }
@@ -82,22 +105,11 @@ export class Cluster extends LocalCluster {
   leader(): Promise<number> {
     return eventually("a node leads", async () => {
       for (const id of this.runningIds) {
-        const status = await gateway<{ header: { member_id: string }; leader?: string }>(
-          this.urlOf(id),
-          "maintenance/status",
-        );
+        const status = await this.call<{ header: { member_id: string }; leader?: string }>(id, "maintenance/status");
         if (status.leader === status.header.member_id) return id;
       }
       return undefined;
     });
-  }
-
-  /** Kills the leader, and resolves to its id once another node leads. */
-  async killLeader(): Promise<number> {
-    const id = await this.leader();
-    await this.kill(id);
-    await this.leader();
-    return id;
   }
 
   /** Kills all nodes. Throws if one has ended by itself. */

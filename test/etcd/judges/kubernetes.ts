@@ -1,11 +1,14 @@
-// The story of a kube-apiserver that stores its objects in kvraft. Its tests run in order, and share the server.
+// The story of a kube-apiserver that stores its objects in kvraft, over mutual TLS and as a restricted user. Its tests run in order,
+// and share the server.
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 
-import { Cluster, eventually, type Child, type Engine } from "./harness.js";
+import { readText } from "../../harness/documents.js";
+import { eventually, type Child, type Engine } from "./harness.js";
 import { ApiServer, NAMESPACE } from "./kube-apiserver.js";
+import { CertificateCluster } from "./secured.js";
 
 interface ConfigMap {
   readonly metadata: { readonly name: string; readonly resourceVersion?: string };
@@ -19,6 +22,8 @@ interface List {
 
 const MAPS = `/api/v1/namespaces/${NAMESPACE}/configmaps`;
 const NAMES = Array.from({ length: 25 }, (_, i) => `m${10 + i}`);
+/** The prefixes that docs/etcd.md gives the API server's user. */
+const PREFIXES = /user add kubernetes --read (\S+) --write \1/.exec(readText("docs/etcd.md"))![1].split(",");
 const KILLS = 3;
 const UPDATE_PAUSE_MS = 400;
 
@@ -41,11 +46,13 @@ const failsWith = (call: Promise<unknown>, reason: string): Promise<boolean> =>
 export function kubernetesStory(options: { readonly engine: Engine; readonly watchCache: boolean }): void {
   const api = new ApiServer();
   const flags = [`--watch-cache=${options.watchCache}`, "--event-ttl=2s", "--lease-reuse-duration-seconds=1"];
-  let cluster: Cluster;
+  let cluster: CertificateCluster;
   let oldVersion: string;
 
   beforeAll(async () => {
-    cluster = await Cluster.start({ engine: options.engine });
+    cluster = await CertificateCluster.start({ engine: options.engine });
+    const { ca, cert, key } = await cluster.addUserFiles("kubernetes", PREFIXES);
+    flags.push(`--etcd-cafile=${ca}`, `--etcd-certfile=${cert}`, `--etcd-keyfile=${key}`);
     // Compaction starts only in the last test. On a busy machine it would expire the pages and watches of the others.
     await api.start(cluster.urls, [...flags, "--etcd-compaction-interval=0"]);
   });
@@ -121,7 +128,7 @@ export function kubernetesStory(options: { readonly engine: Engine; readonly wat
   });
 
   // Each update is conditional, so the counter takes each value once, whatever becomes of the calls that a kill breaks.
-  test("loses no update while leaders are killed, and a watch shows each one once and in order", async () => {
+  test("loses no update while leaders are killed and nodes restart, and a watch shows each one once and in order", async () => {
     const { resourceVersion } = (await api.raw<ConfigMap>("create", MAPS, configMap("counter", 0))).metadata;
     const query = `watch=1&fieldSelector=metadata.name=counter&resourceVersion=${resourceVersion}`;
     const watch = api.spawnKubectl(["get", `--raw=${MAPS}?${query}`]);
@@ -149,11 +156,7 @@ export function kubernetesStory(options: { readonly engine: Engine; readonly wat
     const counting = count();
     try {
       await advances();
-      for (let kill = 0; kill < KILLS; kill++) {
-        const id = await cluster.killLeader();
-        await advances();
-        await cluster.restart(id);
-      }
+      await cluster.disturb(KILLS, advances);
       await advances();
     } finally {
       isCounting = false;
@@ -181,5 +184,9 @@ export function kubernetesStory(options: { readonly engine: Engine; readonly wat
     await api.kubectl(["delete", "configmaps", "--all", "--wait=false"]);
     expect(await api.kubectl(["get", "configmaps", "-o", "name"])).toBe("");
     await api.ready();
+  });
+
+  test("was denied no call", () => {
+    expect(cluster.denials()).toEqual([]);
   });
 }

@@ -1,4 +1,5 @@
-// Two Patronis with PostgreSQL keep their leader lock in kvraft, through the JSON gateway. The tests run in order.
+// Two Patronis with PostgreSQL keep their leader lock in kvraft, through the JSON gateway and as a restricted user with a password.
+// The tests run in order.
 import { execFileSync } from "node:child_process";
 import { chownSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -7,8 +8,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { freePorts } from "../../harness/process/nodes.js";
-import { Child, Cluster, eventually, gateway, run, scratchDirectory } from "./harness.js";
+import { Child, eventually, run, scratchDirectory } from "./harness.js";
 import { program, pythonWith } from "./programs.js";
+import { PasswordCluster } from "./secured.js";
 
 /** Patroni demotes a primary that cannot reach the store for `retry_timeout`, so that must cover a slow election. */
 const TIMING = { ttl: 45, loop_wait: 2, retry_timeout: 21 };
@@ -25,14 +27,14 @@ class Patroni {
   readonly #restPort: number;
   readonly #sqlPort: number;
 
-  constructor(name: string, etcdUrls: readonly string[], [restPort, sqlPort]: readonly number[]) {
+  constructor(name: string, etcd3: object, [restPort, sqlPort]: readonly number[]) {
     const directory = this.#directory;
     this.#restPort = restPort as number;
     this.#sqlPort = sqlPort as number;
     const config = {
       scope: "trial",
       name,
-      etcd3: { hosts: etcdUrls.map((url) => new URL(url).host) },
+      etcd3,
       restapi: { listen: `127.0.0.1:${restPort}`, connect_address: `127.0.0.1:${restPort}` },
       watchdog: { mode: "off" },
       bootstrap: { dcs: { ...TIMING, synchronous_mode: true }, initdb: ["no-sync"] },
@@ -89,7 +91,8 @@ class Patroni {
   }
 }
 
-let cluster: Cluster;
+let cluster: PasswordCluster;
+let etcd3: object;
 let primary: Patroni;
 let standby: Patroni;
 let primarySince: number;
@@ -104,13 +107,15 @@ async function insertRow(): Promise<void> {
 async function leaderLock(): Promise<{ holder: string; since: string }> {
   type Range = { kvs: [{ value: string; create_revision: string }] };
   const { kvs } = await eventually("the leader lock can be read", () =>
-    gateway<Range>(cluster.urlOf(1), "kv/range", { key: btoa("/service/trial/leader") }),
+    cluster.call<Range>(1, "kv/range", { key: btoa("/service/trial/leader") }),
   );
   return { holder: atob(kvs[0].value), since: kvs[0].create_revision };
 }
 
 beforeAll(async () => {
-  cluster = await Cluster.start();
+  cluster = await PasswordCluster.start();
+  const { password } = await cluster.addUser("patroni", ["/service/"]);
+  etcd3 = { hosts: cluster.urls.map((url) => new URL(url).host), username: "patroni", password, use_proxies: true };
 });
 
 afterAll(async () => {
@@ -119,25 +124,24 @@ afterAll(async () => {
 });
 
 test("elects a primary and a synchronous standby", async () => {
-  primary = new Patroni("pg0", cluster.urls, await freePorts(2));
+  primary = new Patroni("pg0", etcd3, await freePorts(2));
   await primary.becomes("primary");
   primarySince = performance.now();
-  standby = new Patroni("pg1", cluster.urls, await freePorts(2));
+  standby = new Patroni("pg1", etcd3, await freePorts(2));
   await standby.becomes("sync");
   await primary.sql("create table numbers (n int)");
 });
 
-test("keeps the primary while kvraft's leaders are killed", async () => {
+test("keeps the primary while kvraft's leaders are killed and its nodes restart", async () => {
   const lock = await leaderLock();
   expect(lock.holder).toBe("pg0");
   const renewals = (): number => primary.process.stderr.split("the leader with the lock").length;
-  for (let kill = 0; kill < KILLS; kill++) {
-    const [id] = await Promise.all([cluster.killLeader(), insertRow()]);
+  await cluster.disturb(KILLS, async () => {
     const before = renewals();
+    await insertRow();
     await primary.process.until("the primary renews its lock twice", () => renewals() >= before + 2);
     await insertRow();
-    await cluster.restart(id);
-  }
+  });
   // The lock outlives its TTL only if the renewals have had an effect.
   await sleep(Math.max(0, primarySince + TIMING.ttl * 1000 - performance.now()));
   await insertRow();
@@ -151,4 +155,5 @@ test("fails over with every row when the primary dies", async () => {
   await standby.becomes("primary");
   expect((await leaderLock()).holder).toBe("pg1");
   expect(await standby.sql("select count(*) from numbers")).toBe(String(rows));
+  expect(cluster.denials()).toEqual([]);
 });
