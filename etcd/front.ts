@@ -2,7 +2,7 @@
 
 import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
-import type { Logger, Memory, TransportTls } from "../transport/index.js";
+import type { Logger, Memory, Keyring } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
 import { CommitNotices } from "./commit-notices.js";
@@ -21,7 +21,8 @@ export interface FrontOptions {
   readonly port: number;
   /** The host names by which clients know this node. */
   readonly names: readonly string[];
-  readonly tls: TransportTls | undefined;
+  /** Holds the port's certificates, if it uses TLS. */
+  readonly keyring: Keyring;
   readonly server: KVServer;
   /** A client of the same group. Its owner closes it after the front end. */
   readonly client: StoreClient;
@@ -65,7 +66,7 @@ const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, 
 
 /** Serves etcd's API for one key/value group. The simulator replaces `openPort`, which needs real sockets. @throws ListenError */
 export async function openFront(options: FrontOptions, openPort = listen): Promise<Front> {
-  const { host, port, names, tls, server, client, runtime, logger, memory } = options;
+  const { host, port, names, keyring, server, client, runtime, logger, memory } = options;
   const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
   const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, fitting) } = options;
   const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
@@ -115,7 +116,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     host,
     port,
     names,
-    tls,
+    keyring,
     services,
     memory,
     replacedBytes: replacedBytesOf(server.store),

@@ -85,7 +85,7 @@ export class KvClient implements AsyncDisposable {
     const { sockets, limits, connectTimeoutMs, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
-    keyring ??= clientKeyring({ secret, tls }, settings, logger);
+    keyring ??= clientKeyring({ secret, tls }, settings, runtime.clock, logger);
     this.#group = group;
     this.#runtime = runtime;
     this.#unreachableAt = runtime.clock.now() + resolveSettings(OWN_SETTINGS, { connectTimeoutMs }).connectTimeoutMs;

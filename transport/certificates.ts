@@ -39,8 +39,9 @@ export function alternativeNamesIn({ subjectAltName = "" }: X509Certificate): st
   return Array.from(subjectAltName.matchAll(/(?:^|, )(?:DNS|email):([^,]+)/g), ([, name]) => name as string);
 }
 
-export function commonNameOf({ subject }: X509Certificate): string | undefined {
-  return /^CN=(.*)$/m.exec(subject)?.[1];
+export function commonNameOf({ subject = "" }: X509Certificate): string | undefined {
+  const [, name] = /^CN=(.*)$/m.exec(subject) ?? [];
+  return name;
 }
 
 function hostNamesIn(certificate: X509Certificate): string[] {

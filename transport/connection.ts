@@ -184,6 +184,7 @@ export class Connection implements DialOwner {
     // The server may be an impostor that has the withdrawn credential.
     this.#unfollowKeyring = this.#target.keyring.onChange((isWithdrawn) => {
       if (isWithdrawn) this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
+      else this.#dial?.checkAuthority();
     });
   }
 

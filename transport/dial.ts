@@ -1,9 +1,10 @@
 import { connect as connectTls } from "node:tls";
 
 import type { Socket } from "../runtime/index.js";
+import { chainOf, type Chain } from "./authorities.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import type { Credential } from "./credentials.js";
-import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
+import { authorityWithdrawn, DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { FrameKind } from "./frames.js";
 import {
   decodeChallenge,
@@ -17,8 +18,9 @@ import {
 } from "./handshake.js";
 import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, type InstanceId } from "./instance.js";
-import { clientTls, type Endpoint } from "./settings.js";
+import type { Endpoint } from "./settings.js";
 import { hostAndPort } from "./text.js";
+import { clientTls } from "./tls.js";
 
 /** The server to call, and the identity with which to call it. */
 export interface DialTarget extends Endpoint {
@@ -71,6 +73,7 @@ export class Dial implements ChannelOwner {
   readonly #owner: DialOwner;
   readonly #socket: Socket;
   #channel: Channel | null = null;
+  #chain: Chain = [];
   #helloBytes: Uint8Array = new Uint8Array(0);
   /** The handshake bytes that both sides sign or HMAC, or null until the server's challenge arrives. */
   #transcript: Uint8Array | null = null;
@@ -109,6 +112,11 @@ export class Dial implements ChannelOwner {
     this.onClose(error);
   }
 
+  /** Closes the connection if the authority of the server's certificate has been withdrawn. */
+  checkAuthority(): void {
+    if (!this.#target.keyring.stillTrusts(this.#chain)) this.close(authorityWithdrawn());
+  }
+
   onClose(error: Error): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -127,6 +135,8 @@ export class Dial implements ChannelOwner {
   }
 
   #onConnect(): void {
+    this.#chain = chainOf(this.#socket);
+    this.checkAuthority();
     if (this.#isOver) return;
     const { runtime, clusterId, role, name, expectNodeId, engine, limits, coalesce } = this.#target;
     const credential = this.#credential;

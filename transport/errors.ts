@@ -61,3 +61,6 @@ export class ListenError extends KvraftError {
 
 /** A connection could not be made, or was lost. `cause` is the system error, if any. Code `DISCONNECTED`. */
 export class DisconnectedError extends errorOf("DISCONNECTED") {}
+
+export const authorityWithdrawn = (): Error =>
+  new DisconnectedError("the authority of the other side's certificate was withdrawn");

@@ -9,7 +9,8 @@ export {
 } from "./errors.js";
 export { ADDRESS_MARK } from "./forwarder.js";
 export { clientNamesOf, clientOf, DEFAULT_USER, verifiersOf, type User, type Users } from "./auth-policy.js";
-export { namesAnyNode } from "./certificates.js";
+export { certificatesIn, chainOf, leadsTo, oneLine, type Chain } from "./authorities.js";
+export { namesAnyNode, namesNode } from "./certificates.js";
 export { isSignedStatement, parseUserSecret, randomUserSecret, signStatement, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
 export {
@@ -30,4 +31,5 @@ export { deriveKey, Passwords, UserPasswords } from "./passwords.js";
 export type { SigningKeys } from "./signing-keys.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName } from "./settings.js";
+export { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 export { clip, quote } from "./text.js";

@@ -1,14 +1,16 @@
 // The credentials of a node or client, which can be replaced while it runs. Each handshake takes them from here.
 //
 // The nodes' secret changes in a rolling way. While a keyring has a previous secret, a server accepts both, and a caller falls back to
-// the previous one if a server refuses the new one. When a secret is withdrawn, the connections that may rest on it are closed.
+// the previous one if a server refuses the new one. When a secret is withdrawn, the connections that may rest on it are closed. The
+// same holds for an authority, which changes through a bundle of the old and the new one.
 
-import { InvalidArgumentError } from "../runtime/index.js";
+import type { X509Certificate } from "node:crypto";
+
+import { InvalidArgumentError, type Clock, type TimerHandle } from "../runtime/index.js";
+import { certificatesIn, isAmong, leadsTo, type Chain, type Pem } from "./authorities.js";
 import { checkSecret, isSameSecret, noCredential, parseUserSecret, secretOfNodes } from "./credentials.js";
 import { sharedSecret, userCredential, type Credential, type Secret } from "./credentials.js";
 import { SigningKeys } from "./signing-keys.js";
-
-type Pem = string | Buffer | (string | Buffer)[];
 
 /**
  * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its node
@@ -32,23 +34,34 @@ export interface Keys {
   readonly tls?: TransportTls | undefined;
 }
 
-/** `isWithdrawn` is true if a credential that was trusted before the change no longer is. */
+/** `isWithdrawn` is true if a secret that was accepted before the change no longer is. For authorities, ask `stillTrusts`. */
 export type KeyringListener = (isWithdrawn: boolean) => void;
 
+/** Looks for renewed keys, and passes them to `Keyring.renew`. */
+export interface KeySource {
+  readonly clock: Clock;
+  /** Called before each outgoing connection. */
+  readonly beforeDial?: (() => void) | undefined;
+  /** Called periodically while the keyring has listeners, which means while a port or a connection is open. */
+  readonly poll?: (() => void) | undefined;
+}
+
+const POLL_MS = 500;
 const NO_SEALED_KEYS: readonly Uint8Array[] = [];
 
 export class Keyring {
   #keys: Keys;
   #secrets: readonly Secret[];
   #signingKeys: SigningKeys | undefined;
-  readonly #renewed: (() => Keys | undefined) | undefined;
+  /** The current authorities, once one has been withdrawn. Until then, every chain that OpenSSL has verified is good. */
+  #remaining: readonly X509Certificate[] | undefined;
+  #source: KeySource | undefined;
+  #timer: TimerHandle | undefined;
   readonly #listeners = new Set<KeyringListener>();
 
-  /** `renewed` is asked before each new connection, and returns the keys if their files have changed. */
-  constructor(keys: Keys, renewed?: () => Keys | undefined) {
+  constructor(keys: Keys) {
     this.#keys = keys;
     this.#secrets = secretsOf(keys);
-    this.#renewed = renewed;
   }
 
   get secret(): Secret | undefined {
@@ -68,10 +81,14 @@ export class Keyring {
     return this.#secrets.some((each) => isSameSecret(each, secret));
   }
 
+  /** Returns false if a chain that a handshake has verified rests on an authority that has been withdrawn. */
+  stillTrusts(chain: Chain): boolean {
+    return this.#remaining === undefined || chain.length === 0 || leadsTo(this.#remaining, chain);
+  }
+
   /** Returns the credentials with which a caller tries to authenticate, in order. */
   credentials(): readonly Credential[] {
-    const keys = this.#renewed?.();
-    if (keys !== undefined) this.#set(keys);
+    this.#source?.beforeDial?.();
     return this.#secrets.length === 0 ? [noCredential] : this.#secrets.map(credentialOf);
   }
 
@@ -89,22 +106,68 @@ export class Keyring {
       if ((keys[name] === undefined) === (this.#keys[name] === undefined)) continue;
       throw new InvalidArgumentError(`${name} cannot be turned on or off while the node runs; restart all nodes`, name);
     }
+    if (keys.tls?.nodeName !== this.tls?.nodeName) {
+      throw new InvalidArgumentError("tls.nodeName cannot change while the node runs; restart it", "tls.nodeName");
+    }
     for (const secret of secretsOf(keys)) checkNodeSecret(secret);
     const before = this.#secrets;
     this.#set(keys);
-    const isWithdrawn = !before.every((secret) => this.accepts(secret));
+    this.#notify(!before.every((secret) => this.accepts(secret)));
+  }
+
+  /** Takes up renewed certificates, or a client's new secret, which leaves the client's connections open. */
+  renew(changes: Keys): void {
+    const { secret, previousSecret, tls } = this.#keys;
+    this.#set({ secret, previousSecret, tls, ...changes });
+    this.#notify(false);
+  }
+
+  /** Sets or replaces the source of renewed keys. */
+  follow(source: KeySource): void {
+    this.#source = source;
+    this.#schedule();
+  }
+
+  /** Calls `listener` after each change. Returns the function that unsubscribes it. */
+  onChange(listener: KeyringListener): () => void {
+    this.#listeners.add(listener);
+    this.#schedule();
+    return () => {
+      this.#listeners.delete(listener);
+      this.#schedule();
+    };
+  }
+
+  #notify(isWithdrawn: boolean): void {
     for (const listener of [...this.#listeners]) listener(isWithdrawn);
   }
 
-  /** Calls `listener` after each `update`. Returns the function that unsubscribes it. */
-  onChange(listener: KeyringListener): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
+  /** Keeps the timer set exactly while it is needed, so that a closed node or client does not keep its process alive. */
+  #schedule(): void {
+    if (this.#source === undefined) return;
+    const { clock, poll } = this.#source;
+    if (poll !== undefined && this.#listeners.size > 0) {
+      this.#timer ??= clock.setTimeout(this.#poll, POLL_MS);
+    } else if (this.#timer !== undefined) {
+      clock.clearTimeout(this.#timer);
+      this.#timer = undefined;
+    }
   }
 
+  readonly #poll = (): void => {
+    this.#timer = undefined;
+    this.#schedule();
+    this.#source?.poll?.();
+  };
+
   #set(keys: Keys): void {
+    const before = this.tls?.ca;
     this.#keys = keys;
     this.#secrets = secretsOf(keys);
+    if (before === undefined || keys.tls === undefined || keys.tls.ca === before) return;
+    const authorities = certificatesIn(keys.tls.ca);
+    const isWithdrawn = !certificatesIn(before).every((each) => isAmong(authorities, each));
+    if (isWithdrawn || this.#remaining !== undefined) this.#remaining = authorities;
   }
 }
 

@@ -1,5 +1,5 @@
 import type { AddressInfo } from "node:net";
-import { createServer as createTlsServer, type TLSSocket } from "node:tls";
+import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from "node:tls";
 
 import type { Caller, Services } from "../labrpc/internal.js";
 import {
@@ -13,14 +13,16 @@ import {
 } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";
-import { DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
+import { chainOf, type Chain } from "./authorities.js";
+import { authorityWithdrawn, DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
 import { addressOf, HandshakeLimiter } from "./handshake-limiter.js";
-import { checkNodeSecret } from "./keyring.js";
+import { checkNodeSecret, type TransportTls } from "./keyring.js";
 import { RateLimitedLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
-import { checkBind, checkName, resolveEndpoint, serverTls, type Endpoint, type EndpointOptions } from "./settings.js";
+import { checkBind, checkName, resolveEndpoint, type Endpoint, type EndpointOptions } from "./settings.js";
 import { FairQueue } from "./fair-queue.js";
+import { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 
 export interface ListenOptions extends EndpointOptions {
   /** The address to bind to. Default 127.0.0.1. An address that other machines can reach needs `tls` or `secret`. */
@@ -116,6 +118,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly #handshakes: HandshakeLimiter;
   readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
+  #tlsServer: TlsServer | undefined;
   readonly #unfollowKeyring: () => void;
   #closed: Promise<void> | undefined;
   #onIdle: (() => void) | undefined;
@@ -136,10 +139,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.authPolicy = { keyring, timeOfDay: () => timeOfDay(runtime), members, anyNodeId: options.anyNodeId, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();
-    this.#unfollowKeyring = keyring.onChange((isWithdrawn) => {
-      if (!isWithdrawn) return;
-      for (const session of this.#sessions) if (!session.hasUserSecret) session.finish(WITHDRAWN);
-    });
+    this.#unfollowKeyring = keyring.onChange((isWithdrawn) => this.#onKeysChanged(isWithdrawn));
   }
 
   get advertised(): { host: string; port: number } {
@@ -170,7 +170,10 @@ class TcpServer implements TransportServer, SessionHost {
   listen(): Promise<void> {
     const { host = DEFAULT_HOST, port = 0 } = this.#options;
     return new Promise((resolve, reject) => {
-      const onError = (cause: Error): void => reject(new ListenError(host, port, cause));
+      const onError = (cause: Error): void => {
+        this.#unfollowKeyring();
+        reject(new ListenError(host, port, cause));
+      };
       this.#listener.on("error", onError);
       // Without `exclusive`, a `node:cluster` worker would share its listening socket with the other workers.
       const at = { host, port, backlog: BACKLOG, exclusive: true };
@@ -230,20 +233,15 @@ class TcpServer implements TransportServer, SessionHost {
   #makeListener(): Listener {
     const { tls } = this.endpoint.keyring;
     const { handshakeMs, maxConnections, maxHandshakes } = this.endpoint.limits;
-    const onSocket = (socket: Socket): void => this.#onConnection(socket);
     let listener: Listener;
     if (tls === undefined) {
       listener = this.endpoint.sockets.makeListener();
-      listener.on("connection", onSocket);
+      listener.on("connection", (socket: Socket) => this.#onConnection(socket));
     } else {
-      const server = createTlsServer({ ...serverTls(tls, handshakeMs), noDelay: true }, onSocket);
-      server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
-        // `authorizationError` is set if the certificate was rejected. Node then hangs up without telling the caller.
-        const reason = socket.authorizationError ?? null;
-        this.#logger.warn({ err: error, reason, remoteAddress: addressOf(socket) }, "a TLS handshake failed");
-        socket.destroy();
-      });
-      listener = server;
+      const server = createTlsServer({ ...serverTls(tls), handshakeTimeout: handshakeMs, noDelay: true });
+      server.on("secureConnection", (socket) => this.#onSecureConnection(socket));
+      server.on("tlsClientError", (error, socket) => this.#refuseHandshake(socket, handshakeFailure(error)));
+      listener = this.#tlsServer = server;
     }
     // With TLS, "connection" fires before the TLS handshake, and `#onConnection` runs only after it.
     listener.on("connection", (socket: Socket) => this.#onSocket(socket));
@@ -251,6 +249,28 @@ class TcpServer implements TransportServer, SessionHost {
     // that are still closing.
     listener.maxConnections = maxConnections + maxHandshakes;
     return listener;
+  }
+
+  #onSecureConnection(socket: TLSSocket): void {
+    const chain = chainOf(socket);
+    const refusal = certificateRefusal(socket, chain, this.endpoint.keyring);
+    if (refusal === null) this.#onConnection(socket, chain);
+    else this.#refuseHandshake(socket, refusal);
+  }
+
+  #refuseHandshake(socket: TLSSocket, failure: HandshakeFailure): void {
+    this.#logger.warn({ ...failure, remoteAddress: addressOf(socket) }, "a TLS handshake failed");
+    socket.destroy();
+  }
+
+  /** Closes the connections that rest on a withdrawn credential. Their callers connect again, and repeat their open calls. */
+  #onKeysChanged(isSecretWithdrawn: boolean): void {
+    const { keyring } = this.endpoint;
+    this.#tlsServer?.setSecureContext(serverTls(keyring.tls as TransportTls));
+    for (const session of this.#sessions) {
+      if (isSecretWithdrawn && !session.hasUserSecret) session.finish(WITHDRAWN);
+      else if (!keyring.stillTrusts(session.chain)) session.finish(authorityWithdrawn());
+    }
   }
 
   #onSocket(socket: Socket): void {
@@ -286,12 +306,12 @@ class TcpServer implements TransportServer, SessionHost {
     }
   }
 
-  #onConnection(socket: Socket): void {
+  #onConnection(socket: Socket, chain: Chain = []): void {
     if (this.isClosing) {
       socket.destroy();
       return;
     }
-    this.#sessions.add(new Session(this, socket, addressOf(socket)));
+    this.#sessions.add(new Session(this, socket, addressOf(socket), chain));
   }
 
   admit(session: Session): RefusedError | null {

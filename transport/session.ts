@@ -1,8 +1,7 @@
-import { TLSSocket } from "node:tls";
-
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
 import { authMethodsFor, claimFor, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
+import type { Chain } from "./authorities.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { Forwarder, type PeerOf } from "./forwarder.js";
@@ -42,9 +41,10 @@ export interface SessionHost extends RequestHost {
 /** The server side of one connection: performs the handshake, and then passes requests on. */
 export class Session implements ChannelOwner {
   readonly #host: SessionHost;
-  readonly #socket: Socket;
   readonly #channel: Channel;
   readonly remoteAddress: string;
+  /** The caller's certificates, which the server has verified. */
+  readonly chain: Chain;
   readonly sinceMs: number;
   hello: Hello | null = null;
   isReady = false;
@@ -60,9 +60,9 @@ export class Session implements ChannelOwner {
   #transcript: Uint8Array = new Uint8Array(0);
   #handshakeTimer: TimerHandle | undefined;
 
-  constructor(host: SessionHost, socket: Socket, remoteAddress: string) {
+  constructor(host: SessionHost, socket: Socket, remoteAddress: string, chain: Chain = []) {
     this.#host = host;
-    this.#socket = socket;
+    this.chain = chain;
     this.remoteAddress = remoteAddress;
     this.holder = holderOf(undefined, remoteAddress);
     const { runtime, limits, coalesce } = host.endpoint;
@@ -233,8 +233,7 @@ export class Session implements ChannelOwner {
   }
 
   #authMethods(hello: Hello): readonly AuthMethod[] {
-    const certificate = this.#socket instanceof TLSSocket ? this.#socket.getPeerX509Certificate() : undefined;
-    return authMethodsFor(hello, this.#host.authPolicy, certificate);
+    return authMethodsFor(hello, this.#host.authPolicy, this.chain[0]);
   }
 
   #onProof(hello: Hello, body: Buffer): void {

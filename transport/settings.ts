@@ -1,9 +1,5 @@
-import { X509Certificate } from "node:crypto";
-import { checkServerIdentity, type ConnectionOptions, type TlsOptions } from "node:tls";
-
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
-import { namesAnyNode } from "./certificates.js";
-import { RefusedError, UnsafeBindError } from "./errors.js";
+import { UnsafeBindError } from "./errors.js";
 import { checkSecret, type Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
 import type { InstanceId } from "./instance.js";
@@ -81,37 +77,6 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
 }
 
 const MAX_NAME_LENGTH = 256;
-
-/** Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. */
-export function serverTls(tls: TransportTls, handshakeMs: number): TlsOptions {
-  const { ca, cert, key } = tls;
-  return {
-    ca,
-    cert,
-    key,
-    requestCert: true,
-    rejectUnauthorized: true,
-    minVersion: "TLSv1.2",
-    handshakeTimeout: handshakeMs,
-  };
-}
-
-export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOptions {
-  const { ca, cert, key } = tls;
-  const options: ConnectionOptions = { ca, cert, key, rejectUnauthorized: true, minVersion: "TLSv1.2" };
-  if (expectNodeId !== "") options.servername = expectNodeId;
-  options.checkServerIdentity = (host, certificate) => {
-    const mismatch = checkServerIdentity(host, certificate);
-    if (mismatch === undefined || !namesAnyNode(new X509Certificate(certificate.raw), tls.nodeName)) return mismatch;
-    // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
-    if (expectNodeId === "") return undefined;
-    // The authority vouches for the certificate, so the caller treats this as it treats another node id without TLS.
-    const names = certificate.subjectaltname ?? String(certificate.subject.CN);
-    const what = `TLS: the called node's certificate names ${names}, not node "${expectNodeId}"`;
-    return new RefusedError("node", `${what}; check the address, and which certificate that node was given`);
-  };
-  return options;
-}
 
 /** @throws InvalidArgumentError if a field is missing. Without `ca`, Node would trust the public certificate authorities. */
 function checkTls(tls: TransportTls | undefined): void {

@@ -2,7 +2,8 @@ import type { X509Certificate } from "node:crypto";
 import type { ServerHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
 
-import { holderOf } from "../../transport/index.js";
+import { holderOf, type Chain } from "../../transport/index.js";
+import { EtcdError, Status } from "../errors.js";
 import type { Evictable } from "./budget.js";
 import type { Exchange, Host } from "./exchange.js";
 import { callBytesOf } from "./limits.js";
@@ -22,7 +23,8 @@ export class Connection implements Evictable {
   /** Whether the client has connected to a loopback address without TLS. */
   readonly isPlainLoopback: boolean;
   readonly calls = new Set<Exchange>();
-  certificate: X509Certificate | undefined;
+  /** The client's certificates, if the port has verified them. */
+  chain: Chain = [];
   session: ServerHttp2Session | undefined;
   /** Whether the HTTP/2 preface or the headers of an HTTP/1.1 request have arrived. */
   isEstablished = false;
@@ -36,6 +38,8 @@ export class Connection implements Evictable {
   /** The unfinished responses that belong to no call, such as refusals, and the time since which none of them has finished. */
   readonly #replies = new Set<Link>();
   #repliesSinceMs = 0;
+  #drainingSinceMs: number | undefined;
+  #hadLastRequest = false;
 
   constructor(socket: Socket, isTls: boolean, host: Host) {
     this.socket = socket;
@@ -46,6 +50,39 @@ export class Connection implements Evictable {
     this.isPlainLoopback = !isTls && /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
     this.#host = host;
     this.idleSinceMs = host.clock.now();
+  }
+
+  get certificate(): X509Certificate | undefined {
+    return this.chain[0];
+  }
+
+  get isDraining(): boolean {
+    return this.#drainingSinceMs !== undefined;
+  }
+
+  /**
+   * Closes the connection gracefully, because its authority was withdrawn. Unary calls may finish, and streams end with status 14,
+   * after which etcd's clients resume them. GOAWAY makes a gRPC client send its further calls on a new connection. HTTP/1.1 has no
+   * such message, so one more request is served, with "Connection: close".
+   */
+  drain(): void {
+    if (this.isDraining) return;
+    this.#drainingSinceMs = this.idleSinceMs = this.#host.clock.now();
+    this.#hadLastRequest = this.isHttp2;
+    if (this.session?.destroyed === false) this.session.goaway();
+    this.endStreams();
+  }
+
+  endStreams(): void {
+    const reason = "kvraft: the authority of this connection's certificate was withdrawn; connect again";
+    for (const call of this.calls) if (call.method.isStream) call.end(new EtcdError(Status.unavailable, reason));
+  }
+
+  /** Returns whether a request that has just arrived may be served. */
+  takeRequest(): boolean {
+    if (this.socket.destroyed || this.#hadLastRequest) return false;
+    this.#hadLastRequest = this.isDraining;
+    return true;
   }
 
   readonly onCallClosed = (call: Exchange): void => {
@@ -79,10 +116,12 @@ export class Connection implements Evictable {
 
   /** Enforces the timeouts. An idle HTTP/2 connection stays open, as gRPC clients expect. */
   check(nowMs: number, isLeaderLost: boolean): void {
-    const { handshakeMs, idleMs, stallMs } = this.#host.limits;
+    const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#host.limits;
+    if (nowMs - (this.#drainingSinceMs ?? Infinity) >= drainMs) return this.destroy();
     if (this.#replies.size > 0 && nowMs - this.#repliesSinceMs >= stallMs) return this.destroy();
     for (const call of this.calls) call.check(nowMs, isLeaderLost);
-    const timeoutMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : idleMs;
+    const usualMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : idleMs;
+    const timeoutMs = this.isDraining ? closeGraceMs : usualMs;
     if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();
   }
 

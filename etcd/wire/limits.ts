@@ -21,6 +21,8 @@ export const WIRE_LIMITS = {
   stallMs: 30_000,
   /** A call may keep heap for this long after a user that holds less has begun to wait for it. */
   yieldMs: 2000,
+  /** After the authority of a connection has been withdrawn, its unary calls get this long to finish. */
+  drainMs: 5000,
   /** When the port closes, clients get this long to read their last responses. It is also the default timeout of `close`. */
   closeGraceMs: 500,
 };

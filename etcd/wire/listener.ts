@@ -9,7 +9,15 @@ import { createServer, type AddressInfo, type Socket } from "node:net";
 import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from "node:tls";
 
 import { poll, Shares, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { ListenError, RateLimitedLogger, type Logger, type Memory, type TransportTls } from "../../transport/index.js";
+import {
+  certificateRefusal,
+  chainOf,
+  handshakeFailure,
+  ListenError,
+  RateLimitedLogger,
+  serverTls,
+} from "../../transport/index.js";
+import type { HandshakeFailure, Keyring, Logger, Memory, TransportTls } from "../../transport/index.js";
 import type { Services } from "../rpc.js";
 import { Budget } from "./budget.js";
 import { Connection, idOf } from "./connection.js";
@@ -25,8 +33,8 @@ import { SlowResponses } from "./slow-responses.js";
 export interface ListenOptions {
   readonly host: string;
   readonly port: number;
-  /** With TLS, a client may present a certificate. The services see it only if `ca` has signed it. */
-  readonly tls?: TransportTls | undefined;
+  /** If it has `tls`, the port uses TLS, and a client may present a certificate. The services see it only if `ca` has signed it. */
+  readonly keyring?: Keyring | undefined;
   /** The host names that JSON clients may use on loopback, besides IP addresses, localhost and `host`. */
   readonly names?: readonly string[] | undefined;
   readonly services: Services;
@@ -84,19 +92,20 @@ class Listener implements WireServer {
   readonly #http2: Http2Server;
   readonly #tls: TlsServer | undefined;
   readonly #connections: Connections;
+  #unfollowKeyring: (() => void) | undefined;
   #timer: TimerHandle | undefined;
   #leaderlessSinceMs: number | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: ListenOptions) {
-    const { services, clock, memory, onCall, tls, names = [], replacedBytes = () => 0 } = options;
+    const { services, clock, memory, onCall, keyring, names = [], replacedBytes = () => 0 } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
     const fitting = Math.min(memory.maxBytes / 4 / CONNECTION_BYTES, memory.calls.limit / CONNECTION_HEAP_BYTES);
     limits.maxConnections = Math.min(limits.maxConnections, Math.ceil(fitting));
     // Eviction cannot free the memory of a call, so the calls may take only half of the buffers.
     const calls = new Shares(Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES)));
     this.#options = options;
-    this.#tls = tls && this.#createTls(tls);
+    this.#tls = keyring?.tls && this.#createTls(keyring);
     const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
     const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
@@ -116,6 +125,7 @@ class Listener implements WireServer {
       if (connection === undefined) return void request.socket.destroy();
       connection.isEstablished = true;
       connection.idleSinceMs = clock.now();
+      if (connection.isDraining) response.shouldKeepAlive = false;
       this.#route(new Http1Link(request, response), connection);
     });
   }
@@ -125,7 +135,8 @@ class Listener implements WireServer {
   }
 
   async listen(): Promise<void> {
-    const { host, port } = this.#options;
+    const { host, port, keyring } = this.#options;
+    if (this.#tls !== undefined) this.#unfollowKeyring = keyring?.onChange(() => this.#renew(keyring));
     try {
       await new Promise<void>((resolve, reject) => {
         // Errors after the server listens concern single connections that could not be accepted, and are ignored.
@@ -133,6 +144,7 @@ class Listener implements WireServer {
         this.#tcp.listen({ host, port, exclusive: true }, resolve);
       });
     } catch (error) {
+      this.#unfollowKeyring?.();
       this.#host.budget.close();
       throw error;
     }
@@ -140,21 +152,33 @@ class Listener implements WireServer {
     this.address = { host: bound.address, port: bound.port };
   }
 
-  #createTls({ ca, cert, key }: TransportTls): TlsServer {
-    const policy = { requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.2" } as const;
-    const server = createTlsServer({ ca, cert, key, ...policy, ALPNProtocols: ["h2", "http/1.1"] });
-    server.on("tlsClientError", (err, socket) => {
-      this.#logger.debug({ err }, "a TLS handshake on the etcd port failed");
+  #createTls(keyring: Keyring): TlsServer {
+    const server = createTlsServer({ ...serverTls(keyring.tls as TransportTls), ALPNProtocols: ["h2", "http/1.1"] });
+    server.on("tlsClientError", (error, socket) => {
+      this.#logHandshake(handshakeFailure(error), socket.remoteAddress);
       socket.destroy();
     });
     return server.on("secureConnection", (socket: TLSSocket) => {
       const connection = this.#connections.get(idOf(socket.on("error", ignore)));
       if (connection === undefined) return void socket.destroy();
       socket.disableRenegotiation();
-      if (socket.authorized) connection.certificate = socket.getPeerX509Certificate();
+      const chain = chainOf(socket);
+      const refusal = certificateRefusal(socket, chain, keyring);
+      // The connection stays open without the certificate, so that the client gets a status instead of a reset.
+      if (refusal === null) connection.chain = chain;
+      else if (chain.length > 0) this.#logHandshake(refusal, connection.address);
       if (socket.alpnProtocol === "h2") this.#serveHttp2(socket, connection);
       else this.#http1.emit("connection", socket);
     });
+  }
+
+  #logHandshake(failure: HandshakeFailure, address: string | undefined): void {
+    this.#logger.warn({ ...failure, address }, "a TLS handshake on the etcd port failed");
+  }
+
+  #renew(keyring: Keyring): void {
+    this.#tls?.setSecureContext(serverTls(keyring.tls as TransportTls));
+    for (const connection of this.#connections.values()) if (!keyring.stillTrusts(connection.chain)) connection.drain();
   }
 
   #accept(socket: Socket): void {
@@ -198,8 +222,9 @@ class Listener implements WireServer {
   #route(link: Link, connection: Connection): void {
     try {
       // A parser may still deliver requests after its connection has been evicted.
-      if (connection.socket.destroyed) link.reset();
+      if (!connection.takeRequest()) link.reset();
       else this.#router.route(link, connection);
+      if (connection.isDraining) connection.endStreams();
     } catch (error) {
       this.#logger.error({ err: error }, "an etcd request could not be handled");
       link.reset();
@@ -236,6 +261,7 @@ class Listener implements WireServer {
   async #close(timeoutMs: number): Promise<void> {
     const { clock, budget, limits } = this.#host;
     this.#router.close();
+    this.#unfollowKeyring?.();
     const closed = new Promise((resolve) => this.#tcp.close(resolve));
     // GOAWAY sends gRPC clients to another node, and lets their open calls finish.
     for (const { session } of this.#connections.values()) session?.close();

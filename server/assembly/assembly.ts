@@ -8,7 +8,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
 import type { Runtime, Sockets } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
-import { Keyring, memoryFor, resolveLimits, silentLogger } from "../../transport/index.js";
+import { memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
 import type { Logger, Memory, TransportLimits, TransportServer } from "../../transport/index.js";
 import { NodeBackups } from "../backup/node-backups.js";
 import { adviseSalvage } from "../backup/only-copy.js";
@@ -40,6 +40,7 @@ import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
 import { Access } from "../users/access.js";
+import { NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
 import { loadEtcdPort } from "./etcd-port.js";
@@ -73,6 +74,7 @@ export class Assembly implements NodeParts {
   readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: UserStore | null;
+  readonly credentials: NodeCredentials;
   readonly keyring: Keyring;
   readonly rotation: Rotation;
   readonly access: Access;
@@ -126,8 +128,9 @@ export class Assembly implements NodeParts {
     const users = new SystemState((name) => this.#onUserChange(name), isCurrent);
     this.users = config.secret === undefined && config.tls === undefined ? null : users;
     this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
-    this.keyring = new Keyring(config);
-    this.rotation = new Rotation(this, options);
+    this.credentials = new NodeCredentials(config, options, this.runtime.clock, this.logger);
+    this.keyring = this.credentials.keyring;
+    this.rotation = new Rotation(this);
     this.system = new System(this, users);
     this.access = new Access(users, this.runtime.clock, this.logger, () => node.users());
     const { listed: groups, access, runtime } = this;

@@ -28,6 +28,7 @@ type EtcdParts = StatusParts &
     | "users"
     | "access"
     | "keyring"
+    | "credentials"
     | "transport"
     | "transportOptions"
   >;
@@ -42,9 +43,10 @@ export async function loadEtcdPort(
   etcd: ResolvedEtcd,
   simulated: NodeOptions["openEtcdFront"],
 ): Promise<(parts: EtcdParts) => Promise<EtcdPort>> {
-  const { tls, secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
+  const { secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
+  const hasTls = (config.etcdTls ?? config.tls) !== undefined;
   const { host, port } = etcd;
-  const mayBeReachable = tls !== undefined || secret !== undefined || config.allowUnauthenticated;
+  const mayBeReachable = hasTls || secret !== undefined || config.allowUnauthenticated;
   if (!mayBeReachable && !LOOPBACK.test(host)) throw new UnsafeBindError(host);
   const openFront = simulated ?? (await import("../../etcd/index.js")).openFront;
   return async (parts) => {
@@ -55,7 +57,7 @@ export async function loadEtcdPort(
     }
     const group = parts.group(etcd.group);
     const others = new EtcdMembers(parts.peers, group.name, runtime.clock);
-    const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, !!tls);
+    const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, hasTls);
     const members = async (): Promise<HostMember[]> => {
       await others.refresh();
       const urls = { ...others.urls, [parts.id]: urlOf(await opening) };
@@ -68,7 +70,7 @@ export async function loadEtcdPort(
     const options = {
       host,
       port,
-      tls,
+      keyring: parts.credentials.etcdKeyring,
       runtime,
       logger,
       maxWatches,

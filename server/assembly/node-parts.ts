@@ -11,6 +11,7 @@ import type { NodeMetrics } from "../monitoring/metrics.js";
 import type { Peers } from "../peers/peers.js";
 import type { EtcdStatus } from "../protocol/status.js";
 import type { Access } from "../users/access.js";
+import type { NodeCredentials } from "../users/node-credentials.js";
 import type { Rotation } from "../users/rotation.js";
 import type { UserStore } from "../users/users.js";
 import type { EventRelay } from "./node-events.js";
@@ -53,6 +54,7 @@ export interface NodeParts {
   readonly shutdown: AbortSignal;
   readonly clients: OwnClients;
   readonly users: UserStore | null;
+  readonly credentials: NodeCredentials;
   readonly keyring: Keyring;
   readonly rotation: Pick<Rotation, "status" | "overview">;
   readonly access: Access;

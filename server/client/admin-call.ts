@@ -58,7 +58,12 @@ export async function callAdmin(
   }
   // A write is sent only once, so a read first finds a forwarder that reaches the node.
   if (!isRead && !router.isDirect(id) && router.gateways.length > 1) await forward("Status", []);
+  const wasDirect = router.isDirect(id);
   const reply = await send(method, args);
+  // The node may have closed the connection only to make this client authenticate again.
+  if (reply === null && isRead && wasDirect && !router.isDirect(id) && left() > 0) {
+    return callAdmin({ router, discovery, clock }, id, method, args, left());
+  }
   if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
   return reply;
 }

@@ -1,14 +1,14 @@
-import { readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { createSecureContext } from "node:tls";
 
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
 import { parseUserSecret, type Keys } from "../../transport/index.js";
 import { ConfigError, configured } from "./error.js";
-import { resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
+import { checkEtcdLogin, resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
+import { exposedBy, textOf } from "./setting-files.js";
 import { clusterSettings, nodeSettings } from "./settings.js";
 import type { ClusterConfig, DeprecatedNodeSettings, NodeAddress } from "./settings.js";
 import { withoutSchema } from "./sources.js";
+import { etcdTlsOf, tlsOf, type ResolvedEtcdTls, type ResolvedTls } from "./tls-config.js";
 import { decodeText, expandHome } from "./typed-files.js";
 
 export const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
@@ -19,7 +19,7 @@ type GivenNode = Resolved<typeof nodeSettings>;
 /** The cluster settings with defaults filled in, files read, and constraints between settings checked. */
 export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId" | "secret">> {
   readonly nodes: readonly NodeAddress[];
-  readonly tls: Readonly<Record<"ca" | "cert" | "key", string>> | undefined;
+  readonly tls: ResolvedTls | undefined;
   /** The settings that name a world-readable file with a secret. */
   readonly exposed: readonly string[];
 }
@@ -44,6 +44,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
   readonly heartbeatInterval: number;
   readonly http: { readonly host: string; readonly port: number; readonly isStatusLocal?: boolean } | undefined;
   readonly etcd: ResolvedEtcd | undefined;
+  readonly etcdTls: ResolvedEtcdTls | undefined;
 }
 
 /** @throws ConfigError naming the field. */
@@ -56,18 +57,24 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
     nodes: nodes ?? clusterSettings.nodes(nodes, "nodes"),
     clusterId,
     secret: secretOf("secret", secret, secretFile),
-    tls: tls && tlsOf(tls),
+    tls: tls && tlsOf("tls", tls),
     exposed: [...exposedBy("secretFile", secretFile), ...exposedBy("tls.keyFile", tls?.keyFile)],
   };
 }
 
 /** Reads the secrets and certificates that these settings name. @throws ConfigError naming the field. */
-export function resolveKeys(values: object): Keys {
-  const { secret, secretFile, previousSecret, previousSecretFile, tls } = nodeSettings;
+export function resolveKeys(values: object): Keys & Pick<ResolvedNode, "tls" | "etcdTls"> {
+  const { secret, secretFile, previousSecret, previousSecretFile, tls, etcdTls } = nodeSettings;
   return configured(() => {
-    const given = resolveSettings({ secret, secretFile, previousSecret, previousSecretFile, tls }, values);
+    const given = resolveSettings({ secret, secretFile, previousSecret, previousSecretFile, tls, etcdTls }, values);
     const current = secretOf("secret", given.secret, given.secretFile);
-    return { secret: current, previousSecret: previousOf(given, current), tls: given.tls && tlsOf(given.tls) };
+    const native = given.tls && tlsOf("tls", given.tls);
+    return {
+      secret: current,
+      previousSecret: previousOf(given, current),
+      tls: native,
+      etcdTls: given.etcdTls && etcdTlsOf(given.etcdTls, native),
+    };
   });
 }
 
@@ -84,7 +91,16 @@ function previousOf(
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
     const given = resolveSettings(nodeSettings, withoutSchema(values));
-    const { httpHost, httpPort, etcdPort: _p, etcdHost: _h, etcdUrl: _u, etcdGroup: _g, ...config } = given;
+    const {
+      httpHost,
+      httpPort,
+      etcdPort: _p,
+      etcdHost: _h,
+      etcdUrl: _u,
+      etcdGroup: _g,
+      etcdAllowPassword: _a,
+      ...config
+    } = given;
     const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;
     const dataDir = expandHome(config.dataDir);
     const cluster = completed(config);
@@ -117,11 +133,19 @@ export function resolveNode(values: object): ResolvedNode {
     }
     const bind = { host: address.host, port: address.port, ...config.bind };
     const http = httpOf(httpHost, httpPort, config);
+    const etcd = resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http });
+    const etcdTls = config.etcdTls && etcdTlsOf(config.etcdTls, cluster.tls);
+    checkEtcdLogin(given.etcdAllowPassword, etcdTls, cluster.secret !== undefined);
     return {
       ...config,
       ...cluster,
       previousSecret: previousOf(config, cluster.secret),
-      exposed: [...cluster.exposed, ...exposedBy("previousSecretFile", config.previousSecretFile)],
+      etcdTls,
+      exposed: [
+        ...cluster.exposed,
+        ...exposedBy("previousSecretFile", config.previousSecretFile),
+        ...exposedBy("etcdTls.keyFile", config.etcdTls?.keyFile),
+      ],
       myid,
       address,
       bind,
@@ -131,7 +155,7 @@ export function resolveNode(values: object): ResolvedNode {
       followerRest: config.followerBatchMs,
       dataDir: resolve(dataDir),
       http,
-      etcd: resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http }),
+      etcd,
     };
   });
 }
@@ -174,58 +198,4 @@ function secretOf(
 function decodeSecret(bytes: Buffer): string {
   const text = decodeText(bytes).trim();
   return text === "" || parseUserSecret(text) !== null ? text : bytes.toString();
-}
-
-/** Returns `[field]` if the file is world-readable. Windows has no such mode bits, so it is not checked. */
-function exposedBy(field: string, file: string | undefined): string[] {
-  const isExposed =
-    file !== undefined && process.platform !== "win32" && (statSync(expandHome(file)).mode & 0o004) !== 0;
-  return isExposed ? [field] : [];
-}
-
-function tlsOf(tls: NonNullable<ClusterConfig["tls"]>): NonNullable<ResolvedCluster["tls"]> {
-  const part = (key: "ca" | "cert" | "key"): string => {
-    const content = textOf(`tls.${key}`, tls[key], tls[`${key}File`]);
-    if (content === undefined) throw mustBe(`tls.${key}File`, "the path of a PEM file", undefined);
-    return content;
-  };
-  const parts = { ca: part("ca"), cert: part("cert"), key: part("key") };
-  checkPem("ca", { ca: parts.ca });
-  checkPem("cert", { cert: parts.cert });
-  // The private key is checked with its certificate, which detects both an unreadable key and a mismatched one.
-  checkPem("key", { cert: parts.cert, key: parts.key });
-  return parts;
-}
-
-/** Validates PEM data at startup, so that the error names the setting instead of surfacing in the first handshake. */
-function checkPem(part: "ca" | "cert" | "key", pem: { ca?: string; cert?: string; key?: string }): void {
-  if (part === "ca" && !/-----BEGIN [A-Z ]*CERTIFICATE-----/.test(pem.ca as string)) {
-    throw new ConfigError("tls.ca", "tls.ca (or tls.caFile) must hold certificates in PEM form");
-  }
-  try {
-    createSecureContext(pem);
-  } catch (cause) {
-    const what = part === "key" ? "the private key of tls.cert, without a passphrase," : "certificates";
-    const message = `tls.${part} (or tls.${part}File) must hold ${what} in PEM form: ${(cause as Error).message}`;
-    throw new ConfigError(`tls.${part}`, message);
-  }
-}
-
-/** Returns the inline value of a setting, or the contents of the file that is given instead. */
-function textOf<T>(
-  name: string,
-  value: T | undefined,
-  path: string | undefined,
-  decode: (bytes: Buffer) => string = decodeText,
-): T | string | undefined {
-  if (path === undefined) return value;
-  const field = `${name}File`;
-  if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
-  try {
-    return decode(readFileSync(expandHome(path)));
-  } catch (cause) {
-    const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
-    // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.
-    throw new ConfigError(field, `${field}: the file that it names cannot be read (${code})`);
-  }
 }

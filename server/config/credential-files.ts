@@ -1,57 +1,89 @@
+// Follows the files that hold secrets and certificates.
+//
+// The files are polled. `fs.watch` would miss Kubernetes' renewal of a mounted secret, which replaces a symbolic link above the file.
+
 import { statSync } from "node:fs";
 import { resolve } from "node:path";
 
+import type { Clock } from "../../runtime/index.js";
 import { Keyring, type Keys, type Logger } from "../../transport/index.js";
 import { resolveKeys } from "./config.js";
-import type { NodeConfig } from "./settings.js";
+import type { NodeConfig, TlsConfig } from "./settings.js";
+import { checkRenewal, type ResolvedTls } from "./tls-config.js";
 import { expandHome } from "./typed-files.js";
 
-export const CREDENTIAL_SETTINGS = ["secret", "secretFile", "previousSecret", "previousSecretFile", "tls"] as const;
+export const CREDENTIAL_SETTINGS = [
+  "secret",
+  "secretFile",
+  "previousSecret",
+  "previousSecretFile",
+  "tls",
+  "etcdTls",
+] as const;
 
 /** The settings that name the secrets and certificates of a node. */
 export type CredentialSettings = Pick<NodeConfig, (typeof CREDENTIAL_SETTINGS)[number]>;
 
-/** Reads the credentials that some settings name, as often as needed. */
-export class CredentialFiles {
-  readonly #settings: CredentialSettings;
-  readonly #paths: string[] = [];
-  #stamp: string;
+/** Picks the credentials from some settings. Paths become absolute, because the program may change its directory. */
+export function credentialsIn(settings: CredentialSettings): CredentialSettings {
+  const pinned = ([name, value]: [string, unknown]): [string, unknown] => {
+    if (name.endsWith("File") && typeof value === "string" && value !== "") return [name, resolve(expandHome(value))];
+    const isTls = (name === "tls" || name === "etcdTls") && value?.constructor === Object;
+    return [name, isTls ? Object.fromEntries(Object.entries(value as object).map(pinned)) : value];
+  };
+  return Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => pinned([name, settings[name]])));
+}
 
-  constructor({ secret, secretFile, previousSecret, previousSecretFile, tls }: CredentialSettings) {
-    // A relative path would change its meaning if the program changes its directory.
-    const noted = (path: unknown): string | undefined => {
-      if (typeof path !== "string") return path as undefined;
-      this.#paths.push(resolve(expandHome(path)));
-      return this.#paths.at(-1);
-    };
-    const settings = {
-      secret,
-      secretFile: noted(secretFile),
-      previousSecret,
-      previousSecretFile: noted(previousSecretFile),
-      tls: tls && { ...tls, caFile: noted(tls.caFile), certFile: noted(tls.certFile), keyFile: noted(tls.keyFile) },
-    };
-    this.#settings = settings as CredentialSettings;
-    this.#stamp = this.#currentStamp();
+export function filesOf(tls: TlsConfig | undefined): string[] {
+  return [tls?.caFile, tls?.certFile, tls?.keyFile].filter((path) => path !== undefined);
+}
+
+/** Calls `renew` when some files have changed. If it throws, there is one warning, and it is called again until it succeeds. */
+export class FileWatch {
+  readonly #paths: readonly string[];
+  readonly #renew: () => void;
+  readonly #logger: Logger;
+  /** The stamps of the files at the last check, the last renewal and the last warning. */
+  #seen = "";
+  #taken = "";
+  #reported = "";
+
+  constructor(paths: readonly string[], renew: () => void, logger: Logger) {
+    this.#paths = paths;
+    this.#renew = renew;
+    this.#logger = logger;
   }
 
-  /** @throws ConfigError naming the setting whose file is missing or invalid. */
-  read(): Keys {
-    this.#stamp = this.#currentStamp();
-    return resolveKeys(this.#settings);
+  /** Renews if the files are as they were at the previous check. So a tool can write one file after the other. */
+  checkSettled(): void {
+    const before = this.#seen;
+    this.#look();
+    if (this.#seen === before) this.#take();
   }
 
-  /** Whether a file has changed since the last `read`, also if that failed. */
-  get hasChanged(): boolean {
-    return this.#currentStamp() !== this.#stamp;
+  checkNow(): void {
+    this.#look();
+    this.#take();
   }
 
-  #currentStamp(): string {
-    return this.#paths.map(stampOf).join();
+  #look(): void {
+    this.#seen = this.#paths.map(stampOf).join();
+  }
+
+  #take(): void {
+    if (this.#seen === this.#taken) return;
+    try {
+      this.#renew();
+      this.#taken = this.#seen;
+    } catch (err) {
+      // The same files may work later: a certificate becomes valid, or the process can open files again.
+      if (this.#seen === this.#reported) return;
+      this.#reported = this.#seen;
+      this.#logger.warn({ err }, "a changed secret or certificate cannot be used; keeping the old one");
+    }
   }
 }
 
-/** Follows symbolic links, because Kubernetes renews a mounted secret by replacing one. */
 function stampOf(path: string): string {
   try {
     const { ino, size, ctimeMs } = statSync(path);
@@ -61,15 +93,28 @@ function stampOf(path: string): string {
   }
 }
 
-/** Returns a client's keyring, which begins with `keys`, and takes up renewed files before each new connection. */
-export function clientKeyring(keys: Keys, settings: CredentialSettings, logger: Logger): Keyring {
-  const files = new CredentialFiles(settings);
-  return new Keyring(keys, () => {
-    try {
-      return files.hasChanged ? files.read() : undefined;
-    } catch (err) {
-      logger.warn({ err }, "a changed secret or certificate cannot be used; keeping the old one");
-      return undefined;
-    }
+/**
+ * Returns a client's keyring, which begins with `keys`. It takes up renewed files before each new connection. It also polls the
+ * certificates while there are connections, which a withdrawn authority must end.
+ */
+export function clientKeyring(keys: Keys, settings: CredentialSettings, clock: Clock, logger: Logger): Keyring {
+  const { secretFile, tls } = credentialsIn(settings);
+  const keyring = new Keyring(keys);
+  const renewSecret = (): void => keyring.renew({ secret: resolveKeys({ secretFile }).secret });
+  const renewTls = (): void => {
+    const next = resolveKeys({ tls }).tls as ResolvedTls;
+    checkRenewal("tls", keyring.tls, next);
+    keyring.renew({ tls: next });
+  };
+  const secret = new FileWatch(secretFile === undefined ? [] : [secretFile], renewSecret, logger);
+  const certificates = new FileWatch(filesOf(tls), renewTls, logger);
+  keyring.follow({
+    clock,
+    beforeDial: () => {
+      secret.checkNow();
+      certificates.checkNow();
+    },
+    poll: filesOf(tls).length === 0 ? undefined : () => certificates.checkSettled(),
   });
+  return keyring;
 }

@@ -8,6 +8,8 @@ export interface EtcdSettings {
   readonly etcdHost: string | undefined;
   readonly etcdUrl: string | undefined;
   readonly etcdGroup: string | undefined;
+  readonly etcdTls: object | undefined;
+  readonly etcdAllowPassword: boolean;
 }
 
 interface Address {
@@ -19,6 +21,7 @@ export interface ResolvedEtcd extends Address {
   /** The advertised URL, if it was given. */
   readonly url: string | undefined;
   readonly group: string;
+  readonly allowsPassword: boolean;
 }
 
 export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
@@ -42,7 +45,9 @@ export function resolveEtcd(
 ): ResolvedEtcd | undefined {
   const { etcdPort: port, etcdHost: host = "127.0.0.1", etcdUrl: url, etcdGroup: group = groups[0] } = settings;
   if (port === undefined) {
-    const given = (["etcdHost", "etcdUrl", "etcdGroup"] as const).find((name) => settings[name] !== undefined);
+    const given = (["etcdHost", "etcdUrl", "etcdGroup", "etcdTls", "etcdAllowPassword"] as const).find(
+      (name) => settings[name],
+    );
     if (given !== undefined) throw mustBe("etcdPort", `a port number, because ${given} is given`, undefined);
     return undefined;
   }
@@ -54,5 +59,21 @@ export function resolveEtcd(
     if (other.host !== host && !isWildcard(host) && !isWildcard(other.host)) continue;
     throw new ConfigError("etcdPort", `etcdPort ${port} is already used by ${name}; choose another port, such as 2379`);
   }
-  return { host, port, url, group };
+  return { host, port, url, group, allowsPassword: settings.etcdAllowPassword };
+}
+
+/** @throws ConfigError if the settings offer a way to authenticate that cannot work, or none at all on a port with TLS. */
+export function checkEtcdLogin(
+  allowsPassword: boolean,
+  tls: { readonly ca: string } | undefined,
+  hasSecret: boolean,
+): void {
+  if (allowsPassword && !hasSecret) {
+    const what = "etcdAllowPassword is set, but a cluster without a secret has no passwords";
+    throw new ConfigError("etcdAllowPassword", `${what}; set secret or secretFile too`);
+  }
+  if (tls?.ca === "" && !allowsPassword) {
+    const advice = "set etcdTls.caFile for client certificates, or etcdAllowPassword and a secret for passwords";
+    throw new ConfigError("etcdTls.caFile", `no caller could authenticate on the etcd port; ${advice}`);
+  }
 }

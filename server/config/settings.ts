@@ -18,8 +18,9 @@ import {
 import type { Check, Checked, Settings } from "../../runtime/index.js";
 import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../../service/internal.js";
 import { clientUrl } from "./etcd-config.js";
+import { etcdTlsSettings, tlsSettings } from "./tls-settings.js";
 
-// Every setting of a node is declared here, once. The types, validation, defaults, flags and environment variables derive from
+// Every setting of a node is declared here or in tls-settings.ts, once. The types, validation, defaults, flags and environment variables derive from
 // these tables. So does the configuration reference in the manual, which quotes the doc comments below.
 
 export const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
@@ -173,23 +174,7 @@ export const clusterSettings = {
   /** A file that holds the secret. It is UTF-8 or UTF-16; leading and trailing whitespace is ignored. */
   secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
   /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
-  tls: setting(
-    someOf({
-      /** A PEM file with the certificates of the CA that signed those of all nodes and clients. */
-      caFile: setting(nonEmpty, undefined, "<path>", "CA certificate (PEM)"),
-      /** A PEM file with the certificate of this node or client. A node's certificate must name its id. */
-      certFile: setting(nonEmpty, undefined, "<path>", "certificate of this node or client (PEM)"),
-      /** A PEM file with the private key of the certificate, without a passphrase. */
-      keyFile: setting(hidden(nonEmpty), undefined, "<path>", "private key of the certificate (PEM)"),
-      /** The PEM text inline, instead of `tls.caFile`. */
-      ca: setting(nonEmpty, undefined),
-      /** The PEM text inline, instead of `tls.certFile`. */
-      cert: setting(nonEmpty, undefined),
-      /** The PEM text inline, instead of `tls.keyFile`. */
-      key: setting(hidden(nonEmpty), undefined),
-    }),
-    undefined,
-  ),
+  tls: setting(someOf(tlsSettings), undefined),
 };
 
 /** The settings of one node. Times are in milliseconds, sizes in bytes. */
@@ -365,8 +350,8 @@ export const nodeSettings = {
   /** The port of etcd's v3 API, for gRPC and JSON; 0 picks a free one. Default: no such API. */
   etcdPort: setting(portNumber, undefined, "<port>", "port of etcd's v3 API (default: none)"),
   /**
-   * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With `tls`,
-   * this port uses TLS too. Default: `127.0.0.1`.
+   * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With `tls` or
+   * `etcdTls`, this port uses TLS. Default: `127.0.0.1`.
    */
   etcdHost: setting(nonEmpty, undefined, "<host>", "host of etcd's API (default: 127.0.0.1)"),
   /**
@@ -376,6 +361,10 @@ export const nodeSettings = {
   etcdUrl: setting(clientUrl, undefined, "<url>", "advertised URL of etcd's API (default: from its host and port)"),
   /** The key/value group that etcd's API serves. Default: the first in `groups`. */
   etcdGroup: setting(nameCheck, undefined, "<name>", "group that etcd's API serves (default: the first)"),
+  /** The etcd port's own certificate, and the authority of its clients. Default: those in `tls`. */
+  etcdTls: setting(someOf(etcdTlsSettings), undefined),
+  /** Lets an etcd client on a port with TLS log in with a password instead of a certificate. It needs a secret. */
+  etcdAllowPassword: setting(boolean, false, "", "accept a password instead of a certificate on the etcd port"),
   /**
    * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of the
    * replicas' states. 0 turns both off.

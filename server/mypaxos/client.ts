@@ -13,8 +13,9 @@ import {
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { StateMachineError } from "../../service/internal.js";
 import { connectTo, resolveLimits, silentLogger } from "../../transport/index.js";
-import type { Logger, TcpEnd, TransportLimits } from "../../transport/index.js";
-import { resolveCluster, type ResolvedCluster } from "../config/config.js";
+import type { Keyring, Logger, TcpEnd, TransportLimits } from "../../transport/index.js";
+import { resolveCluster } from "../config/config.js";
+import { clientKeyring } from "../config/credential-files.js";
 import { configured } from "../config/error.js";
 import { clusterSettings, NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../config/settings.js";
 import { GROUP_SERVICE } from "../group/group.js";
@@ -70,7 +71,7 @@ export class PaxosClient implements AsyncDisposable {
   readonly #logger: Logger;
   readonly #limits: Partial<TransportLimits> | undefined;
   readonly #maxBytes: number;
-  readonly #cluster: Pick<ResolvedCluster, "clusterId" | "secret" | "tls">;
+  readonly #cluster: { readonly clusterId: string; readonly keyring: Keyring };
   readonly #flushIntervalMs: number;
   #bufferSize: number;
   /** The known nodes by "host:port", in the order in which they are tried. */
@@ -94,7 +95,8 @@ export class PaxosClient implements AsyncDisposable {
     this.#flushIntervalMs = sending.flushIntervalMs;
     this.#bufferSize = sending.sendBufferSize;
     const { nodes, ...cluster } = resolveCluster({ ...settings, nodes: settings.nodes ?? [ANY_NODE] });
-    this.#cluster = cluster;
+    const keyring = clientKeyring(cluster, settings, this.#runtime.clock, this.#logger);
+    this.#cluster = { clusterId: cluster.clusterId, keyring };
     if (settings.nodes !== undefined) for (const node of nodes) this.#addNode(node.host, node.port, node.id);
   }
 

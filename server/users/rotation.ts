@@ -5,16 +5,17 @@ import { KvraftError, poll, timeOfDay, type Runtime } from "../../runtime/index.
 import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { Keyring, Logger, SigningKeys } from "../../transport/index.js";
 import type { OwnClients } from "../assembly/own-clients.js";
-import { CredentialFiles, type CredentialSettings } from "../config/credential-files.js";
-import { configured } from "../config/error.js";
+import type { CredentialSettings } from "../config/credential-files.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import type { UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
+import type { NodeCredentials } from "./node-credentials.js";
 import { retireKeys, type UserRecord, type UserStore } from "./users.js";
 
 interface Parts {
   readonly keyring: Keyring;
+  readonly credentials: NodeCredentials;
   readonly users: UserStore | null;
   readonly groups: ReadonlyMap<string, Group>;
   readonly clients: OwnClients;
@@ -29,24 +30,20 @@ const SUBMIT_TIMEOUT_MS = 5000;
 
 export class Rotation {
   readonly #parts: Parts;
-  #files: CredentialFiles;
   #isStoring = false;
   /** The keys for which `#missing` was computed. */
   #examined: SigningKeys | undefined;
   #missing: Uint8Array | null = null;
 
-  constructor(parts: Parts, settings: CredentialSettings) {
+  constructor(parts: Parts) {
     this.#parts = parts;
-    this.#files = new CredentialFiles(settings);
   }
 
   /** Reads the credentials again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
   reload(settings?: CredentialSettings): void {
-    const { keyring, logger } = this.#parts;
-    const files = settings === undefined ? this.#files : new CredentialFiles(settings);
+    const { credentials, keyring, logger } = this.#parts;
     const wasNeeded = this.status() === "needed";
-    configured(() => keyring.update(files.read()));
-    this.#files = files;
+    credentials.reload(settings);
     logger.info({ hasPreviousSecret: keyring.secrets.length > 1 }, "the secrets and certificates were reloaded");
     if (wasNeeded && keyring.secrets.length === 1) {
       const advice = 'set it again until "kvraft status" says that it can be removed';

@@ -12,7 +12,12 @@ const good = { nodes: [{ id: 1, host: "127.0.0.1", port: 7001 }], myid: 1, etcdP
 describe("the settings of etcd's API", () => {
   test("default to no port, and with a port to loopback and the first group", () => {
     expect(resolveNode({ ...good, etcdPort: undefined }).etcd).toBeUndefined();
-    expect(resolveNode({ ...good, groups: ["a", "b"] }).etcd).toEqual({ host: "127.0.0.1", port: 2379, group: "a" });
+    expect(resolveNode({ ...good, groups: ["a", "b"] }).etcd).toEqual({
+      host: "127.0.0.1",
+      port: 2379,
+      group: "a",
+      allowsPassword: false,
+    });
   });
 
   test.each<[what: object, field: string, message: RegExp]>([

@@ -111,7 +111,11 @@ export class EtcdClient {
     const stream = this.stream(name, options);
     stream.send(request);
     stream.end();
+    const session = this.#session;
     const error = await stream.ended;
+    // As gRPC's own clients do, repeat a call that crossed a GOAWAY, which says that the server has not processed it.
+    if (session?.closed === true && error?.message.includes("NGHTTP2_REFUSED_STREAM"))
+      return this.call(name, request, options);
     if (error !== undefined) throw error;
     return stream.next();
   }

@@ -71,7 +71,9 @@ export const etcdAccessMutants: readonly Mutant[] = [
   {
     name: "etcd-trusts-any-certificate",
     bug: "a certificate of another authority identifies its holder",
-    edits: [["etcd/wire/listener.ts", "if (socket.authorized) connection.certificate", "connection.certificate"]],
+    edits: [
+      ["etcd/wire/listener.ts", "if (refusal === null) connection.chain", "if (chain.length > 0) connection.chain"],
+    ],
     scripts: ["test/etcd/wire/tls.test.ts"],
   },
   {

@@ -1,0 +1,32 @@
+// Settings that are given either inline or as a file.
+
+import { readFileSync, statSync } from "node:fs";
+
+import { ConfigError } from "./error.js";
+import { decodeText, expandHome } from "./typed-files.js";
+
+/** Returns the inline value of a setting, or the contents of the file that is given instead. */
+export function textOf<T>(
+  name: string,
+  value: T | undefined,
+  path: string | undefined,
+  decode: (bytes: Buffer) => string = decodeText,
+): T | string | undefined {
+  if (path === undefined) return value;
+  const field = `${name}File`;
+  if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
+  try {
+    return decode(readFileSync(expandHome(path)));
+  } catch (cause) {
+    const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
+    // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.
+    throw new ConfigError(field, `${field}: the file that it names cannot be read (${code})`);
+  }
+}
+
+/** Returns `[field]` if the file is world-readable. Windows has no such mode bits, so it is not checked. */
+export function exposedBy(field: string, file: string | undefined): string[] {
+  const isExposed =
+    file !== undefined && process.platform !== "win32" && (statSync(expandHome(file)).mode & 0o004) !== 0;
+  return isExposed ? [field] : [];
+}

@@ -1,0 +1,127 @@
+// Reads and validates the certificates of a node's ports, or of a client.
+
+import { createPrivateKey, type X509Certificate } from "node:crypto";
+import { createSecureContext } from "node:tls";
+
+import { mustBe } from "../../runtime/index.js";
+import { certificatesIn, leadsTo, namesNode, oneLine, type TransportTls } from "../../transport/index.js";
+import { ConfigError } from "./error.js";
+import { textOf } from "./setting-files.js";
+import type { TlsConfig } from "./settings.js";
+
+export type TlsSetting = "tls" | "etcdTls";
+type Part = "ca" | "cert" | "key";
+
+export interface ResolvedTls extends Readonly<Record<Part, string>> {
+  readonly nodeName?: string | undefined;
+}
+
+/** Without an authority of its own, `ca` is that of the nodes, or empty if they have no TLS. */
+export interface ResolvedEtcdTls extends ResolvedTls {
+  readonly hasOwnAuthority: boolean;
+}
+
+/** Reads the files of a setting. `defaultCa` is used if it names no authority. @throws naming the field. */
+export function tlsOf(name: TlsSetting, given: TlsConfig, defaultCa?: string): ResolvedTls {
+  const read = (part: Part, fallback?: string): string => {
+    const content = textOf(`${name}.${part}`, given[part], given[`${part}File`]) ?? fallback;
+    if (content === undefined) throw mustBe(`${name}.${part}File`, "the path of a PEM file", undefined);
+    return content;
+  };
+  const { ca, cert, key } = { ca: read("ca", defaultCa), cert: read("cert"), key: read("key") };
+  if (namesAuthority(given)) {
+    if (!/-----BEGIN [A-Z ]*CERTIFICATE-----/.test(ca)) throw invalid(name, "ca", "must hold certificates in PEM form");
+    checkPem(name, "ca", { ca });
+  }
+  checkPem(name, "cert", { cert });
+  // The private key is checked with its certificate, which detects both an unreadable key and a mismatched one.
+  checkPem(name, "key", { cert, key });
+  return { ca, cert, key, ...(given.nodeName !== undefined && { nodeName: given.nodeName }) };
+}
+
+/** Reads `etcdTls`. `native` is the node's `tls`. @throws naming the field. */
+export function etcdTlsOf(given: TlsConfig, native: ResolvedTls | undefined): ResolvedEtcdTls {
+  const tls = { ...tlsOf("etcdTls", given, native?.ca ?? ""), hasOwnAuthority: namesAuthority(given) };
+  if (tls.hasOwnAuthority) checkSeparate(tls, native);
+  return tls;
+}
+
+const namesAuthority = ({ ca, caFile }: TlsConfig): boolean => ca !== undefined || caFile !== undefined;
+
+/** Validates PEM data at once, so that the error names the setting instead of surfacing in the first handshake. */
+function checkPem(name: TlsSetting, part: Part, pem: Partial<ResolvedTls>): void {
+  try {
+    createSecureContext(pem);
+  } catch (cause) {
+    const what = part === "key" ? `the private key of ${name}.cert, without a passphrase,` : "certificates";
+    throw invalid(name, part, `must hold ${what} in PEM form: ${(cause as Error).message}`);
+  }
+}
+
+function invalid(name: TlsSetting, part: Part, problem: string): ConfigError {
+  return new ConfigError(`${name}.${part}`, `${name}.${part} (or ${name}.${part}File) ${problem}`);
+}
+
+/**
+ * Checks the parts of `next` that differ from `before`, more strictly than OpenSSL, which accepts a bundle up to its first damage,
+ * and a certificate of any date. @throws ConfigError
+ */
+export function checkRenewal(name: TlsSetting, before: TransportTls | undefined, next: ResolvedTls): void {
+  // OpenSSL judges certificates by the system's clock, whatever the runtime is.
+  const nowMs = Date.now();
+  const isValid = ({ validFrom, validTo }: X509Certificate): boolean =>
+    Date.parse(validFrom) <= nowMs && nowMs <= Date.parse(validTo);
+  for (const part of ["ca", "cert"] as const) {
+    if (next[part] === (before?.[part] ?? "")) continue;
+    const certificates = certificatesIn(next[part]);
+    const [first] = certificates;
+    if (first === undefined || certificates.length < begunIn(next[part])) {
+      throw invalid(name, part, `is damaged or cut off in certificate ${certificates.length + 1}; write it again`);
+    }
+    if (part === "ca" ? certificates.some(isValid) : isValid(first)) continue;
+    const dates = `from ${first.validFrom} to ${first.validTo}`;
+    throw invalid(name, part, `holds a certificate that is valid only ${dates}; renew it, or correct the clock`);
+  }
+  // OpenSSL notices a mismatch only between keys of the same type.
+  if (!certificatesIn(next.cert)[0]?.checkPrivateKey(createPrivateKey(next.key))) {
+    throw invalid(name, "key", `must hold the private key of ${name}.cert`);
+  }
+}
+
+/** Counts the certificates that begin in PEM text, including one that is cut off in its first line. */
+function begunIn(pem: string): number {
+  const whole = pem.match(/-----BEGIN [A-Z\d ]*CERTIFICATE-----/g)?.length ?? 0;
+  const last = pem.slice(pem.lastIndexOf("\n") + 1).trim();
+  return last !== "" && "-----BEGIN CERTIFICATE----".startsWith(last) ? whole + 1 : whole;
+}
+
+/** @throws ConfigError if the other nodes, which have the same authorities, would refuse node `id` after this renewal. */
+export function checkStaysNode(id: number, before: TransportTls, next: TransportTls): void {
+  const isSigned = ({ ca, cert }: TransportTls): boolean => leadsTo(certificatesIn(ca), certificatesIn(cert));
+  const isNamed = ({ cert, nodeName }: TransportTls): boolean =>
+    namesNode(certificatesIn(cert)[0] as X509Certificate, String(id), nodeName);
+  if (!isSigned(next) && isSigned(before)) {
+    const issuer = oneLine(certificatesIn(next.cert)[0]?.issuer);
+    const advice = "keep both authorities in tls.ca until every certificate is from the new one";
+    throw invalid("tls", "cert", `is signed by "${issuer}", which does not lead to an authority in tls.ca; ${advice}`);
+  }
+  if (!isNamed(next) && isNamed(before)) {
+    throw invalid("tls", "cert", `does not name node ${id}; issue a certificate with that name`);
+  }
+}
+
+/** @throws ConfigError if the etcd port's own authority could issue a certificate that the native port takes for a node's. */
+export function checkSeparate(etcd: TransportTls, native: TransportTls | undefined): void {
+  if (native === undefined || native.nodeName !== undefined) return;
+  const ofNodes = certificatesIn(native.ca);
+  const ofClients = certificatesIn(etcd.ca);
+  const isShared = (each: X509Certificate): boolean =>
+    ofNodes.some(({ publicKey }) => publicKey.equals(each.publicKey)) || leadsTo(ofNodes, [each, ...ofClients]);
+  if (!ofClients.some(isShared)) return;
+  const advice = "use another authority, set tls.nodeName, or leave etcdTls.caFile out to share the nodes' authority";
+  throw invalid(
+    "etcdTls",
+    "ca",
+    `shares an authority with tls.ca, so its certificates could count as nodes'; ${advice}`,
+  );
+}

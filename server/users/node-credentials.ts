@@ -1,0 +1,90 @@
+// A node's secrets and certificates, and their replacement while it runs.
+//
+// Certificate files take effect by themselves. Secret files wait for `reload`, because a rolling change of the nodes' secret alters
+// two files, and a node that read only one of them would drop the secret that the others still use.
+
+import { isDeepStrictEqual } from "node:util";
+
+import type { Clock } from "../../runtime/index.js";
+import { Keyring, type Logger, type TransportTls } from "../../transport/index.js";
+import { resolveKeys, type ResolvedNode } from "../config/config.js";
+import { credentialsIn, filesOf, FileWatch, type CredentialSettings } from "../config/credential-files.js";
+import { ConfigError, configured } from "../config/error.js";
+import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, tlsOf } from "../config/tls-config.js";
+import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-config.js";
+
+export class NodeCredentials {
+  readonly keyring: Keyring;
+  /** Holds the certificate and the authorities of the etcd port. Without `etcdTls` it is `keyring`. */
+  readonly etcdKeyring: Keyring;
+  readonly #config: ResolvedNode;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  #settings: CredentialSettings = {};
+
+  constructor(config: ResolvedNode, settings: CredentialSettings, clock: Clock, logger: Logger) {
+    this.keyring = new Keyring(config);
+    this.etcdKeyring = config.etcdTls === undefined ? this.keyring : new Keyring({ tls: config.etcdTls });
+    this.#config = config;
+    this.#clock = clock;
+    this.#logger = logger;
+    this.#follow(credentialsIn(settings));
+  }
+
+  /** Reads everything again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
+  reload(given?: CredentialSettings): void {
+    const settings = given === undefined ? this.#settings : credentialsIn(given);
+    const { etcdTls, ...keys } = resolveKeys(settings);
+    if (etcdTls?.hasOwnAuthority !== this.#config.etcdTls?.hasOwnAuthority) {
+      throw new ConfigError("etcdTls", "etcdTls or its ca cannot be turned on or off while the node runs; restart it");
+    }
+    if (keys.tls !== undefined) this.#checkNative(keys.tls);
+    if (etcdTls !== undefined) checkRenewal("etcdTls", this.etcdKeyring.tls, etcdTls);
+    configured(() => this.keyring.update(keys));
+    if (etcdTls !== undefined) this.etcdKeyring.update({ tls: etcdTls });
+    if (!isDeepStrictEqual(settings, this.#settings)) this.#follow(settings);
+  }
+
+  /** Polls the certificate files of these settings. Each port has its own watch, so that a damaged file holds up only one. */
+  #follow(settings: CredentialSettings): void {
+    this.#settings = settings;
+    const { tls, etcdTls } = settings;
+    const watches: FileWatch[] = [];
+    const watch = (paths: string[], renew: () => void): void => {
+      if (paths.length > 0) watches.push(new FileWatch(paths, renew, this.#logger));
+    };
+    if (tls !== undefined) watch(filesOf(tls), () => this.#renewNative(tlsOf("tls", tls)));
+    if (etcdTls !== undefined) {
+      watch(filesOf(etcdTls), () => this.#renewEtcd(etcdTlsOf(etcdTls, this.keyring.tls as ResolvedTls | undefined)));
+    }
+    const poll = (): void => watches.forEach((each) => each.checkSettled());
+    this.keyring.follow({ clock: this.#clock, poll: watches.length === 0 ? undefined : poll });
+  }
+
+  #checkNative(next: ResolvedTls): void {
+    const before = this.keyring.tls;
+    if (before === undefined) return;
+    checkRenewal("tls", before, next);
+    checkStaysNode(this.#config.myid, before, next);
+  }
+
+  #renewNative(next: ResolvedTls): void {
+    const { etcdTls } = this.#config;
+    const ofEtcd = this.etcdKeyring.tls as TransportTls;
+    this.#checkNative(next);
+    if (etcdTls?.hasOwnAuthority === true) checkSeparate(ofEtcd, next);
+    this.#renew("tls", this.keyring, next);
+    if (etcdTls?.hasOwnAuthority === false) this.etcdKeyring.renew({ tls: { ...ofEtcd, ca: next.ca } });
+  }
+
+  #renewEtcd(next: ResolvedEtcdTls): void {
+    checkRenewal("etcdTls", this.etcdKeyring.tls, next);
+    this.#renew("etcdTls", this.etcdKeyring, next);
+  }
+
+  #renew(setting: TlsSetting, keyring: Keyring, tls: ResolvedTls): void {
+    if (isDeepStrictEqual(keyring.tls, tls)) return;
+    keyring.renew({ tls });
+    this.#logger.info({ setting }, "renewed certificate files are in use");
+  }
+}

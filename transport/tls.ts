@@ -1,0 +1,96 @@
+// The options of TLS sockets, and the log lines about handshakes that fail.
+
+import { constants, X509Certificate } from "node:crypto";
+import { checkServerIdentity, type ConnectionOptions, type TlsOptions, type TLSSocket } from "node:tls";
+
+import { oneLine, type Chain } from "./authorities.js";
+import { namesAnyNode, namesNode } from "./certificates.js";
+import { RefusedError } from "./errors.js";
+import type { Keyring, TransportTls } from "./keyring.js";
+
+/**
+ * Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. The server must ask
+ * `certificateRefusal` about each caller: Node's own rejection would close the socket before the certificate can be logged.
+ */
+export function serverTls({ ca, cert, key }: TransportTls): TlsOptions {
+  return {
+    // Without any `ca`, Node would trust the public authorities.
+    ca: ca.length === 0 ? [] : ca,
+    cert,
+    key,
+    requestCert: ca.length > 0,
+    rejectUnauthorized: false,
+    minVersion: "TLSv1.2",
+    // A resumed session skips the verification, so it would outlast its certificate and its authority.
+    secureOptions: constants.SSL_OP_NO_TICKET,
+  };
+}
+
+export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOptions {
+  const { ca, cert, key, nodeName } = tls;
+  const options: ConnectionOptions = { ca, cert, key, rejectUnauthorized: true, minVersion: "TLSv1.2" };
+  if (expectNodeId !== "") options.servername = expectNodeId;
+  options.checkServerIdentity = (host, peer) => {
+    const mismatch = checkServerIdentity(host, peer);
+    if (mismatch === undefined && nodeName === undefined) return undefined;
+    const certificate = new X509Certificate(peer.raw);
+    const what = `TLS: the called node's certificate names ${peer.subjectaltname ?? String(peer.subject?.CN)}`;
+    if (!namesAnyNode(certificate, nodeName)) {
+      if (nodeName === undefined) return mismatch;
+      return new RefusedError("auth", `${what}, but tls.nodeName is "${nodeName}"; issue a certificate with that name`);
+    }
+    // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
+    if (expectNodeId === "" || (nodeName !== undefined && namesNode(certificate, expectNodeId, nodeName)))
+      return undefined;
+    // The authority vouches for the certificate, so the caller treats this as it treats another node id without TLS.
+    const advice = "check the address, and which certificate that node was given";
+    return new RefusedError("node", `${what}, not node "${expectNodeId}"; ${advice}`);
+  };
+  return options;
+}
+
+/** The details of a log line about a failed handshake. */
+export interface HandshakeFailure {
+  readonly reason: string;
+  /** The error code of OpenSSL or Node. */
+  readonly code?: string | undefined;
+  readonly subject?: string;
+  readonly issuer?: string;
+  readonly validTo?: string;
+}
+
+const UNKNOWN_AUTHORITY = "the caller's certificate is not from an authority that this port trusts";
+
+/** The usual causes. The first pattern that matches an error code counts. */
+const REASONS: readonly (readonly [RegExp, string])[] = [
+  [/^CERT_HAS_EXPIRED/, "the caller's certificate, or that of its authority, has expired"],
+  [/^CERT_NOT_YET_VALID/, "the caller's certificate is not valid yet; check the clocks"],
+  [/^INVALID_PURPOSE/, "the caller's certificate is not for client authentication; check its extended key usage"],
+  [/^UNABLE_TO_(GET|VERIFY)|SELF_SIGNED|^CERT_SIGNATURE_FAILURE/, UNKNOWN_AUTHORITY],
+  [/ALERT_.*(UNKNOWN_CA|CERTIFICATE)/, "the caller has refused this node's certificate"],
+  [/WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG/, "the caller does not use TLS"],
+  [/UNSUPPORTED_PROTOCOL|VERSION_TOO_LOW/, "the caller offers only versions below TLS 1.2"],
+  [/^ECONNRESET/, "the caller hung up; it may have refused this node's certificate"],
+];
+
+function reasonFor(code: string): string | undefined {
+  const [, reason] = REASONS.find(([pattern]) => pattern.test(code)) ?? [];
+  return reason;
+}
+
+/** Explains the error of a server's "tlsClientError" event. */
+export function handshakeFailure({ code, message }: NodeJS.ErrnoException): HandshakeFailure {
+  return { reason: reasonFor(code ?? "") ?? message, code };
+}
+
+/** Returns why a server must not believe the certificate of a caller that has finished its handshake, or null if it may. */
+export function certificateRefusal(socket: TLSSocket, chain: Chain, keyring: Keyring): HandshakeFailure | null {
+  const [certificate] = chain;
+  if (certificate === undefined) return { reason: "the caller has presented no certificate" };
+  // The handshake may have begun before its authority was withdrawn.
+  if (socket.authorized && keyring.stillTrusts(chain)) return null;
+  const code = socket.authorized ? undefined : String(socket.authorizationError);
+  const reason = code === undefined ? UNKNOWN_AUTHORITY : (reasonFor(code) ?? "the caller's certificate is invalid");
+  const { subject, issuer, validTo } = certificate;
+  return { reason, code, subject: oneLine(subject), issuer: oneLine(issuer), validTo };
+}
