@@ -34,14 +34,15 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
     const mismatch = checkServerIdentity(host, peer);
     if (mismatch === undefined && nodeName === undefined) return undefined;
     const certificate = new X509Certificate(peer.raw);
+    // Node 26 takes a host name that is all digits for an IP address, so the id is compared here.
+    if (expectNodeId !== "" && namesNode(certificate, expectNodeId, nodeName)) return undefined;
     const what = `TLS: the called node's certificate names ${peer.subjectaltname ?? String(peer.subject?.CN)}`;
     if (!namesAnyNode(certificate, nodeName)) {
       if (nodeName === undefined) return mismatch;
       return new RefusedError("auth", `${what}, but tls.nodeName is "${nodeName}"; issue a certificate with that name`);
     }
     // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
-    if (expectNodeId === "" || (nodeName !== undefined && namesNode(certificate, expectNodeId, nodeName)))
-      return undefined;
+    if (expectNodeId === "") return undefined;
     // The authority vouches for the certificate, so the caller treats this as it treats another node id without TLS.
     const advice = "check the address, and which certificate that node was given";
     return new RefusedError("node", `${what}, not node "${expectNodeId}"; ${advice}`);

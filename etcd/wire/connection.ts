@@ -118,10 +118,12 @@ export class Connection implements Evictable {
   check(nowMs: number, isLeaderLost: boolean): void {
     const { handshakeMs, idleMs, stallMs, drainMs, closeGraceMs } = this.#host.limits;
     if (nowMs - (this.#drainingSinceMs ?? Infinity) >= drainMs) return this.destroy();
+    // A stream that was waiting for its rights begins after `drain`.
+    if (this.isDraining) this.endStreams();
     if (this.#replies.size > 0 && nowMs - this.#repliesSinceMs >= stallMs) return this.destroy();
     for (const call of this.calls) call.check(nowMs, isLeaderLost);
-    const usualMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : idleMs;
-    const timeoutMs = this.isDraining ? closeGraceMs : usualMs;
+    const http1Ms = this.isDraining ? closeGraceMs : idleMs;
+    const timeoutMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : http1Ms;
     if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();
   }
 
