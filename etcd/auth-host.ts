@@ -25,7 +25,9 @@ export interface AuthHost {
   readonly keyring: Keyring;
   /** Whether callers must present a certificate. */
   readonly needsCertificate: boolean;
-  /** Whether a certificate that the port has verified is a node's. */
+  /** Whether a caller with a certificate needs no token, even if the cluster has a secret. */
+  readonly isCertificateEnough: boolean;
+  /** Whether a certificate that the port has verified is a node's, and grants every right. */
   isNode(certificate: X509Certificate): boolean;
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: AuthUsers | null;

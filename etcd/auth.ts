@@ -2,7 +2,8 @@
 //
 // With TLS, every caller needs a certificate. Without a secret, that certificate identifies it. With a secret, the caller must also
 // log in, and gets a token for its calls: as "root" with the node secret, under its own name with a user's secret, or as "default"
-// with the client secret, in which case a certificate that names a user takes precedence.
+// with the client secret, in which case a certificate that names a user takes precedence. The settings can make either
+// of the two enough (see `AuthHost`). A token then takes precedence over the certificate.
 //
 // While the node is confirming its users, it accepts a caller by those that it last confirmed, and waits before it refuses one.
 
@@ -15,7 +16,7 @@ import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, SignedTokens, TokenKind, Tokens } from "./auth-tokens.js";
 import { Confirmation } from "./confirmation.js";
-import { etcdError } from "./errors.js";
+import { EtcdError, etcdError, Status } from "./errors.js";
 import type { AuthenticateRequest } from "./messages.js";
 import type { Replica } from "./replica.js";
 import { CallerRights, type Login } from "./rights.js";
@@ -61,19 +62,29 @@ interface Grant {
   readonly token: Buffer;
 }
 
-const NO_CERTIFICATE = new Refusal("the caller has no certificate of the port's authority");
+const NO_CERTIFICATE =
+  "kvraft: this port needs a valid client certificate of its authority; the node's log says why one was refused";
+const NO_CREDENTIALS = new Refusal("the caller has neither a token nor a certificate of the port's authority");
 
 export function authService(replica: Replica, host: AuthHost): AuthService & { close(): void } {
   const { users } = host;
   const authenticator = users && new Authenticator(host, users, replica);
   const rightsHost = { replica, host, confirmation: authenticator?.confirmation };
+  const checkCertificate = ({ certificate, address }: Credentials, what: string): void => {
+    if (host.needsCertificate && certificate === undefined) {
+      host.logDenial({ address }, `${what}: the caller has no certificate of the port's authority`);
+      throw new EtcdError(Status.unauthenticated, NO_CERTIFICATE);
+    }
+  };
   return {
     authenticate: async (request, call) => {
+      checkCertificate(call.credentials, "log in on the etcd port");
       if (authenticator === null) throw etcdError("authNotEnabled");
       const token = await authenticator.logIn(request, call);
       return { header: replica.header(), token };
     },
     identify: (credentials) => {
+      checkCertificate(credentials, "call the etcd port");
       const rightsOf = (login: Login): Rights => new CallerRights(rightsHost, login, credentials);
       if (authenticator === null) return rightsOf(OWNER);
       const login = authenticator.identify(credentials);
@@ -110,15 +121,16 @@ class Authenticator {
 
   /** Returns undefined if the verdict has to wait for a confirmation of the users. @throws EtcdError */
   identify(credentials: Credentials): Login | undefined {
-    const { token = "", certificate } = credentials;
-    const hasSecret = this.#host.keyring.secret !== undefined;
-    if (this.#host.needsCertificate && certificate === undefined)
-      this.#refuse(credentials, NO_CERTIFICATE, "userEmpty");
-    // etcd's clients send this on purpose, to learn whether they must log in.
-    if (hasSecret && token === "") throw etcdError("userEmpty");
+    const { token = "" } = credentials;
+    const isByCertificate = this.#isByCertificate(credentials);
+    if (!isByCertificate && token === "") {
+      // etcd's clients call without a token on purpose, and recognize this error as the sign that they must log in.
+      if (this.#host.isCertificateEnough) this.#refuse(credentials, NO_CREDENTIALS, "userEmpty");
+      throw etcdError("userEmpty");
+    }
     const login = this.#loginOf(credentials);
     const isRefused = login instanceof Refusal;
-    const restsOnUsers = isRefused ? !hasSecret || USER_KINDS.has(token[0]) : login.user !== null;
+    const restsOnUsers = isRefused ? isByCertificate || USER_KINDS.has(token[0]) : login.user !== null;
     return restsOnUsers && !this.confirmation.isFinal(!isRefused) ? undefined : this.#accept(credentials, login);
   }
 
@@ -130,9 +142,10 @@ class Authenticator {
 
   #accept(credentials: Credentials, login: Login | Refusal): Login {
     const { certificate, address } = credentials;
-    const hasSecret = this.#host.keyring.secret !== undefined;
-    if (login instanceof Refusal) this.#refuse(credentials, login, hasSecret ? "invalidAuthToken" : "permissionDenied");
-    if (!hasSecret && certificate !== undefined && !this.#loggedIn.has(certificate)) {
+    const isByCertificate = this.#isByCertificate(credentials);
+    if (login instanceof Refusal)
+      this.#refuse(credentials, login, isByCertificate ? "permissionDenied" : "invalidAuthToken");
+    if (isByCertificate && certificate !== undefined && !this.#loggedIn.has(certificate)) {
       this.#loggedIn.add(certificate);
       this.#logLogin(login.user, address);
     }
@@ -145,8 +158,15 @@ class Authenticator {
     throw etcdError(error);
   }
 
-  #loginOf({ token = "", certificate }: Credentials): Login | Refusal {
-    if (this.#host.keyring.secret === undefined)
+  /** Whether a caller is identified without a token. */
+  #isByCertificate({ token = "", certificate }: Credentials): boolean {
+    const { keyring, isCertificateEnough } = this.#host;
+    return keyring.secret === undefined || (isCertificateEnough && token === "" && certificate !== undefined);
+  }
+
+  #loginOf(credentials: Credentials): Login | Refusal {
+    const { token = "", certificate } = credentials;
+    if (this.#isByCertificate(credentials))
       return certificate !== undefined && this.#parse(certificate).isNode ? OWNER : this.#clientOf(certificate);
     const kind = token[0];
     if (kind === TokenKind.nodeSecret) {
@@ -179,8 +199,7 @@ class Authenticator {
   async logIn(request: AuthenticateRequest, call: Call): Promise<string> {
     const { credentials } = call;
     if (this.#host.keyring.secret === undefined) throw etcdError("authNotEnabled");
-    const hasCertificate = !this.#host.needsCertificate || credentials.certificate !== undefined;
-    const grant = hasCertificate ? await this.#grantFor(request, call) : NO_CERTIFICATE;
+    const grant = await this.#grantFor(request, call);
     if (grant instanceof Refusal) this.#refuse(credentials, grant, "authFailed");
     this.#logLogin(grant.user, credentials.address);
     return grant.token.toString();

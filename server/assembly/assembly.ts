@@ -149,10 +149,8 @@ export class Assembly implements NodeParts {
   }
 
   makeMetrics(): NodeMetrics {
-    return new NodeMetrics(
-      () => this.#node.status(),
-      () => clusterStatus(this),
-    );
+    const status = (): NodeStatus => this.#node.status();
+    return new NodeMetrics(status, () => clusterStatus(this), this.credentials);
   }
 
   get peers(): Peers {

@@ -9,11 +9,17 @@ export function authHostOf({
   users,
   access,
 }: Pick<NodeParts, "config" | "keyring" | "users" | "access">): AuthHost {
+  const hasTls = (config.etcdTls ?? config.tls) !== undefined;
+  const hasOwnAuthority = config.etcdTls?.hasOwnAuthority === true;
+  const allowsPassword = config.etcd?.allowsPassword === true;
+  // With a secret, the native port does not take a certificate alone for a node either.
+  const acceptsNodes = !hasOwnAuthority && config.secret === undefined;
   return {
     clusterId: config.clusterId,
     keyring,
-    needsCertificate: config.tls !== undefined,
-    isNode: (certificate) => namesAnyNode(certificate, keyring.tls?.nodeName),
+    needsCertificate: hasTls && !allowsPassword,
+    isCertificateEnough: hasOwnAuthority || (hasTls && allowsPassword),
+    isNode: (certificate) => acceptsNodes && namesAnyNode(certificate, keyring.tls?.nodeName),
     users,
     operate: (caller, what, act) => access.operate(caller, what, act),
     logLogin: (caller) => access.audit.recordLogin(caller, "etcd"),

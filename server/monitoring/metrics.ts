@@ -7,6 +7,7 @@ import { isLoneFounder } from "../membership/lone-founders.js";
 import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
 import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
+import type { NodeCredentials } from "../users/node-credentials.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "../vendor/prom-client.js";
 import { healthOf } from "./health.js";
 import type { GroupObserver } from "./observer.js";
@@ -182,7 +183,11 @@ export class NodeMetrics {
   #failuresTolerated: number | null = null;
 
   /** `readCluster` returns the status of every node. */
-  constructor(readStatus: () => NodeStatus, readCluster?: () => Promise<readonly Sample[]>) {
+  constructor(
+    readStatus: () => NodeStatus,
+    readCluster?: () => Promise<readonly Sample[]>,
+    credentials?: NodeCredentials,
+  ) {
     this.#readStatus = readStatus;
     this.#readCluster = readCluster;
     const status = (): NodeStatus => this.#status as NodeStatus;
@@ -224,6 +229,12 @@ export class NodeMetrics {
     this.#gauge("kvraft_failures_tolerated", "voters that may fail, as far as the node can tell", [], () => [
       [{}, this.#failuresTolerated],
     ]);
+    this.#gauge(
+      "kvraft_certificate_days_left",
+      "days until a certificate or authority that the node uses expires",
+      ["setting", "subject", "fingerprint"],
+      () => credentials?.expiries().map(({ daysLeft, ...labels }) => [labels, daysLeft]) ?? [],
+    );
     this.#gauge("kvraft_build_info", "always 1; the label names the release", ["release"], () => [
       [{ release: RELEASE }, 1],
     ]);

@@ -6,12 +6,26 @@
 import { isDeepStrictEqual } from "node:util";
 
 import type { Clock } from "../../runtime/index.js";
-import { Keyring, type Logger, type TransportTls } from "../../transport/index.js";
+import { certificatesIn, Keyring, oneLine, type Logger, type TransportTls } from "../../transport/index.js";
 import { resolveKeys, type ResolvedNode } from "../config/config.js";
 import { credentialsIn, filesOf, FileWatch, type CredentialSettings } from "../config/credential-files.js";
 import { ConfigError, configured } from "../config/error.js";
 import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, tlsOf } from "../config/tls-config.js";
 import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-config.js";
+
+const DAY_MS = 86_400_000;
+const FINGERPRINT_DIGITS = 16;
+
+/** A certificate in use, and the time that it has left. */
+export interface Expiry {
+  /** The setting that holds it, such as "tls.ca". */
+  readonly setting: string;
+  readonly subject: string;
+  /** The start of its SHA-256 fingerprint. Subjects and serial numbers repeat between an authority and its successor. */
+  readonly fingerprint: string;
+  /** Negative once it has expired. */
+  readonly daysLeft: number;
+}
 
 export class NodeCredentials {
   readonly keyring: Keyring;
@@ -43,6 +57,25 @@ export class NodeCredentials {
     configured(() => this.keyring.update(keys));
     if (etcdTls !== undefined) this.etcdKeyring.update({ tls: etcdTls });
     if (!isDeepStrictEqual(settings, this.#settings)) this.#follow(settings);
+  }
+
+  /** Lists the node's own certificates, their intermediate ones, and the authorities. */
+  expiries(): Expiry[] {
+    const { etcdTls } = this.#config;
+    const inUse = {
+      "tls.cert": this.keyring.tls?.cert,
+      "tls.ca": this.keyring.tls?.ca,
+      "etcdTls.cert": etcdTls && this.etcdKeyring.tls?.cert,
+      "etcdTls.ca": etcdTls?.hasOwnAuthority === true ? this.etcdKeyring.tls?.ca : undefined,
+    };
+    return Object.entries(inUse).flatMap(([setting, pem = ""]) =>
+      certificatesIn(pem).map(({ subject, fingerprint256, validTo }) => ({
+        setting,
+        subject: oneLine(subject),
+        fingerprint: fingerprint256.replaceAll(":", "").slice(0, FINGERPRINT_DIGITS),
+        daysLeft: (Date.parse(validTo) - Date.now()) / DAY_MS,
+      })),
+    );
   }
 
   /** Polls the certificate files of these settings. Each port has its own watch, so that a damaged file holds up only one. */

@@ -15,6 +15,7 @@ import { Authority } from "../transport/certificates.js";
 
 const SECRET = { peer: "the secret of the nodes", client: "the secret of the clients" };
 const DENIED = "etcdserver: permission denied";
+const NO_CERTIFICATE = "needs a valid client certificate";
 const FAILED = "authentication failed";
 const INVALID = "invalid auth token";
 const bytesOf = (text: string): string => Buffer.from(text).toString("latin1");
@@ -33,6 +34,7 @@ function nodeOn(replica: Replica, changes: Changes = {}, known?: UserStore) {
     clusterId: "kvraft",
     keyring,
     needsCertificate: false,
+    isCertificateEnough: false,
     isNode: (certificate) => namesAnyNode(certificate, undefined),
     users,
     operate: (...args) => access.operate(...args),
@@ -305,18 +307,18 @@ test(
     const plain = start({ needsCertificate: true, secret: undefined });
     plain.add("web");
     expect([node, web, other].map((each) => plain.as(undefined, each).user)).toEqual(["", "web", "default"]);
-    expect(() => plain.as()).toThrow("user name is empty");
+    expect(() => plain.as()).toThrow(NO_CERTIFICATE);
     await expect(plain.logIn("web", "x", web)).rejects.toThrow("authentication is not enabled");
 
     const { as, logIn } = start({ needsCertificate: true }, plain.users);
     for (const each of [node, web]) expect(() => as(undefined, each)).toThrow("user name is empty");
-    await expect(logIn("root", SECRET.peer)).rejects.toThrow(FAILED);
+    await expect(logIn("root", SECRET.peer)).rejects.toThrow(NO_CERTIFICATE);
     const token = await logIn("web", SECRET.client, web);
     const ofDefault = await logIn("default", SECRET.client, other);
     expect([as(token, web).user, await logIn("default", SECRET.client, web)]).toEqual(["web", token]);
     expect(() => as(token, other)).toThrow(INVALID);
     expect(() => as(ofDefault, web)).toThrow(INVALID);
-    expect(() => as(token)).toThrow("user name is empty");
+    expect(() => as(token)).toThrow(NO_CERTIFICATE);
 
     plain.users.apply(removeUser("default"));
     expect(() => plain.as(undefined, other)).toThrow(DENIED);

@@ -53,16 +53,17 @@ export interface Documented extends SettingSource {
   readonly meaning: string;
 }
 
-/** Describes a table of settings; `path` is its source. */
-export function documented(settings: Settings, path: string): Documented[] {
-  const source = readText(path);
-  let at = 0;
+/** Describes a table of settings; `file` is its source, and `nested` names the source of a setting whose parts lie elsewhere. */
+export function documented(settings: Settings, file: string, nested: Record<string, string> = {}): Documented[] {
+  const positions = new Map<string, number>();
   return sourcesOf(settings).map((place) => {
+    const path = nested[place.path.split(".")[0] as string] ?? file;
+    const source = readText(path);
     const name = place.path.split(".").at(-1) as string;
     const comment = new RegExp(`/\\*\\*((?:(?!\\*/)[^])*)\\*/\\s*${name}: `, "g");
-    comment.lastIndex = at;
+    comment.lastIndex = positions.get(path) ?? 0;
     const [all, text = ""] = comment.exec(source) ?? expect.fail(`no comment on ${place.path} in ${path}`);
-    at = comment.lastIndex - all.length + 1;
+    positions.set(path, comment.lastIndex - all.length + 1);
     // Deprecated names are listed in docs/deprecated.md only.
     const sentences = text
       .replace(/\s+(\* )?/g, " ")

@@ -118,7 +118,7 @@ describe("an authority is replaced without a failed call, and its certificates a
 
     expect(await staleWatch.ended).toMatchObject({ status: 14, message: expect.stringContaining("withdrawn") });
     await expect(closed(new EtcdClient({ port, tls: stale })).call("put", { key: "c" })).rejects.toMatchObject({
-      status: 3,
+      status: 16,
     });
     await expect(staleClient.clerk.put("c", "after", { timeoutMs: 500 })).rejects.toThrow();
     await grpc.call("put", { key: "c", value: "new" });

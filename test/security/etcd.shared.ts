@@ -8,6 +8,10 @@ export const SECRET = { peer: "the secret of the nodes", client: "the secret of 
 export const LIMIT = { timeoutMs: 5000 };
 export const DENIED = { status: 7, message: "etcdserver: permission denied" };
 export const NO_LOGIN = { status: 3, message: "etcdserver: user name is empty" };
+export const NO_CERTIFICATE = {
+  status: 16,
+  message: expect.stringContaining("needs a valid client certificate") as string,
+};
 export const INVALID = { status: 16, message: "etcdserver: invalid auth token" };
 export const CANCELED = { canceled: true, events: [], cancelReason: expect.stringContaining(DENIED.message) as string };
 /** Each protocol runs on another engine. */

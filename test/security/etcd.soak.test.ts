@@ -6,7 +6,7 @@ import { EtcdClient, PROTOCOLS, type RequestOf } from "../harness/process/etcd-c
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
-import { CANCELED, closed, DENIED, INVALID, NO_LOGIN, scene, SECRET, VARIANTS } from "./etcd.shared.js";
+import { CANCELED, closed, DENIED, INVALID, NO_CERTIFICATE, NO_LOGIN, scene, SECRET, VARIANTS } from "./etcd.shared.js";
 
 test("the etcd port serves no call without authentication", async () => {
   const { cluster, root } = await scene();
@@ -141,7 +141,7 @@ describe("the etcd port accepts the same certificates as the native port", () =>
       await expect(web.call("range", { key: "b" })).rejects.toMatchObject(DENIED);
       await expect(as(tlsOf("other"), protocol).call("status")).rejects.toMatchObject(DENIED);
       for (const tls of [{ ca: authority.certificate }, tlsOf("1", new Authority("another"))])
-        await expect(as(tls, protocol).call("status")).rejects.toMatchObject(NO_LOGIN);
+        await expect(as(tls, protocol).call("status")).rejects.toMatchObject(NO_CERTIFICATE);
     }
   });
 });

@@ -20,7 +20,8 @@ async function expectTable(name: string, title: string, rows: string[][]): Promi
 
 describe("docs/reference", () => {
   test("lists the settings with their doc comments", async () => {
-    const rows = documented(nodeSettings, "server/config/settings.ts").map(
+    const tls = "server/config/tls-settings.ts";
+    const rows = documented(nodeSettings, "server/config/settings.ts", { tls, etcdTls: tls }).map(
       ({ path, flag, variable, setting, standard, meaning }) => {
         const names = [isFlag(setting) ? `\`${flag}\`` : "-", setting.help === "" ? "-" : `\`${variable}\``];
         return [`\`${path}\``, ...names, standard, meaning];

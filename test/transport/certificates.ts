@@ -1,4 +1,4 @@
-import { generateKeyPairSync, randomBytes, sign } from "node:crypto";
+import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import type { KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 
@@ -24,10 +24,12 @@ const SUBJECT_ALT_NAME = oid(0x55, 0x1d, 0x11);
 const SUBJECT_KEY_ID = oid(0x55, 0x1d, 0x0e);
 const AUTHORITY_KEY_ID = oid(0x55, 0x1d, 0x23);
 const BASIC_CONSTRAINTS = oid(0x55, 0x1d, 0x13);
+/** Read here, because a simulation forbids the system's clock. */
+const NOW_MS = Date.now();
 const DAY_MS = 86_400_000;
 
 const timeOf = (days: number): Buffer =>
-  der(0x17, Buffer.from(new Date(Date.now() + days * DAY_MS).toISOString().replace(/^\d\d|[-T:]|\.\d+/g, "")));
+  der(0x17, Buffer.from(new Date(NOW_MS + days * DAY_MS).toISOString().replace(/^\d\d|[-T:]|\.\d+/g, "")));
 
 function nameOf({ commonName, organization }: Profile): Buffer {
   const part = (type: Buffer, text: string | undefined): Buffer[] =>
@@ -65,7 +67,7 @@ export class Authority {
   readonly #name: string;
   readonly #key: KeyObject;
   /** OpenSSL needs this to tell two authorities of the same name apart. */
-  readonly #keyId = randomBytes(20);
+  readonly #keyId: Buffer;
   readonly #parent: Authority | undefined;
   readonly certificate: string;
   #serial = 1;
@@ -76,6 +78,9 @@ export class Authority {
     const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     this.#key = privateKey;
     const isAuthority = sequence(BASIC_CONSTRAINTS, TRUE, der(0x04, sequence(TRUE)));
+    this.#keyId = createHash("sha1")
+      .update(publicKey.export({ type: "spki", format: "der" }))
+      .digest();
     const keyId = sequence(SUBJECT_KEY_ID, der(0x04, der(0x04, this.#keyId)));
     this.certificate = (parent ?? this).#sign({ ...profile, commonName: name }, publicKey, [isAuthority, keyId]);
   }

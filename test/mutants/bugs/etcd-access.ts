@@ -23,7 +23,7 @@ export const etcdAccessMutants: readonly Mutant[] = [
   {
     name: "etcd-without-certificate",
     bug: "a caller without a certificate is the default user of a cluster with TLS",
-    edits: [["etcd/auth.ts", "this.#host.needsCertificate && certificate === undefined", "false"]],
+    edits: [["etcd/auth.ts", "host.needsCertificate && certificate === undefined", "false"]],
     scripts: ["test/etcd/auth.test.ts"],
   },
   {
