@@ -1,6 +1,7 @@
 import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
 import type { NodeOptions } from "./assembly/node-options.js";
 import { auditingAtAnyLevel } from "./audit/any-level.js";
+import { clearTextWarning } from "./config/clear-text.js";
 import { resolveNode } from "./config/config.js";
 import { ConfigError, configured } from "./config/error.js";
 import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./config/settings.js";
@@ -79,6 +80,8 @@ export function makeNode(options: NodeOptions): KvNode {
       `every user of this machine can read the file that ${field} names; run chmod 600 on it`,
     );
   }
+  const clearText = clearTextWarning(config);
+  if (clearText !== null) options.logger?.warn({ field: clearText.field }, clearText.message);
   const inBytes = Object.entries(groupSettings).map(([group, each]) => [group, withBytes(group, each)] as const);
   const logger = options.logger && { logger: auditingAtAnyLevel(options.logger) };
   return new KvNode(config, { ...options, ...logger, groupSettings: Object.fromEntries(inBytes) });

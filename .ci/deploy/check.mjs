@@ -2,19 +2,24 @@
 // installed the package and the tools.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
 import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
-import { freePort, Machines, run } from "./processes.mjs";
+import { hangup } from "./hangup.mjs";
+import { eventually, freePort, Machines, run } from "./processes.mjs";
 
 const [part, tools] = process.argv.slice(2);
-const deploy = join(tools, "lib/node_modules/kvraft/deploy");
+const installation = join(tools, "lib/node_modules/kvraft");
+const deploy = join(installation, "deploy");
 const scratch = mkdtempSync(join(tools, "run-"));
 process.env.PATH = `${join(tools, "bin")}:${process.env.PATH}`;
-const secret = randomBytes(32).toString("hex");
+let secret = randomBytes(32).toString("hex");
 const machines = new Machines();
+/** Empty nodes that may begin a cluster have a leader well within this time. */
+const FOUNDING_MS = 4000;
 
 const read = (path) => readFileSync(join(deploy, path), "utf8");
 const pairs = (text, pattern) =>
@@ -26,6 +31,22 @@ function write(path, text) {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, text, { mode: 0o600 });
   return path;
+}
+
+const fromPackage = (path) => import(join(installation, "dist", path));
+
+/** Resolves a node's variables as they are, without moving them to loopback. Paths are taken below `root`. */
+async function settingsOf(variables, root = "") {
+  const { resolveNode } = await fromPackage("server/config/config.js");
+  const { nodeSettings } = await fromPackage("server/config/settings.js");
+  const { combine } = await fromPackage("server/config/sources.js");
+  const rooted = Object.entries(variables).map(([name, value]) => [name, value.replace(/^\//, `${root}/`)]);
+  return resolveNode(combine(nodeSettings, { environment: Object.fromEntries(rooted) }));
+}
+
+function writeSecrets(directory, previous = secret) {
+  write(join(directory, "previous-secret"), previous);
+  write(join(directory, "secret"), secret);
 }
 
 const dockerfile = read("docker/Dockerfile");
@@ -45,7 +66,7 @@ async function serves(nodes) {
 
 async function stopAll(nodes) {
   for (const code of await Promise.all(nodes.map((node) => node.stop()))) assert.equal(code, 0);
-  for (const { log } of nodes) assert.doesNotMatch(log, /no such setting|chmod/);
+  for (const { log } of nodes) assert.doesNotMatch(log, /no such setting|chmod|in the clear/);
 }
 
 async function systemd() {
@@ -56,19 +77,24 @@ async function systemd() {
   // The tool only warns of an unknown key, so its output counts too. It may also mention other units of this machine.
   const copy = write(join(scratch, "kvraft.service"), text.replace(installed, program));
   assert.doesNotMatch(await run(["systemd-analyze", "verify", copy]), /kvraft/);
+  const rating = await run(["systemd-analyze", "security", "--offline=true", copy]);
+  assert.match(rating, /Overall exposure level for kvraft.service: [\d.]+ (OK|SAFE)/);
+  assert.equal(unit.MemoryDenyWriteExecute, undefined, "Node's compiler needs executable memory");
+  assert.equal(unit.Restart, "always");
 
   const env = pairs(read("systemd/kvraft.env"), /^(\w+)=(.*)$/gm);
-  const directories = { STATE_DIRECTORY: `/var/lib/${unit.StateDirectory}`, CREDENTIALS_DIRECTORY: "/credentials" };
-  const command = [program, ...args.map((arg) => arg.replace(/\$\{(\w+)\}/, (_, name) => directories[name]))];
+  const command = [program, ...args.map((arg) => arg.replace("${STATE_DIRECTORY}", `/var/lib/${unit.StateDirectory}`))];
   const start = (host, more) => {
     const root = join(scratch, host);
-    write(join(root, directories.CREDENTIALS_DIRECTORY, unit.LoadCredential.split(":")[0]), secret);
+    writeSecrets(join(root, "etc/kvraft"));
     return machines.start({ host, root, command, env: { ...env, ...more } });
   };
   const hosts = Object.entries(pairs(env.KVRAFT_NODES, /(\d+)=([^:]+)/g));
+  const etcd = await etcdExample(env, join(scratch, hosts[0][1]));
   const nodes = [];
-  for (const [id, host] of hosts) nodes.push(await start(host, { KVRAFT_MYID: id }));
+  for (const [id, host] of hosts) nodes.push(await start(host, { KVRAFT_MYID: id, ...(nodes.length === 0 && etcd) }));
   await serves(nodes);
+  await reloads(nodes, unit.ExecReload);
 
   const isFinal = (code) => unit.RestartPreventExitStatus.split(" ").includes(String(code));
   const [id, host] = hosts.at(-1);
@@ -77,19 +103,52 @@ async function systemd() {
   assert.ok(isFinal(removed), `systemd would restart a removed node, which exits with ${removed}`);
   assert.equal(String(removed), unit.SuccessExitStatus);
   assert.equal(await (await start(host, { KVRAFT_MYID: id })).exited(), removed, "after a reboot");
-  assert.ok(isFinal(await (await start(host, { KVRAFT_MYID: "none" })).exited()), "with an invalid setting");
+  assert.equal(unit.RestartPreventExitStatus, String(removed), "every other end is unplanned");
   await stopAll(nodes);
+}
+
+/** Returns the variables for the etcd port that kvraft.env suggests, after checking that they keep passwords secret. */
+async function etcdExample(env, root) {
+  const etcd = pairs(read("systemd/kvraft.env"), /^#(KVRAFT_ETCD_\w+)=(.*)$/gm);
+  const [cert, key] = [etcd.KVRAFT_ETCD_TLS_CERT_FILE, etcd.KVRAFT_ETCD_TLS_KEY_FILE].map((path) =>
+    write(root + path, ""),
+  );
+  const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key];
+  await run(["openssl", "req", "-x509", ...newKey, "-subj", "/CN=etcd", "-out", cert]);
+  const { clearTextWarning } = await fromPackage("server/config/clear-text.js");
+  assert.equal(clearTextWarning(await settingsOf({ ...env, ...etcd, KVRAFT_SECRET: secret }, root)), null);
+  return etcd;
+}
+
+/** Gives running nodes a new secret with the unit's reload command. */
+async function reloads(nodes, execReload) {
+  const [, shell, script] = /^(\S+) -c '(.*)'$/.exec(execReload.replaceAll("$$", "$"));
+  const previous = secret;
+  secret = randomBytes(32).toString("hex");
+  for (const node of nodes) {
+    writeSecrets(join(node.root, "etc/kvraft"), previous);
+    await run([shell, "-c", script], { MAINPID: `${node.pid}` });
+    await eventually("the node reloads", () => node.log.includes("were reloaded"));
+  }
+  await serves(nodes);
 }
 
 async function compose() {
   const config = ["docker-compose", "--file", join(deploy, "docker/compose.yaml"), "config", "--format", "json"];
   await assert.rejects(run(config, { KVRAFT_SECRET: "" }), /put KVRAFT_SECRET in .env/);
   const { services } = JSON.parse(await run(config, { KVRAFT_SECRET: secret }));
+  const { refusalOf } = await fromPackage("server/monitoring/http.js");
   const nodes = [];
   for (const [host, { environment, volumes, ports }] of Object.entries(services)) {
     const env = { ...image.env, ...environment };
     assert.equal(volumes[0].target, env.KVRAFT_DATA_DIR);
     assert.ok(env.KVRAFT_NODES.includes(`=${host}:${ports[0].target}`));
+    const { http } = await settingsOf(env);
+    const { published, host_ip: hostIp } = ports.find(({ target }) => target === http.port);
+    // Docker passes a request to a published port on to the container's own address.
+    const request = { path: "/", host: `${hostIp}:${published}`, port: http.port, isLocal: false };
+    assert.equal(refusalOf(request, { ...http, names: [] }), null);
+    assert.equal(hostIp, "127.0.0.1");
     const command = [...image.entrypoint, ...image.cmd];
     nodes.push(await machines.start({ host, root: join(scratch, host), command, env }));
   }
@@ -99,9 +158,33 @@ async function compose() {
     await nodes[0].passes("/readyz");
     await run(image.healthcheck, nodes[0].env);
   });
-  await monitoring(await (await nodes[0].get("/metrics")).text());
+  await assert.rejects(run(["kvraft", "get", "greeting", "--nodes", nodes[0].address]), /REFUSED/);
+  await monitoring((await (await nodes[0].get("/metrics")).text()) + (await otherMetrics()));
   await stopAll(nodes);
   await assert.rejects(run(image.healthcheck, nodes[0].env));
+}
+
+/** Returns the metrics of a node with shards, and with an etcd port that has had a call. */
+async function otherMetrics() {
+  const { connect: connectClient, startNode } = await fromPackage("server/index.js");
+  const [port, etcdPort] = [await freePort(), await freePort()];
+  const nodes = `1=127.0.0.1:${port}`;
+  const node = await startNode({
+    nodes,
+    myid: 1,
+    groups: ["kv", "etcd"],
+    etcdPort,
+    etcdGroup: "etcd",
+    dataDir: join(scratch, "other"),
+  });
+  const client = connectClient(nodes);
+  await client.shards.init({ count: 2 });
+  await client.shards.join("east", `127.0.0.1:${port}`);
+  await fetch(`http://127.0.0.1:${etcdPort}/v3/maintenance/status`, { method: "POST", body: "{}" });
+  const metrics = await node.metrics();
+  await client.close();
+  await node.close();
+  return metrics;
 }
 
 /** Checks the rules and the panels, and that each metric in them has a sample in `metrics`. */
@@ -171,7 +254,7 @@ async function kubernetes() {
       ...Object.fromEntries(own),
     };
     const root = join(scratch, hostOf(ordinal));
-    write(join(root, mountOf("secret"), "secret"), secret);
+    writeSecrets(join(root, mountOf("secret")));
     return machines.start({ host: hostOf(ordinal), root, command: [...image.entrypoint, ...container.args], env });
   };
   const probe = (pod, { httpGet: { path, port } }) =>
@@ -184,6 +267,48 @@ async function kubernetes() {
   while (pods.length < spec.replicas) pods.push(await start(pods.length));
   await serves(pods);
   const service = await balancer(pods);
+  await kvraft(service, "put", "early", "kept");
+
+  const volumeOf = (pod) => join(pod.root, image.env.KVRAFT_DATA_DIR);
+  const rejoins = async (ordinal) => {
+    await pods[ordinal].stop();
+    rmSync(volumeOf(pods[ordinal]), { recursive: true });
+    pods[ordinal] = await start(ordinal);
+    await probe(pods[ordinal], container.readinessProbe);
+    await eventually(
+      "the pod votes again",
+      async () => (await (await pods[ordinal].get("/members")).json()).failuresTolerated === 1,
+    );
+    assert.match(await kvraft(pods[ordinal].address, "get", "early"), /kept/);
+  };
+  await rejoins(0);
+
+  // Two pods that have lost their volumes wait, both without the third pod and with it.
+  const stayUnready = async (waiting) => {
+    for (const pod of waiting) await probe(pod, container.livenessProbe);
+    await sleep(FOUNDING_MS);
+    for (const pod of waiting) {
+      assert.equal((await pod.get(container.readinessProbe.httpGet.path)).status, 503);
+      assert.equal((await (await pod.get("/status")).json()).groups.kv.leader, null);
+    }
+  };
+  await stopAll(pods);
+  const lost = [1, 2];
+  for (const ordinal of lost) {
+    renameSync(volumeOf(pods[ordinal]), `${volumeOf(pods[ordinal])}.away`);
+    pods[ordinal] = await start(ordinal);
+  }
+  await stayUnready(pods.slice(1));
+  pods[0] = await start(0);
+  await stayUnready(pods);
+  for (const ordinal of lost) {
+    await pods[ordinal].stop();
+    rmSync(volumeOf(pods[ordinal]), { recursive: true });
+    renameSync(`${volumeOf(pods[ordinal])}.away`, volumeOf(pods[ordinal]));
+  }
+  for (const ordinal of lost) pods[ordinal] = await start(ordinal);
+  await serves(pods);
+  assert.match(await kvraft(service, "get", "early"), /kept/);
 
   // These are the steps of "Grow and shrink" in docs/deploy.md.
   settings.KVRAFT_JOIN = "true";
@@ -197,8 +322,9 @@ async function kubernetes() {
   assert.equal(await pods[0].stop(), 0);
   pods[0] = await start(0);
   await serves(pods);
+  await rejoins(3);
   assert.match(await kvraft(service, "get", "greeting"), /hello/);
   await stopAll(pods);
 }
 
-await { systemd, compose, kubernetes }[part]();
+await { systemd, compose, kubernetes, hangup: () => hangup(scratch, secret) }[part]();

@@ -15,6 +15,8 @@ export async function freePort() {
   return port;
 }
 
+export const eventually = (what, check) => until(WAIT_MS, what, check);
+
 export async function run([program, ...args], env = {}) {
   const options = { env: { ...process.env, ...env }, timeout: WAIT_MS };
   const { stdout, stderr } = await promisify(execFile)(program, args, options);
@@ -41,10 +43,15 @@ export class Machines {
     }
     const http = await this.addressOf(`${host}:${env.KVRAFT_HTTP_PORT}`);
     const loopback = { KVRAFT_BIND_HOST: "127.0.0.1", KVRAFT_HTTP_HOST: "127.0.0.1" };
+    if (env.KVRAFT_ETCD_PORT !== undefined) {
+      Object.assign(env, { KVRAFT_ETCD_HOST: "127.0.0.1", KVRAFT_ETCD_PORT: `${await freePort()}` });
+    }
     Object.assign(env, loopback, { KVRAFT_HTTP_PORT: http.split(":")[1], PATH: process.env.PATH });
     const child = new Child(program, args.map(rooted), { name: host, env });
     const node = {
       env,
+      root,
+      pid: child.process.pid,
       get log() {
         return child.stderr;
       },

@@ -12,6 +12,9 @@ x-settings: &settings
   KVRAFT_SECRET: ${KVRAFT_SECRET:?put KVRAFT_SECRET in .env; openssl rand -hex 32 makes one}
   # A node whose files are damaged or lost gets a fresh copy from the others.
   KVRAFT_REPLACE_LOST_DATA: "true"
+  # Requests to a published port do not arrive on the container's loopback, so the status page needs this. Port 7001 still asks
+  # for the secret. Remove it if you publish port 8001 beyond 127.0.0.1.
+  KVRAFT_ALLOW_UNAUTHENTICATED: "true"
 
 services:
   kvraft-1:

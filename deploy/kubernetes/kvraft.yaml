@@ -1,5 +1,6 @@
 # Three nodes. Create the secret first:
-#   kubectl create secret generic kvraft --from-literal=secret="$(openssl rand -hex 32)"
+#   (umask 077; openssl rand -hex 32 >secret)
+#   kubectl create secret generic kvraft --from-file=secret --from-file=previous-secret=secret
 
 # A change here restarts nothing. Pods read it when they start, so the cluster can grow without a rollout.
 apiVersion: v1
@@ -10,7 +11,8 @@ data:
   KVRAFT_NODES: 0=kvraft-0.kvraft:7001,1=kvraft-1.kvraft:7001,2=kvraft-2.kvraft:7001
   # Set this to "true" once the cluster runs, so that new pods wait to be added.
   KVRAFT_JOIN: "false"
-  # A node whose files are damaged or lost gets a fresh copy from the others.
+  # A pod whose volume is damaged or lost gets a fresh copy from the others. This also keeps a majority of empty pods from
+  # beginning a new cluster while the pod with the data is down.
   KVRAFT_REPLACE_LOST_DATA: "true"
 ---
 # The headless Service gives each pod its name.
@@ -97,6 +99,7 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
             - { name: KVRAFT_SECRET_FILE, value: /etc/kvraft/secret }
+            - { name: KVRAFT_PREVIOUS_SECRET_FILE, value: /etc/kvraft/previous-secret }
             # Keys and short values may take a third of the heap. Long values and buffers need the rest of the memory limit.
             - { name: NODE_OPTIONS, value: --max-old-space-size=1024 }
           ports:

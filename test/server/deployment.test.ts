@@ -8,11 +8,13 @@ import { refusalOf } from "../../server/monitoring/http.js";
 import { NodeMetrics } from "../../server/monitoring/metrics.js";
 import type { NodeView } from "../../server/monitoring/rates.js";
 import { awaitName } from "../../server/peers/await-name.js";
+import { makeNode } from "../../server/start.js";
 import { simulate } from "../../sim/index.js";
 import { learnersOf, roleOf } from "../../tools/dashboard/roles.js";
 import { ListenError, silentLogger } from "../../transport/index.js";
 import { readText } from "../harness/documents.js";
 import { withNodes } from "../harness/sim/node-story.js";
+import { Authority } from "../transport/certificates.js";
 
 const ONE = { nodes: "1=127.0.0.1:7001", myid: 1 };
 
@@ -53,6 +55,36 @@ describe("settings", () => {
     expect(resolveNode(two).join).toBe(true);
     expect(() => resolveNode({ ...ONE, join: true })).toThrow(/names only this node/);
     expect(() => resolveNode({ ...two, enableDataPersistence: false })).toThrow(/join needs enableDataPersistence/);
+  });
+
+  test("a node warns if passwords would cross the network in the clear", () => {
+    const warnedOf = (settings: object): unknown[] => {
+      const fields: unknown[] = [];
+      const warn = ({ field }: { field?: string }, text: string): void =>
+        void (/in the clear/.test(text) && fields.push(field));
+      makeNode({
+        ...ONE,
+        secret: "the secret of the nodes",
+        etcdPort: 2379,
+        logger: { ...silentLogger, warn },
+        ...settings,
+      } as never);
+      return fields;
+    };
+    const open = { etcdHost: "0.0.0.0" };
+    expect(warnedOf(open)).toEqual(["etcdHost"]);
+    expect(warnedOf({ etcdUrl: "http://proxy.example.com:80" })).toEqual(["etcdUrl"]);
+    const tls = new Authority("the cluster's").issue("1");
+    const harmless = [
+      {},
+      { etcdUrl: "http://[::1]:80" },
+      { etcdUrl: "https://proxy.example.com:443" },
+      { ...open, tls },
+      { ...open, etcdTls: tls },
+      { ...open, secret: undefined, allowUnauthenticated: true },
+      { etcdPort: undefined, bind: { host: "0.0.0.0" } },
+    ];
+    expect(harmless.flatMap(warnedOf)).toEqual([]);
   });
 
   test("exposeMetrics opens probes and metrics to other machines, and nothing else", () => {

@@ -7,7 +7,7 @@ import { Command, CommanderError } from "commander";
 import { GcPacer, setGcPacer } from "../../runtime/gc-pacing.js";
 import { nearest } from "../../runtime/index.js";
 import { addCommands, commandFirst } from "./index.js";
-import { handleStreamErrors } from "./output.js";
+import { handleStreamErrors, outliveTerminal } from "./output.js";
 import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
 import { onHangUp } from "./signals.js";
 
@@ -72,6 +72,7 @@ async function runProgram(argv: readonly string[]): Promise<void> {
     if (isOutputLost && process.exitCode === Exit.ok) process.exitCode = Exit.output;
   });
   if (!isNode) return main(argv);
+  outliveTerminal();
   setGcPacer(new GcPacer(process.memoryUsage.rss));
   const outside = nodeOutside();
   await main(argv, outside);

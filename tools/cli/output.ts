@@ -1,8 +1,9 @@
 // Standard output and standard error can fail at any time: the reader exits or stalls, or the disk fills up. An unhandled
 // stream error would end the process with code 1, which scripts take for "no such key".
 
-import { createWriteStream, fstatSync, writeFileSync } from "node:fs";
+import { closeSync, createWriteStream, fstatSync, writeFileSync } from "node:fs";
 import type { Writable } from "node:stream";
+import { isatty } from "node:tty";
 
 /** The part of `process.stdout` that this file uses. */
 export type Stream = Pick<NodeJS.WriteStream, "write" | "writableLength" | "emit"> & { readonly fd: number };
@@ -61,5 +62,13 @@ export function handleStreamErrors(onLost: (error: NodeJS.ErrnoException) => voi
     if (isLost || error.code === "EPIPE" || error.code === "EOF") return;
     isLost = true;
     onLost(error);
+  });
+}
+
+/** At its exit, Node 20 restores the modes of its terminal, and aborts if that has hung up. It skips a descriptor that is closed. */
+export function outliveTerminal(): void {
+  const terminals = [0, 1, 2].filter((fd) => isatty(fd));
+  process.once("exit", () => {
+    for (const fd of terminals) if (!isatty(fd)) closeSync(fd);
   });
 }
