@@ -3,15 +3,19 @@
 import { expect, test } from "vitest";
 
 import { METHODS } from "../../etcd/wire/methods.js";
+import { connect } from "../../server/index.js";
 import { removeUser } from "../../server/users/users.js";
 import { Status } from "../../service/internal.js";
 import { ShardKind } from "../../shards/internal.js";
 import { socketsOf } from "../../sim/internal.js";
 import { connectTo, type TcpEnd } from "../../transport/index.js";
+import { EtcdClient } from "../harness/process/etcd-client.js";
+import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
+import { Authority } from "../transport/certificates.js";
 import { auditTrail } from "./audit.shared.js";
 import { nativeCommands, nativeQueries, shardCalls } from "./costly-inputs.js";
-import { scene } from "./etcd.shared.js";
+import { closed, scene } from "./etcd.shared.js";
 import { routesOf } from "./method-walk.shared.js";
 
 const ALL_KEYS = { read: [""], write: [""] };
@@ -133,4 +137,17 @@ test("every operator action of the etcd port has an audit line", async () => {
     expect(trail.of("olga"), name).toEqual([NO_DENIAL]);
   }
   expect(actions).toEqual(expect.arrayContaining(["defragment", "moveLeader"]));
+});
+
+test("an operator's certificate logs in once for each connection to the etcd port", async () => {
+  const trail = auditTrail();
+  const authority = new Authority("the cluster's");
+  const tls = authority.issue("1", "127.0.0.1");
+  const cluster = await EtcdNodes.start(1, { tls, logger: trail.logger });
+  await closed(connect({ nodes: cluster.nodes.addresses, tls })).users.set("olga", { role: "operator" });
+  for (const name of ["olga", "olga", "ann"]) {
+    const etcd = closed(new EtcdClient({ port: cluster.port(1), tls: authority.issue(name) }));
+    for (let i = 0; i < 3; i++) await etcd.call("status");
+  }
+  expect([trail.of("olga"), trail.of("default")]).toEqual([Array<string>(2).fill("log in on the etcd port"), []]);
 });
