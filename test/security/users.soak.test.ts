@@ -209,8 +209,9 @@ test("the log records what operators did and what was denied", async () => {
   const web = client(nodes, (await owner.users.set("web", { read: ["app/"] })) as string);
   await expect(web.clerk.get("x", LIMIT)).rejects.toMatchObject(DENIED);
   await expect(web.snapshot(1)).rejects.toMatchObject({ code: "NOT_PERMITTED" });
-  await until(() => lines.length === 3, "three lines");
+  await until(() => lines.length === 4, "four lines");
   expect(lines).toEqual([
+    ": list the users",
     ': make "web" a user: client, reads ["app/"], writes []',
     'web: denied: read "x"',
     'web: denied: take a snapshot of group "kv"',
