@@ -1,12 +1,15 @@
 import { LOOPBACK, type ResolvedNode } from "./config.js";
 
-type Settings = Pick<ResolvedNode, "etcd" | "secret" | "tls"> & { readonly etcdTls?: object | undefined };
-
 /**
  * Returns a warning if the settings make clients send a secret over a network unencrypted, or else null. Only the etcd port can:
  * on the native port, a caller proves its secret without sending it.
  */
-export function clearTextWarning({ etcd, secret, tls, etcdTls }: Settings): { field: string; message: string } | null {
+export function clearTextWarning({
+  etcd,
+  secret,
+  tls,
+  etcdTls,
+}: ResolvedNode): { field: string; message: string } | null {
   if (etcd === undefined || secret === undefined || (etcdTls ?? tls) !== undefined) return null;
   const warning = (field: string, value: string) => ({
     field,

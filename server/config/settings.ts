@@ -380,7 +380,7 @@ export const nodeSettings = {
    * 60000.
    */
   closeTimeout: setting(milliseconds(0), 5000, "<ms>", "graceful shutdown timeout"),
-  /** The log level of `kvraft serve`: `debug`, `info`, `warn`, `error` or `silent`. */
+  /** The log level of `kvraft serve`: `debug`, `info`, `warn`, `error` or `silent`. Audit lines appear at any level. */
   logLevel: setting(oneOf(LOG_LEVELS), "info", "<level>", "log level"),
 };
 
