@@ -23,7 +23,6 @@ import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreCl
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
-import type { Call } from "./rpc.js";
 
 export interface ReplicaOptions {
   readonly server: KVServer;
@@ -50,6 +49,12 @@ interface Waiter {
   readonly deadlineMs: number;
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
+}
+
+/** The call for which a read runs. */
+interface Reader {
+  readonly holder: string;
+  readonly signal: AbortSignal;
 }
 
 type Slices = ReturnType<typeof readTxn>;
@@ -181,7 +186,7 @@ export class Replica {
    * Runs a read-only transaction at one revision of this replica, in slices if it is large. With `ignoresCompaction` it reads whatever
    * the history still has. @throws EtcdError
    */
-  async read(txn: Branches, call?: Pick<Call, "holder" | "signal">, ignoresCompaction = false): Promise<EtcdTxnResult> {
+  async read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
     const holder = call?.holder ?? "";
     const start = (): StartedRead | undefined => this.#start(txn, ignoresCompaction);
     let hasSlot = false;

@@ -4,7 +4,7 @@ import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
 import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
-import { VersionError, versionTooLow } from "../service/internal.js";
+import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
 import { nodeStatus } from "./assembly/node-status.js";
@@ -22,7 +22,14 @@ import type { MemberReply } from "./protocol/admin.js";
 import type { NodeStatus } from "./protocol/status.js";
 import { admitOnNode } from "./shards/node-shards.js";
 import type { Admission, AdmitRequest } from "./shards/protocol.js";
-import { versionOf, type UserCommand, type UserRecord } from "./users/users.js";
+import {
+  rememberedRemoval,
+  TABLE_QUERY,
+  versionOf,
+  type UserTable,
+  type UserCommand,
+  type UserRecord,
+} from "./users/users.js";
 
 /** The timeout of admin requests that need a leader. */
 const ADMIN_DEADLINE = { timeoutMs: 5000 };
@@ -145,7 +152,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal */
   admitGroup(request: AdmitRequest): Promise<Admission> {
-    return admitOnNode(this.#parts, request, () => this.users());
+    return admitOnNode(this.#parts, request, () => this.userTable());
   }
 
   /** @internal For operators; see `KvClient.users`. */
@@ -154,9 +161,21 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /** @internal */
-  async changeUsers(command: UserCommand): Promise<boolean> {
+  async userTable(): Promise<UserTable> {
+    const client = this.rsm<UserCommand, boolean, typeof TABLE_QUERY, UserTable | UserRecord[]>(this.#groupOfUsers);
+    const table = await client.query(TABLE_QUERY, ADMIN_DEADLINE);
+    return Array.isArray(table) ? { users: table, removed: [] } : table;
+  }
+
+  /** @internal */
+  async changeUsers(given: UserCommand): Promise<boolean> {
     const group = this.#groupOfUsers;
-    const { cluster } = this.#parts.group(group).service.versions;
+    const { service } = this.#parts.group(group);
+    const removal = rememberedRemoval(given);
+    // A replica that lags may show too low a version, with which the removal would not be remembered.
+    if (removal !== null && service.versions.cluster < CLUSTER_VERSION_3) await this.#parts.access.untilCurrent();
+    const { cluster } = service.versions;
+    const command = removal !== null && cluster >= CLUSTER_VERSION_3 ? removal : given;
     if (versionOf(command) > cluster) throw new VersionError(versionTooLow(versionOf(command), cluster, true));
     return this.rsm<UserCommand, boolean>(group).submit(command, ADMIN_DEADLINE);
   }

@@ -31,6 +31,11 @@ export interface Users {
   isRemoved?(name: string): boolean;
   /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
   isCurrent?(): boolean;
+  /**
+   * @internal Whether `isCurrent` has been true since the start. The server then accepts callers by the stale users too, and the
+   * services must check `isCurrent` themselves. Default: false.
+   */
+  wasCurrent?(): boolean;
   /** @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array. */
   readonly retiredKeys?: readonly Uint8Array[];
 }
@@ -91,7 +96,7 @@ export function authMethodsFor(
     return credentials.map((credential) => ({ credential, caller }));
   }
   if (proving === "user" && secret !== undefined) {
-    if (authPolicy.users?.isCurrent?.() === false) throw notCurrent();
+    if (!mayAccept(authPolicy.users)) throw notCurrent();
     const user = authPolicy.users?.find(name);
     if (user?.verifier) {
       const keys = keyring.signingKeys(authPolicy.users?.retiredKeys);
@@ -100,7 +105,7 @@ export function authMethodsFor(
         caller: { role: user.role, name },
       }));
     }
-    throw new RefusedError("auth", `there is no user "${name}" with a secret; an operator can add it: ${ADD_USER}`);
+    throw refusalBy(authPolicy.users, `there is no user "${name}" with a secret; an operator can add it: ${ADD_USER}`);
   }
   if (secret === undefined) {
     const isOwner =
@@ -135,9 +140,9 @@ function identifyClient(
   { users = DEFAULT_USERS }: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod["caller"] {
-  if (users.isCurrent?.() === false) return notCurrent();
+  if (!mayAccept(users)) return notCurrent();
   const client = clientOf(users, clientNamesOf(certificate));
-  return typeof client === "string" ? new RefusedError("auth", client) : { role: client.user.role, name: client.name };
+  return typeof client === "string" ? refusalBy(users, client) : { role: client.user.role, name: client.name };
 }
 
 /** Returns the names in a certificate that may be a user's. Unlike for a node, the common name always counts. */
@@ -173,11 +178,20 @@ export function claimFor({ role, name, address = "" }: Caller, { users }: AuthPo
 /** Checks a forwarded identity against this node's users, because the forwarding node may have missed a change. */
 function confirm({ role, name, verifier }: ClaimedCaller, { users = DEFAULT_USERS }: AuthPolicy): AuthMethod["caller"] {
   if (name === "") return { role, name };
-  if (users.isCurrent?.() === false) return notCurrent();
+  if (!mayAccept(users)) return notCurrent();
   const user = users.find(name);
   const none = new Uint8Array(0);
   if (user?.role === role && Buffer.compare(user.verifier ?? none, verifier ?? none) === 0) return { role, name };
-  return new RefusedError("auth", `user "${name}" was changed or removed after the forwarding node authenticated it`);
+  return refusalBy(users, `user "${name}" was changed or removed after the forwarding node authenticated it`);
+}
+
+function mayAccept(users: Users | undefined): boolean {
+  return users?.wasCurrent?.() === true || users?.isCurrent?.() !== false;
+}
+
+/** Returns the error for a caller that `users` refuse. If they may be stale, the caller should try again. */
+export function refusalBy(users: Users | undefined, message: string): RefusedError {
+  return users?.isCurrent?.() === false ? notCurrent() : new RefusedError("auth", message);
 }
 
 function notCurrent(): RefusedError {

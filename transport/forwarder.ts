@@ -36,10 +36,13 @@ export class Forwarder {
   readonly #endpoint: Endpoint;
   readonly #peerOf: PeerOf;
   readonly #caller: ClaimedCaller;
+  readonly #canVouch: () => boolean;
   readonly #upstreams = new Map<NodeEnd, Upstream>();
   #timer: TimerHandle | undefined;
 
-  constructor(endpoint: Endpoint, peerOf: PeerOf, caller: ClaimedCaller) {
+  /** `canVouch` returns false while this node is unsure of the caller's identity, in a way that the other node could not check. */
+  constructor(endpoint: Endpoint, peerOf: PeerOf, caller: ClaimedCaller, canVouch: () => boolean) {
+    this.#canVouch = canVouch;
     this.#endpoint = endpoint;
     this.#peerOf = peerOf;
     this.#caller = caller;
@@ -57,6 +60,7 @@ export class Forwarder {
     // Fail at once if the peer is down or of an older release, so that the client can try another node.
     if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff)
       return onReply(null);
+    if (!this.#canVouch()) return onReply(null);
     const copy = Buffer.allocUnsafe(bytes);
     copy.writeUInt16BE(length, 0);
     copy.write(method, 2);

@@ -79,8 +79,11 @@ export interface TransportServer {
   readonly advertised: { readonly host: string; readonly port: number };
   /** Lists the connections that have finished their handshake. A peer that sends bulk data has two. */
   connections(): ConnectionInfo[];
-  /** Disconnects the callers for which `isOver` returns true, such as removed users. They may authenticate again. */
-  dismiss(isOver: (caller: Caller) => boolean): void;
+  /**
+   * Disconnects the callers for which `isOver` returns true, such as removed users. They may authenticate again. `names` are those in
+   * the certificate by which a client was identified.
+   */
+  dismiss(isOver: (caller: Caller, names: readonly string[]) => boolean): void;
   /**
    * Shuts down gracefully: refuses new connections and requests, waits for requests in progress until `timeoutMs` (default
    * 1000) or `signal`, then destroys the remaining sockets. It never rejects, and repeated calls share one promise.
@@ -161,9 +164,9 @@ class TcpServer implements TransportServer, SessionHost {
     return infos;
   }
 
-  dismiss(isOver: (caller: Caller) => boolean): void {
+  dismiss(isOver: (caller: Caller, names: readonly string[]) => boolean): void {
     for (const session of this.#sessions) {
-      if (session.caller !== undefined && isOver(session.caller)) session.finish(DISMISSED);
+      if (session.caller !== undefined && isOver(session.caller, session.userNames)) session.finish(DISMISSED);
     }
   }
 

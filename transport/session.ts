@@ -1,6 +1,6 @@
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
-import { authMethodsFor, claimFor, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
+import { authMethodsFor, claimFor, clientNamesOf, refusalBy, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
 import type { Chain } from "./authorities.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
@@ -54,6 +54,7 @@ export class Session implements ChannelOwner {
   holder: string;
   /** The identity under which this caller's requests are forwarded, or null if they must not be. */
   #claim: ClaimedCaller | null = null;
+  #userNames: readonly string[] | undefined;
   /** Executes this connection's requests. It is created when the first one arrives. */
   #requests: Requests | null = null;
   /** The handshake bytes that both sides sign or HMAC to authenticate. */
@@ -111,6 +112,12 @@ export class Session implements ChannelOwner {
     return this.hello?.proving === "user";
   }
 
+  /** The names in the caller's certificate, if that has decided which user it is. */
+  get userNames(): readonly string[] {
+    const isByCertificate = this.#claim !== null && this.#claim.name !== "" && !this.hasUserSecret;
+    return isByCertificate ? (this.#userNames ??= clientNamesOf(this.chain[0])) : [];
+  }
+
   /** Sends what is queued, as far as the socket takes it, and closes. */
   finish(error: Error): void {
     this.#channel.finish(error);
@@ -143,8 +150,12 @@ export class Session implements ChannelOwner {
   #makeRequests(): Requests {
     const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
     const { endpoint, services, forwarding } = this.#host;
-    const forwarder = forwarding && this.#claim ? new Forwarder(endpoint, forwarding.peerOf, this.#claim) : null;
     const caller = this.caller as Caller;
+    // The other node checks the claimed user, but cannot tell whether another name of the certificate has become a user's.
+    const hasOtherNames = this.userNames.some((name) => name !== caller.name);
+    const canVouch = (): boolean => !hasOtherNames || this.#host.authPolicy.users?.isCurrent?.() !== false;
+    const forwarder =
+      forwarding && this.#claim ? new Forwarder(endpoint, forwarding.peerOf, this.#claim, canVouch) : null;
     const sender = {
       caller,
       services: services[role],
@@ -243,8 +254,8 @@ export class Session implements ChannelOwner {
     const method = this.#authMethods(hello).find(({ credential }) => credential.check("caller", text, body));
     if (method === undefined) {
       const whose = hello.proving === "user" ? `user "${hello.name}"` : `a ${hello.role}`;
-      throw new RefusedError(
-        "auth",
+      throw refusalBy(
+        hello.proving === "user" ? this.#host.authPolicy.users : undefined,
         `the caller does not know the secret of ${whose}; give both sides the same secret`,
       );
     }

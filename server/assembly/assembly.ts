@@ -40,9 +40,10 @@ import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
 import { Access } from "../users/access.js";
+import { Dismissals } from "../users/native-port.js";
 import { NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
-import type { UserStore } from "../users/users.js";
+import type { UserRecord, UserStore } from "../users/users.js";
 import { loadEtcdPort } from "./etcd-port.js";
 import { EventRelay } from "./node-events.js";
 import { NodeFiles } from "./node-files.js";
@@ -62,6 +63,7 @@ const REPLACE_TIMEOUT_MS = 10_000;
 /** The methods of `KvNode` that its parts call. */
 interface Facade extends NodeActions, EventEmitter<NodeEvents> {
   readonly members: ClusterMembers;
+  users(): Promise<readonly UserRecord[]>;
   rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A>;
 }
 
@@ -124,8 +126,9 @@ export class Assembly implements NodeParts {
       logMemoryBytes: options.logMemoryBytes,
     });
     this.startedAt = this.runtime.clock.now();
-    const isCurrent = (): boolean => this.groups.get(USERS_GROUP)?.service.isCurrent === true;
-    const users = new SystemState((name) => this.#onUserChange(name), isCurrent);
+    const dismissals = new Dismissals(this.runtime.clock, () => this.#transport);
+    const isCurrent = (): boolean => !dismissals.arePending && this.groups.get(USERS_GROUP)?.service.isCurrent === true;
+    const users = new SystemState((name) => this.#onUserChange(name, dismissals), isCurrent);
     this.users = config.secret === undefined && config.tls === undefined ? null : users;
     this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
     this.credentials = new NodeCredentials(config, options, this.runtime.clock, this.logger);
@@ -238,7 +241,7 @@ export class Assembly implements NodeParts {
       }
       this.system.start();
       if (hasPort) this.rotation.start();
-      if (hasPort) startMovers(this, () => this.#node.users());
+      if (hasPort) startMovers(this, () => this.#node.userTable());
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       const { shutdown, system } = this;
       const tasks = [files.maintain(shutdown)];
@@ -386,11 +389,9 @@ export class Assembly implements NodeParts {
     return this.files.adopt(started, (this.options.groupSettings?.[group]?.maxRaftState ?? maxRaftState) !== -1);
   }
 
-  /** Closes a changed user's connections. It waits for a timer, because it is called while a log entry is being applied. */
-  #onUserChange(name: string): void {
-    const dismiss = (): void => this.#transport?.dismiss(({ role, name: own }) => role !== "node" && own === name);
-    this.runtime.clock.setTimeout(dismiss, 0);
-    this.rotation.afterOverlap(name, dismiss);
+  #onUserChange(name: string, dismissals: Dismissals): void {
+    dismissals.add(name);
+    this.rotation.afterOverlap(name, () => dismissals.add(name));
   }
 
   group(name: string): Group {

@@ -1,12 +1,12 @@
 import { Server } from "../../labrpc/internal.js";
-import { listen, type TransportServer, type Users } from "../../transport/index.js";
+import { listen, type TransportServer } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
 import type { Announcements } from "../membership/announcements.js";
 import type { Joining } from "../membership/joining.js";
 import { makePeerService } from "../protocol/admin.js";
-import type { Followers } from "../protocol/followers.js";
 import { groupServices } from "../protocol/group-routes.js";
 import { makeMembersService } from "../protocol/members.js";
+import { underCurrentUsers, usersOfPort } from "../users/native-port.js";
 import type { NodeParts } from "./node-parts.js";
 import { makeNodeService, type NodeActions } from "./node-service.js";
 
@@ -46,7 +46,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
     keys: () => [NODE_GROUP, ...parts.listed.keys()],
   };
-  const client = groupServices(groups, "client");
+  const client = underCurrentUsers(groupServices(groups, "client"), parts.users, myid);
   const { host, port } = address;
   return listen({
     ...bind,
@@ -57,25 +57,10 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     allowUnauthenticated,
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
-    users: parts.users === null ? undefined : observed(parts.users, observer),
+    users: parts.users === null ? undefined : usersOfPort(parts.users, parts, observer),
     // Without authentication every client is an operator, and a connection is no login.
     onLogin: parts.users === null ? undefined : (caller) => parts.access.audit.recordLogin(caller, "native"),
     server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
     roundTripMs: () => parts.peers.roundTripMs(),
   });
-}
-
-/** Tells `followers` of each login that is refused because this node has not caught up with the users. */
-function observed(users: Required<Omit<Users, "isRemoved">>, followers: Followers): Users {
-  return {
-    find: (name) => users.find(name),
-    get retiredKeys() {
-      return users.retiredKeys;
-    },
-    isCurrent: () => {
-      if (users.isCurrent()) return true;
-      followers.onTurnedAway();
-      return false;
-    },
-  };
 }

@@ -9,13 +9,13 @@ import type { NodeStatus } from "../protocol/status.js";
 import type { Admission, AdmitRequest } from "../shards/protocol.js";
 import type { Access } from "../users/access.js";
 import type { Rotation } from "../users/rotation.js";
-import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserRecord } from "../users/users.js";
+import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserTable } from "../users/users.js";
 
 /** The operations that the admin service needs from its node. */
 export interface NodeActions {
   status(): NodeStatus;
   /** Lists the users of the cluster. */
-  users(): Promise<readonly UserRecord[]>;
+  userTable(): Promise<UserTable>;
   /** Resolves to whether the change was made. @throws KvraftError if the cluster has no authentication, and so no users. */
   changeUsers(command: UserCommand): Promise<boolean>;
   /** Checks and stores a change of members, if this node leads the system group. */
@@ -72,9 +72,9 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
     Users: (_args: unknown, caller) =>
       toReply(null, async () => {
         await access.checkOperator(caller, "list the users");
-        const users = await node.users();
+        const { users, removed } = await node.userTable();
         const overview = rotation.overview(users);
-        return { users, ...(overview && { overview }) };
+        return { users, removed, ...(overview && { overview }) };
       }),
     ChangeMembers: (args: unknown, caller) => {
       if (!isMemberRequest(args)) throw new InvalidArgumentError("malformed request: expected a change of members");

@@ -26,6 +26,7 @@ export type StatusParts = Pick<
   | "listed"
   | "system"
   | "rotation"
+  | "users"
   | "transport"
   | "http"
   | "etcd"
@@ -72,6 +73,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     http: parts.http === undefined ? null : addressText(parts.http.address),
     ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
     ...(previousSecret && { previousSecret }),
+    ...(parts.users?.isDefaultOpen === true && { isDefaultOpen: true }),
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,

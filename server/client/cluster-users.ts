@@ -6,7 +6,7 @@ import type { AdminReply, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { showsAllMaps, spreadUser, type UserChange, type UsersClient } from "../shards/store-users.js";
 import { isUserCommand, removeUser, retireKeys, setUser, versionOf, withoutDetails } from "../users/users.js";
-import type { UserCommand, UserRecord } from "../users/users.js";
+import type { UserCommand, UserRecord, UserTable } from "../users/users.js";
 
 /** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
 export interface UserSettings {
@@ -33,8 +33,9 @@ export interface ListedUser extends Omit<UserRecord, "previous" | "nodesKey"> {
   readonly needsReissue?: true;
 }
 
-interface UsersReply {
-  readonly users: readonly UserRecord[];
+interface UsersReply extends UserTable {
+  /** Whether the cluster version lets the cluster remember removed users. */
+  readonly remembersRemoved: boolean;
   readonly overview: UsersOverview | undefined;
   /** The status of the node that has listed the users. */
   readonly status: NodeStatus;
@@ -89,8 +90,8 @@ export class ClusterUsers {
 
   /** @internal Returns the users of this cluster. */
   async read(timeoutMs: number): Promise<UsersReply> {
-    const { users = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
-    return { users, overview, status };
+    const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);
+    return { users, removed, remembersRemoved: hasDetails(status), overview, status };
   }
 
   /**
@@ -132,7 +133,10 @@ export class ClusterUsers {
     return generated?.secret ?? null;
   }
 
-  /** Removes a user and closes its connections. */
+  /**
+   * Removes a user and closes its connections. Certificates that name it are refused until it is added again. Below cluster version
+   * 3 they count as those of the default user instead.
+   */
   async remove(name: string, options: Limit = {}): Promise<void> {
     const change = { name, record: null, timeoutMs: timeoutOf("users.remove", options), needsAll: false };
     const { statuses, clientOf } = this.#cluster;

@@ -11,7 +11,7 @@ export interface Target extends DesiredMembers {
   readonly removed: readonly number[];
 }
 
-/** The kinds 1, 2 and 7 belong to `UserStore`. */
+/** The kinds 1, 2, 7 and 8 belong to `UserStore`. */
 const SET_TARGET = 3;
 
 /** Sets the target if its generation is the next one. Only cluster version 2 has this command, and its layout must not change. */
@@ -115,28 +115,30 @@ export class SystemState extends UserStore {
     return true;
   }
 
-  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up to three more. */
+  /** The snapshot of cluster version 1 has only the users. Version 2 adds two chunks for the members, and version 3 up to four more. */
   override snapshot(): Uint8Array[] {
-    const retired = this.retiredKeys.length === 0 ? [] : [encode(this.retiredKeys)];
+    const removed = this.removed.length === 0 ? [] : [encode(this.removed)];
+    const retired = this.retiredKeys.length === 0 && removed.length === 0 ? [] : [encode(this.retiredKeys)];
     const receipts = this.#receipts.size === 0 && retired.length === 0 ? [] : [encode([...this.#receipts])];
     const identity = this.#clusterIdentity === null && receipts.length === 0 ? [] : [encode(this.#clusterIdentity)];
     if (this.#target === null && this.#firstMembers.size === 0 && identity.length === 0) return super.snapshot();
     const members = [encode(this.#target), encode([...this.#firstMembers])];
-    return [...super.snapshot(), ...members, ...identity, ...receipts, ...retired];
+    return [...super.snapshot(), ...members, ...identity, ...receipts, ...retired, ...removed];
   }
 
   override canonicalSnapshot(): Uint8Array[] {
     const own = [this.#target, [...this.#firstMembers], this.#clusterIdentity, [...this.#receipts], this.retiredKeys];
-    return [...super.canonicalSnapshot(), encode(own)];
+    return [...super.canonicalSnapshot(), encode(own), encode(this.removed)];
   }
 
   override restore(chunks: Iterable<Uint8Array>): void {
-    const [users, target, firstMembers, identity, receipts, retired] = [...chunks];
+    const [users, target, firstMembers, identity, receipts, retired, removed] = [...chunks];
     this.retiredKeys =
       retired === undefined ? [] : (decode(retired) as Uint8Array[]).map((each) => new Uint8Array(each));
     this.#clusterIdentity = identity === undefined ? null : (decode(identity) as string | null);
     this.#receipts = new Map(receipts && (decode(receipts) as [string, MapReceipt][]));
     super.restore(users === undefined ? [] : [users]);
+    this.restoreRemoved(removed === undefined ? [] : (decode(removed) as string[]));
     this.#target = target === undefined ? null : (decode(target) as Target | null);
     this.#firstMembers = new Map(firstMembers && (decode(firstMembers) as [string, FirstMembers][]));
     this.onTarget();

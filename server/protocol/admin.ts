@@ -29,6 +29,8 @@ export type AdminReply =
       readonly ok: true;
       readonly status: NodeStatus;
       readonly users?: readonly UserRecord[];
+      /** The names of the removed users. A node of release 0.2.0 omits it. */
+      readonly removed?: readonly string[];
       readonly overview?: UsersOverview;
       readonly change?: MemberReply;
       readonly admission?: Admission;

@@ -172,6 +172,8 @@ export interface NodeStatus {
   readonly isOpeningEtcd?: true;
   /** Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users' secrets rest on. */
   readonly previousSecret?: "needed" | "removable" | undefined;
+  /** Present while the user "default" may read every key, although there are named users. */
+  readonly isDefaultOpen?: true;
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;

@@ -17,7 +17,7 @@ import { DEFAULT_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";
 import { holdsMapOf } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
-import { isSameUser, removeUser, setUser, type UserRecord } from "../users/users.js";
+import { alignRemoved, isSameUser, removeUser, setUser, type UserTable } from "../users/users.js";
 import { refusalBy } from "./group-connection.js";
 import { identifyAdmitted, missingShard } from "./identities.js";
 import type { Admission } from "./protocol.js";
@@ -29,7 +29,7 @@ export interface AdmissionContext {
   /** Returns a new client of the group's cluster. */
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster. It is null if the store has no authentication. */
-  readonly users: (() => Promise<readonly UserRecord[]>) | null;
+  readonly users: (() => Promise<UserTable>) | null;
   /** The sealed keys with which the nodes authenticate to users that are older than the nodes' secret. */
   readonly retiredKeys: readonly Uint8Array[];
   /** Whether the map records the identities of its groups. */
@@ -39,9 +39,11 @@ export interface AdmissionContext {
 
 /** The users of the map's cluster, and of the one that joins. */
 export interface Users {
-  readonly own: readonly UserRecord[];
-  readonly theirs: readonly UserRecord[];
+  readonly own: UserTable;
+  readonly theirs: UserTable & { readonly remembersRemoved?: boolean };
 }
+
+const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], removed: [] } };
 
 const SHARDS_VERSION = 2;
 /** The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its version. */
@@ -71,7 +73,7 @@ export async function admitGroup(context: AdmissionContext, given: ShardGroup, d
     const group = { ...given, servers: connection.currentServers() };
     if (dryRun) return { group, isComplete: true, ...(clusterIdentity !== undefined && { clusterIdentity }) };
     await controller.admit(met, limits);
-    if (users.own.length > 0) await client.users.addRetiredKeys(context.retiredKeys, STEP_MS);
+    if (users.own.users.length > 0) await client.users.addRetiredKeys(context.retiredKeys, STEP_MS);
     const isIdentified =
       !context.keepsIdentities || (await identifyAdmitted(controller, state, { ...met, ...group }, limits));
     // The map's leader sends all further receipts. This one is there before the group has a shard.
@@ -135,26 +137,29 @@ function checkShards(state: ShardMapState, given: ShardGroup, report: GroupRepor
 
 /** Returns no users if there is nothing to copy: without authentication, and for a group in the map's own cluster. */
 async function readUsers({ users }: AdmissionContext, client: KvClient, store: string): Promise<Users> {
-  if (users === null) return { own: [], theirs: [] };
-  const { users: theirs, status } = await client.users.read(STEP_MS);
-  return holdsMapOf(status, store) ? { own: [], theirs: [] } : { own: await users(), theirs };
+  if (users === null) return NO_USERS;
+  const theirs = await client.users.read(STEP_MS);
+  return holdsMapOf(theirs.status, store) ? NO_USERS : { own: await users(), theirs };
 }
 
 /** A new cluster's own users would gain access to the store's keys if they stayed, and lose their access if they were replaced. */
 function checkUsers(given: ShardGroup, { own, theirs }: Users): void {
-  const byName = new Map(own.map((user) => [user.name, user]));
-  const other = theirs.find((user) => user.name !== DEFAULT_USER && !isSameUser(user, byName.get(user.name)));
+  const byName = new Map(own.users.map((user) => [user.name, user]));
+  const other = theirs.users.find((user) => user.name !== DEFAULT_USER && !isSameUser(user, byName.get(user.name)));
   if (other === undefined) return;
   const what = `${nameOf(given)} cannot join: its cluster has a user "${other.name}" of its own`;
   throw new GroupInUseError(`${what}, and all clusters of a store share their users; remove that user there`);
 }
 
-/** Makes a cluster's users equal to the store's, as far as time allows. Returns whether they differed. */
+/** Makes a cluster's users and removed names equal to the store's, as far as time allows. Returns whether they differed. */
 export async function copyUsers(client: KvClient, { own, theirs }: Users, clock: Clock): Promise<boolean> {
-  const surplus = new Map(theirs.map((user) => [user.name, user]));
-  const changed = own.filter((user) => !isSameUser(user, surplus.get(user.name)));
-  for (const { name } of own) surplus.delete(name);
+  const surplus = new Map(theirs.users.map((user) => [user.name, user]));
+  const changed = own.users.filter((user) => !isSameUser(user, surplus.get(user.name)));
+  for (const { name } of own.users) surplus.delete(name);
   const commands = [...Array.from(surplus.keys(), removeUser), ...changed.map(setUser)];
+  // This covers the users that were added and removed while the cluster was away, or before it joined.
+  const aligning = theirs.remembersRemoved ? alignRemoved(own.removed, theirs.removed) : null;
+  if (aligning !== null) commands.push(aligning);
   const deadline = clock.now() + COPY_MS;
   for (const command of commands) if (clock.now() < deadline) await client.users.apply(command, STEP_MS);
   return commands.length > 0;

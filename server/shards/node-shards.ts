@@ -5,7 +5,7 @@ import type { NodeParts } from "../assembly/node-parts.js";
 import type { LinkOptions } from "../client/link.js";
 import { optionsForGroup } from "../client/options.js";
 import { KvClient } from "../connect.js";
-import type { UserRecord } from "../users/users.js";
+import type { UserTable } from "../users/users.js";
 import { keepsIdentities } from "./identities.js";
 import { admitGroup } from "./admission.js";
 import { NodeMover } from "./node-mover.js";
@@ -27,7 +27,7 @@ function clientOf(parts: LinkParts, group: ShardGroup): KvClient {
 /** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
 export function startMovers(
   parts: LinkParts & Pick<NodeParts, "runtime" | "logger" | "shutdown" | "listed" | "clients" | "users">,
-  users: () => Promise<readonly UserRecord[]>,
+  users: () => Promise<UserTable>,
 ): void {
   const { runtime, logger, shutdown: signal } = parts;
   const connectTo = (group: ShardGroup): KvClient => clientOf(parts, group);
@@ -42,7 +42,7 @@ export function startMovers(
 export function admitOnNode(
   parts: LinkParts & Pick<NodeParts, "runtime" | "shutdown" | "group" | "clients" | "users">,
   [mapGroup, group, dryRun]: AdmitRequest,
-  users: () => Promise<readonly UserRecord[]>,
+  users: () => Promise<UserTable>,
 ): Promise<Admission> {
   const context = {
     routes: parts.clients.routesOf(parts.group(mapGroup)),

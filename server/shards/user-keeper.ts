@@ -4,7 +4,7 @@ import type { Logger } from "../../transport/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";
 import { holdsMapOf, type NodeStatus } from "../protocol/status.js";
-import type { UserRecord } from "../users/users.js";
+import type { UserTable } from "../users/users.js";
 import { copyUsers } from "./admission.js";
 import type { StoreRoutes } from "./store-routes.js";
 
@@ -16,7 +16,7 @@ export interface UserKeeperOptions {
   /** Returns a new client of a group's cluster. */
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster, with a linearizable read. */
-  readonly users: () => Promise<readonly UserRecord[]>;
+  readonly users: () => Promise<UserTable>;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -59,10 +59,11 @@ export class UserKeeper {
   async #reconcile(group: ShardGroup, store: string): Promise<void> {
     const { clock, logger, users } = this.#options;
     const followed = this.#followed.get(JSON.stringify(group)) as Followed;
-    const { users: theirs, status } = await followed.client.users.read(CALL_TIMEOUT_MS);
+    const theirs = await followed.client.users.read(CALL_TIMEOUT_MS);
+    const { status } = theirs;
     if (holdsMapOf(status, store) || !servesOnly(store, group, status)) return;
     const own = await users();
-    const seen = JSON.stringify([own, theirs]);
+    const seen = JSON.stringify([own, theirs.users, theirs.removed]);
     // An operator's change reaches the clusters one after another, so a difference counts only if it lasts.
     const isLasting = followed.lastSeen === seen;
     followed.lastSeen = seen;

@@ -119,12 +119,17 @@ export class Access {
 
   async #requireOperator(caller: Caller, what: string): Promise<void> {
     if (!isUser(caller) && caller.role !== "client") return;
-    const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS };
-    const isCurrent = await poll(this.#clock, limits, () => this.#users.isCurrent());
-    if (!isCurrent) throw new BusyError("this node has not caught up with the cluster's users; try again");
+    await this.untilCurrent();
     if (this.#isOperator(caller)) return;
     this.logDenial(caller, what);
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
+  }
+
+  /** Waits for this node's replica of the users to catch up. @throws BusyError if that takes too long. */
+  async untilCurrent(): Promise<void> {
+    const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS };
+    const isCurrent = await poll(this.#clock, limits, () => this.#users.isCurrent());
+    if (!isCurrent) throw new BusyError("this node has not caught up with the cluster's users; try again");
   }
 
   /** A named user must still have the role with which it has connected. */
@@ -173,7 +178,7 @@ export class Access {
 }
 
 /** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
-function isUser({ role, name }: Caller): boolean {
+export function isUser({ role, name }: Caller): boolean {
   return role !== "node" && name !== "";
 }
 

@@ -17,13 +17,15 @@ type SecretDetails = Pick<UserRecord, "nodesKey" | "previous">;
 const MAX_RETIRED_KEYS = 1000;
 const MAX_RETIRED_KEY_BYTES = 4096;
 const MAX_USERS = 10_000;
+/** Beyond this number, the name that was removed first is forgotten. */
+export const MAX_REMOVED = 10_000;
 const MAX_PREFIXES = 100;
 const MAX_PREFIX_LENGTH = 1024;
 const VERIFIER_BYTES = 32;
 export const USER_NAME = /^(?!\d+$)[\w.@-]{1,64}$/;
 
 /** The kinds in between belong to `SystemState`. */
-const OpKind = { set: 1, remove: 2, retireKeys: 7 } as const;
+const OpKind = { set: 1, remove: 2, retireKeys: 7, alignRemoved: 8 } as const;
 
 /** A change to the users. This tuple is stored in the log, so its layout must not change. */
 export type UserCommand =
@@ -36,9 +38,19 @@ export type UserCommand =
       verifier: Uint8Array | null,
       details?: SecretDetails,
     ]
-  | readonly [kind: typeof OpKind.remove, name: string]
-  | readonly [kind: typeof OpKind.retireKeys, record: Uint8Array];
-const UserCommandAt = { name: 1, record: 1, details: 6 } as const;
+  | readonly [kind: typeof OpKind.remove, name: string, isRemembered?: true]
+  | readonly [kind: typeof OpKind.retireKeys, record: Uint8Array]
+  | readonly [kind: typeof OpKind.alignRemoved, remembered: readonly string[], forgotten: readonly string[]];
+const UserCommandAt = { name: 1, record: 1, isRemembered: 2, details: 6 } as const;
+
+/** The users, and the names of the removed ones in the order of their removal. */
+export interface UserTable {
+  readonly users: readonly UserRecord[];
+  readonly removed: readonly string[];
+}
+
+/** The query for a `UserTable`. Any other returns just the users, and so does this one on a node of release 0.2.0. */
+export const TABLE_QUERY = "table";
 
 export function setUser({ name, role, read, write, verifier, nodesKey, previous }: UserRecord): UserCommand {
   const command = [OpKind.set, name, role, read, write, verifier] as const;
@@ -48,9 +60,24 @@ export const removeUser = (name: string): UserCommand => [OpKind.remove, name];
 /** Stores the sealed signing keys of an earlier secret of the nodes. */
 export const retireKeys = (record: Uint8Array): UserCommand => [OpKind.retireKeys, record];
 
+/** Returns the command that makes the removed names `theirs` equal to `own`, or null if they are. */
+export function alignRemoved(own: readonly string[], theirs: readonly string[]): UserCommand | null {
+  const without = (names: readonly string[], others: ReadonlySet<string>): string[] =>
+    names.filter((name) => !others.has(name));
+  const remembered = without(own, new Set(theirs));
+  const forgotten = without(theirs, new Set(own));
+  return remembered.length + forgotten.length === 0 ? null : [OpKind.alignRemoved, remembered, forgotten];
+}
+
+/** Returns the form of a removal that leaves the user's name behind (a tombstone), or null for other commands. */
+export function rememberedRemoval(command: UserCommand): UserCommand | null {
+  return command[0] === OpKind.remove ? [OpKind.remove, command[UserCommandAt.name], true] : null;
+}
+
 /** Returns the cluster version that a command needs. */
 export function versionOf(command: UserCommand): number {
-  return command[0] === OpKind.retireKeys || command.length > UserCommandAt.details ? CLUSTER_VERSION_3 : 1;
+  if (command[0] === OpKind.set) return command.length > UserCommandAt.details ? CLUSTER_VERSION_3 : 1;
+  return command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined ? 1 : CLUSTER_VERSION_3;
 }
 
 /** Returns a command for a cluster below version 3 with the same effect on logins, or null if there is none. */
@@ -69,22 +96,33 @@ export function isSameUser(user: UserRecord, other: UserRecord | undefined): boo
 export const isSameOverlap = (user: User | undefined, other: User | undefined): boolean =>
   user?.previous?.untilMs === other?.previous?.untilMs;
 
+/** Whether the default user may read every key, although it is not the only one of the cluster's `count` users. */
+export function isDefaultOpen(count: number, user: Pick<UserRecord, "read"> | undefined): boolean {
+  return count > 1 && user?.read.includes("") === true;
+}
+
+export const OPEN_DEFAULT_NOTICE =
+  "user default may read every key, and so may each caller with the clients' secret or a certificate that names no user; " +
+  'run "kvraft user remove default", or "kvraft user add default --read PREFIXES --write PREFIXES"';
+
 /** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
 const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };
 
 /**
  * The replicated state machine that holds a cluster's users. A change takes effect on each node when that node applies it. The
- * store holds verifiers, never the secrets themselves.
+ * store holds verifiers, never the secrets themselves. It keeps the names of removed users, whose certificates would otherwise
+ * pass for those of the default user.
  */
-export class UserStore implements StateMachine<UserCommand, boolean, null>, Users {
+export class UserStore implements StateMachine<UserCommand, boolean, typeof TABLE_QUERY | null>, Users {
   readonly #onChange: (name: string) => void;
   /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
   readonly isCurrent: () => boolean;
   /** The sealed signing keys of the nodes' earlier secrets. A change replaces the array. */
   retiredKeys: readonly Uint8Array[] = [];
   #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);
+  #removed = new Set<string>();
 
-  /** `onChange` is called with the name of each user that is removed, or whose secret, overlap or role changes, or that comes with an overlap. */
+  /** `onChange` is called with the name of each user that is added or removed, or whose secret, overlap or role changes. */
   constructor(onChange: (name: string) => void = () => {}, isCurrent: () => boolean = () => true) {
     this.#onChange = onChange;
     this.isCurrent = isCurrent;
@@ -94,6 +132,19 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     return this.#users.get(name);
   }
 
+  isRemoved(name: string): boolean {
+    return this.#removed.has(name);
+  }
+
+  /** The names of the removed users, in the order of their removal. */
+  get removed(): string[] {
+    return [...this.#removed];
+  }
+
+  get isDefaultOpen(): boolean {
+    return isDefaultOpen(this.#users.size, this.find(DEFAULT_USER));
+  }
+
   list(): UserRecord[] {
     return [...this.#users.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
@@ -101,17 +152,25 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
   /** Adds, updates or removes a user. Returns false if the user to remove is unknown, or if there would be too many users. */
   apply(command: UserCommand): boolean {
     if (command[0] === OpKind.retireKeys) return this.#retire(command[UserCommandAt.record]);
+    if (command[0] === OpKind.alignRemoved) {
+      const [, remembered, forgotten] = command;
+      for (const name of forgotten) this.#removed.delete(name);
+      for (const name of remembered) if (this.#remember(name)) this.#onChange(name);
+      return true;
+    }
     const name = command[UserCommandAt.name];
     const before = this.#users.get(name);
     if (command[0] === OpKind.remove) {
       if (before === undefined) return false;
       this.#users.delete(name);
+      if (command[UserCommandAt.isRemembered]) this.#remember(name);
     } else if (command[0] === OpKind.set) {
       if (before === undefined && this.#users.size >= MAX_USERS) return false;
       const [, , role, read, write, verifier, details] = command;
       // A client of release 0.2.0 sends no details when it changes a user's prefixes.
       const kept = isSameVerifier(before?.verifier, verifier) ? before : undefined;
       const { nodesKey, previous } = details ?? kept ?? {};
+      this.#removed.delete(name);
       this.#users.set(name, {
         name,
         role: role as UserRecord["role"],
@@ -130,14 +189,29 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     return true;
   }
 
+  /** Returns whether the name is newly among the removed ones. */
+  #remember(name: string): boolean {
+    if (name === DEFAULT_USER || this.#users.has(name) || this.#removed.has(name)) return false;
+    const [oldest = ""] = this.#removed;
+    if (this.#removed.size >= MAX_REMOVED) this.#removed.delete(oldest);
+    this.#removed.add(name);
+    return true;
+  }
+
+  protected restoreRemoved(names: readonly string[]): void {
+    const before = this.#removed;
+    this.#removed = new Set(names);
+    for (const name of names) if (!before.has(name)) this.#onChange(name);
+  }
+
   #retire(record: Uint8Array): boolean {
     if (this.retiredKeys.some((each) => Buffer.compare(each, record) === 0)) return true;
     this.retiredKeys = [...this.retiredKeys, new Uint8Array(record)].slice(-MAX_RETIRED_KEYS);
     return true;
   }
 
-  query(): unknown {
-    return this.list();
+  query(query: typeof TABLE_QUERY | null = null): UserTable | UserRecord[] {
+    return query === TABLE_QUERY ? { users: this.list(), removed: this.removed } : this.list();
   }
 
   snapshot(): Uint8Array[] {
@@ -160,7 +234,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     const now = this.#users.get(name);
     const isSame =
       before?.role === now?.role && isSameVerifier(before?.verifier, now?.verifier) && isSameOverlap(before, now);
-    if ((before !== undefined || now?.previous !== undefined) && !isSame) this.#onChange(name);
+    if (!isSame) this.#onChange(name);
   }
 }
 
@@ -171,6 +245,7 @@ function isSameVerifier(one: Uint8Array | null | undefined, other: Uint8Array | 
 /** Describes a change for the audit log. */
 export function describeChange([kind, name, role, read, write]: UserCommand): string {
   if (kind === OpKind.retireKeys) return "store the signing keys of an earlier secret";
+  if (kind === OpKind.alignRemoved) return `remember ${name.length} removed users, and forget ${role.length}`;
   if (kind === OpKind.remove) return `remove user "${name}"`;
   return `make "${name}" a user: ${role}, reads ${JSON.stringify(read)}, writes ${JSON.stringify(write)}`;
 }
@@ -187,6 +262,7 @@ export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
   const [kind, name, role, read, write, verifier, details] = command as unknown[];
   if (kind === OpKind.retireKeys) return command.length === 2 && isSealedRecord(name);
+  if (kind === OpKind.alignRemoved) return command.length === 3 && [name, role].every(areNames);
   if (typeof name !== "string" || !USER_NAME.test(name)) return false;
   if (kind === OpKind.remove) return command.length === 2;
   const isRole = role === "operator" || role === "client";
@@ -203,6 +279,11 @@ function areDetails(details: unknown): boolean {
   const { nodesKey, previous } = (details ?? {}) as SecretDetails;
   if (!isPublicKey(nodesKey)) return false;
   return previous === undefined || (isPublicKey(previous?.verifier) && Number.isSafeInteger(previous.untilMs));
+}
+
+function areNames(list: unknown): boolean {
+  if (!Array.isArray(list) || list.length > MAX_REMOVED) return false;
+  return list.every((name) => typeof name === "string" && USER_NAME.test(name));
 }
 
 function arePrefixes(list: unknown): boolean {

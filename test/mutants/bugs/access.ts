@@ -69,7 +69,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "removed-user-stays",
     bug: "the connections of a removed user stay open",
-    edits: [["server/users/users.ts", "&& !isSame) this.#onChange", "&& false) this.#onChange"]],
+    edits: [["server/users/users.ts", "if (!isSame) this.#onChange", "if (!isSame && false) this.#onChange"]],
     scripts: ["test/security/users.test.ts"],
   },
   {

@@ -33,6 +33,26 @@ export const etcdAccessMutants: readonly Mutant[] = [
     scripts: ["test/etcd/auth.test.ts"],
   },
   {
+    name: "etcd-reads-past-confirmation",
+    bug: "a serializable read returns keys that are newer than the last confirmed rights",
+    edits: [["etcd/confirmed-calls.ts", "revision <= confirmation.revision ||", "revision >= 0 ||"]],
+    scripts: ["test/security/outage.test.ts"],
+  },
+  {
+    name: "etcd-watch-under-stale-users",
+    bug: "a watch delivers events while its node cannot confirm the users",
+    edits: [
+      ["etcd/watch/stream.ts", "if (waiting === undefined) return false;", "if (waiting !== null) return false;"],
+    ],
+    scripts: ["test/etcd/watch/semantics.test.ts"],
+  },
+  {
+    name: "removed-user-becomes-default",
+    bug: "the certificate of a removed user gets the rights of the default user",
+    edits: [["server/users/users.ts", "return this.#removed.has(name);", "return this.#removed.has(name) && false;"]],
+    scripts: ["test/security/removal.test.ts"],
+  },
+  {
     name: "open-range-leaves-its-prefix",
     bug: "a range to the end of the store passes for one within a prefix",
     edits: [["etcd/rights.ts", 'rangeEnd !== "\\0" && ', ""]],

@@ -7,6 +7,7 @@ import { overviewOf } from "../../../server/membership/member-overview.js";
 import type { Health } from "../../../server/monitoring/health.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { problemLines, verdictOf } from "../../../server/monitoring/verdict.js";
+import { OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
 import { NotShardedError, type ShardGroup } from "../../../shards/internal.js";
 import type { ClientContext } from "../options.js";
 
@@ -35,7 +36,10 @@ function rotationLines({ samples }: Health): string[] {
 /** Reports on one cluster. If it is not the one that the user has named, each line begins with its `name`. */
 export function reportOn(health: Health, name?: string): StatusReport {
   const problems = problemLines(health.nodes);
-  const lines = [...problems, ...loneFounderWarnings(health.samples), ...rotationLines(health)].map((line) =>
+  // All clusters of a store have the same users, so one line is enough.
+  const isDefaultOpen = name === undefined && health.samples.some(({ status }) => status?.isDefaultOpen);
+  const advice = [...rotationLines(health), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
+  const lines = [...problems, ...loneFounderWarnings(health.samples), ...advice].map((line) =>
     name === undefined ? line : `${name}: ${line}`,
   );
   if (!isWhole(health)) return { lines, isWell: problems.length === 0 };

@@ -9,9 +9,12 @@ import {
   oneOf,
   setting,
   boolean,
+  shell,
   type Setting,
 } from "../../../runtime/index.js";
 import type { ListedUser, UserSettings } from "../../../server/client/cluster-users.js";
+import { isDefaultOpen, OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
+import { DEFAULT_USER } from "../../../transport/index.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { addActions, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
@@ -101,13 +104,37 @@ async function add(
   return { json: { name, secret }, text: secret, isExact: true };
 }
 
-async function remove({ client, limits }: ClientContext, name: string): Promise<CommandResult> {
+async function remove(
+  { client, limits }: ClientContext,
+  name: string,
+  _texts: Texts,
+  outside: Outside,
+): Promise<CommandResult> {
+  // An operator that removes itself can ask nothing afterwards.
+  const { users, remembersRemoved } = await client.users.read(limits.timeoutMs);
   await client.users.remove(name, limits);
+  const fallback = users.find((user) => user.name === DEFAULT_USER);
+  if (!remembersRemoved && name !== DEFAULT_USER && fallback && fallback.read.length + fallback.write.length > 0) {
+    const what = `below cluster version 3, a certificate that names ${name} now has the rights of user default`;
+    warn(outside, `${what}; if there is one, run "${shell`kvraft user add ${name} --read ${""} --write ${""}`}"`);
+  }
   return { json: { name, removed: true }, text: `user ${name} is removed` };
 }
 
-async function list({ client, limits }: ClientContext): Promise<CommandResult> {
+async function list(
+  { client, limits }: ClientContext,
+  _name: string,
+  _texts: Texts,
+  outside: Outside,
+): Promise<CommandResult> {
   const users = await client.users.list(limits);
+  if (
+    isDefaultOpen(
+      users.length,
+      users.find(({ name }) => name === DEFAULT_USER),
+    )
+  )
+    warn(outside, OPEN_DEFAULT_NOTICE);
   const rows = users.map((user) => [user.name, user.role, authMethodOf(user), keys(user.read), keys(user.write)]);
   const json = users.map(({ verifier, ...user }) => ({ ...user, hasSecret: verifier !== null }));
   const notes = users.some(({ needsReissue }) => needsReissue) ? [REISSUE_NOTICE] : [];
@@ -118,7 +145,7 @@ function authMethodOf({ name, verifier, needsReissue, overlapUntilMs }: ListedUs
   if (needsReissue) return "its secret (reissue)";
   if (overlapUntilMs !== undefined) return `its secret, and the old one until ${formatTimeOfDay(overlapUntilMs)}`;
   if (verifier !== null) return "its secret";
-  return name === "default" ? "any unnamed credential" : "its certificate";
+  return name === DEFAULT_USER ? "any unnamed credential" : "its certificate";
 }
 
 const keys = (given: readonly string[]): string =>

@@ -6,6 +6,7 @@ import { nameOf, textOf, type Service, type Site, type Store } from "./inventory
 import { APP_USER } from "./programs/program.js";
 
 const JOINER_POLL_MS = 50;
+const USERS_TIMEOUT_MS = 5000;
 
 /** Returns a folder in each shard of a store. Their names begin with `prefix`. */
 export function foldersOf({ plan }: Store, prefix: string): string[] {
@@ -78,10 +79,20 @@ export async function usersProblem(fleet: Fleet, store: Store): Promise<string |
     const isRight = String(found) === String(wanted) && users.some(({ name }) => name === APP_USER);
     return isRight ? [] : [`${site.name} has the users ${found.join(", ")}, and should have ${wanted.join(", ")}`];
   };
-  const [problem = null] = (await Promise.all(store.sites.map(problemOf))).flat();
+  const [problem = await removedProblem(fleet, store)] = (await Promise.all(store.sites.map(problemOf))).flat();
   // A cluster that differs is asked again after a pause, because each question takes a new connection.
   if (problem !== null) await fleet.clock.sleep(1000);
   return problem;
+}
+
+/** Describes a cluster that remembers other removed users than the one with the shard map. Below version 3 it remembers none. */
+async function removedProblem(fleet: Fleet, { sites }: Store): Promise<string | null> {
+  if (sites.length < 2) return null;
+  const read = (site: Site) => fleet.command(site, "user list", ({ users }) => users.read(USERS_TIMEOUT_MS));
+  const replies = await Promise.all(sites.map(read));
+  const names = replies.map(({ removed }) => removed.toSorted().join(", "));
+  const odd = replies.findIndex(({ remembersRemoved }, i) => remembersRemoved && names[i] !== names[0]);
+  return odd < 0 ? null : `${sites[odd]?.name} remembers the removal of [${names[odd]}], and should of [${names[0]}]`;
 }
 
 /** Checks that a store, or a trial of it, has every write that was acknowledged before `atMs`. */
