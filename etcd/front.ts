@@ -129,6 +129,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     stop();
     throw error;
   });
+  replica.warmUp();
   let closing: Promise<void> | undefined;
   return {
     address: listener.address,

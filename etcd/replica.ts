@@ -6,7 +6,7 @@
 // has applied it. The write then waits briefly for the replica, so that serializable reads need no leader to include it. If the
 // replica lags further, those reads wait instead, for the highest revision that this node has answered.
 
-import { FairSlicer, KvraftError, Shares, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { FairSlicer, KvraftError, poll, Shares, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
 import {
   branchesOf,
   isFailed,
@@ -21,7 +21,7 @@ import {
 } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
-import { errorOfFailure, etcdError, EtcdError, shardedError, Status } from "./errors.js";
+import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
 
 export interface ReplicaOptions {
@@ -85,7 +85,7 @@ export class Replica {
   readonly #starting: FairSlicer;
   readonly #largeReads = new Shares(MAX_LARGE_READS);
   readonly #writeWork = new Shares(MAX_TXN_WORK);
-  #isClosed = false;
+  readonly #closed = new AbortController();
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
@@ -167,13 +167,29 @@ export class Replica {
   async #passBarrier(): Promise<void> {
     // A leader of cluster version 1 may not know the query. The first write fails with the reason then.
     if (!this.#hasBegun) await this.#begin();
+    await this.#reachLeader();
+  }
+
+  async #reachLeader(): Promise<void> {
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
     this.#knowsAnswered = true;
   }
 
+  /** Passes the first barrier in the background, so that serializable reads work even if the first one comes during an outage. */
+  warmUp(): void {
+    const attempt = async (): Promise<boolean> => {
+      if (this.#knowsAnswered || this.leader === null || !this.#hasBegun) return this.#knowsAnswered;
+      await this.#reachLeader();
+      return true;
+    };
+    const { signal } = this.#closed;
+    const givesUp = (error: unknown): boolean => !isEtcdError(error, "timeout");
+    poll(this.runtime.clock, { intervalMs: SWEEP_MS, signal }, () => attempt().catch(givesUp)).catch(() => {});
+  }
+
   /**
-   * Resolves once this replica has applied every write that this node has answered. Only the first call after a start needs a leader.
+   * Resolves once this replica has applied every write that this node has answered. It needs a leader once after a start.
    * @throws EtcdError
    */
   async catchUp(): Promise<void> {
@@ -237,7 +253,7 @@ export class Replica {
 
   /** Fails the waiting reads. The caller closes the client. */
   close(): void {
-    this.#isClosed = true;
+    this.#closed.abort();
     this.server.onApplied = undefined;
     if (this.#timer !== undefined) this.runtime.clock.clearTimeout(this.#timer);
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
@@ -260,7 +276,7 @@ export class Replica {
 
   /** Waits until a condition holds and the store is readable: it is empty during a restore, and half changed within an entry. */
   #until(condition: () => boolean, timeoutMs = REQUEST_TIMEOUT_MS): Promise<void> | undefined {
-    if (this.#isClosed) return Promise.reject(etcdError("stopped"));
+    if (this.#closed.signal.aborted) return Promise.reject(etcdError("stopped"));
     const isReady = (): boolean => this.server.isReadable && condition();
     if (isReady()) return undefined;
     const { clock } = this.runtime;

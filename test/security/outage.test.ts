@@ -67,8 +67,8 @@ async function scene(cluster: NodeCluster) {
     return received;
   };
   const valueAt = async (id: number, token = tokens.web) => (await call(id, "range", READ, token)).kvs[0].value;
-  for (const id of cluster.ids) await call(id, "range", { key: "app/k" });
   const sleep = (ms: number) => cluster.runtime.clock.sleep(ms);
+  await sleep(500);
   return { owner, secret, tokens, stale, start, logIn, call, stream, valueAt, sleep };
 }
 
