@@ -5,7 +5,7 @@ import { OpKind, TransactionAt, TransactionResultAt, type WriteOp } from "../../
 import { makeService, type Caller, type Handler, type Service } from "../../labrpc/internal.js";
 import { Method, OkReplyAt, RequestArgsAt, Status, type Reply } from "../../service/internal.js";
 import { describeMapWrite, describeStep, isRefusal, mapWriteOf, Outcome } from "../../shards/internal.js";
-import { isShardCall, isShardCommand, isShardQuery } from "../../shards/internal.js";
+import { isShardCall, isShardCommand, isShardQuery, MAP_SHARD, RoutedAt, ShardKind } from "../../shards/internal.js";
 import type { GroupStore, ShardCommand, ShardQuery } from "../../shards/internal.js";
 import { clip } from "../../transport/index.js";
 import type { AuditLog } from "./audit-log.js";
@@ -27,7 +27,7 @@ export function auditingShards(inner: Service, name: string, group: GroupStore, 
     const writeOf = (call: unknown): WriteOp | null =>
       method === Method.request ? mapWriteOf(call as ShardCommand) : null;
     const isAction = (call: unknown): call is ShardCommand | ShardQuery =>
-      Array.isArray(call) && isShardCall(call) && isValid(call) && (writeOf(call) ?? describeStep(call)) !== null;
+      mayManageShards(call) && isValid(call) && (writeOf(call) ?? describeStep(call as ShardCommand)) !== null;
     return (args: unknown, caller?: Caller): unknown => {
       const calls: unknown = Array.isArray(args) ? args[listAt] : null;
       if (caller?.role !== "operator" || !Array.isArray(calls) || !calls.some(isAction)) return handler(args, caller);
@@ -45,6 +45,12 @@ export function auditingShards(inner: Service, name: string, group: GroupStore, 
     [Method.request]: audited(Method.request, RequestArgsAt.slots, isShardCommand),
     [Method.ask]: audited(Method.ask, 0, isShardQuery),
   });
+}
+
+/** A cheap test that rules out the reads and writes of keys. The call has not been validated. */
+function mayManageShards(call: unknown): boolean {
+  if (!Array.isArray(call) || typeof call[0] !== "number" || !isShardCall(call)) return false;
+  return call[0] !== ShardKind.routed || call[RoutedAt.shard] === MAP_SHARD;
 }
 
 /** Returns null if a call has taken effect. `write` is null for the step of a mover. */

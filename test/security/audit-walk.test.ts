@@ -114,7 +114,8 @@ test("every operator action of the etcd port has an audit line", async () => {
     await etcd.login(name, (await owner.users.set(name, { role, ...ALL_KEYS })) as string);
     return etcd;
   };
-  const [ann, olga] = [await logIn("ann", "client"), await logIn("olga", "operator")];
+  const ann = await logIn("ann", "client");
+  const olga = await logIn("olga", "operator");
   expect([trail.of("ann"), trail.of("olga")]).toEqual([[], ["log in on the etcd port"]]);
   expect(trail.of("")).toContain("log in on the etcd port");
 
@@ -139,7 +140,7 @@ test("every operator action of the etcd port has an audit line", async () => {
   expect(actions).toEqual(expect.arrayContaining(["defragment", "moveLeader"]));
 });
 
-test("an operator's certificate logs in once for each connection to the etcd port", async () => {
+test("an operator's certificate is logged once for each connection to the etcd port", async () => {
   const trail = auditTrail();
   const authority = new Authority("the cluster's");
   const tls = authority.issue("1", "127.0.0.1");

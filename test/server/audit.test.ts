@@ -6,7 +6,7 @@ import { silentLogger } from "../../transport/index.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { connectThrough } from "../harness/sim/one-address.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
-import { auditTrail } from "./audit.shared.js";
+import { auditTrail } from "../security/audit.shared.js";
 
 const LOGIN = "log in on the native port";
 const withoutLogins = (lines: string[]): string[] => lines.filter((line) => line !== LOGIN);
