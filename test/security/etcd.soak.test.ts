@@ -4,7 +4,6 @@ import { type MethodName, METHODS } from "../../etcd/wire/methods.js";
 import { connect } from "../../server/index.js";
 import { EtcdClient, PROTOCOLS, type RequestOf } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
-import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 import { CANCELED, closed, DENIED, INVALID, NO_CERTIFICATE, NO_LOGIN, scene, SECRET, VARIANTS } from "./etcd.shared.js";
 
@@ -97,21 +96,14 @@ test("an etcd token works on every node and after a restart, until its user is r
         () => 0,
         (error: { status: number }) => error.status,
       );
-  /** Status 14 tells the client to try again. */
-  const settledOn = async (id: number): Promise<unknown> => {
-    for (; ; await stallFreeRuntime().clock.sleep(20)) {
-      const status = await statusOn(id);
-      if (status !== 14) return status;
-    }
-  };
   await cluster.stop(2);
   await cluster.start(2);
-  expect(await Promise.all([1, 2, 3].map(settledOn))).toEqual([0, 0, 0]);
+  expect(await Promise.all([1, 2, 3].map(statusOn))).toEqual([0, 0, 0]);
   // Node 3 misses the removal, and must not accept the token while it catches up.
   await cluster.stop(3);
   await owner.users.remove("web", { timeoutMs: 15_000 });
   await cluster.start(3);
-  expect(await settledOn(3)).toBe(INVALID.status);
+  expect(await statusOn(3)).toBe(INVALID.status);
 });
 
 describe("the etcd port accepts the same certificates as the native port", () => {
