@@ -243,7 +243,7 @@ class TcpServer implements TransportServer, SessionHost {
     } else {
       const server = createTlsServer({ ...serverTls(tls), handshakeTimeout: handshakeMs, noDelay: true });
       server.on("secureConnection", (socket) => this.#onSecureConnection(socket));
-      server.on("tlsClientError", (error, socket) => this.#refuseHandshake(socket, handshakeFailure(error)));
+      server.on("tlsClientError", (error, socket) => this.#refuseHandshake(socket, handshakeFailure(error, socket)));
       listener = this.#tlsServer = server;
     }
     // With TLS, "connection" fires before the TLS handshake, and `#onConnection` runs only after it.
@@ -261,8 +261,8 @@ class TcpServer implements TransportServer, SessionHost {
     else this.#refuseHandshake(socket, refusal);
   }
 
-  #refuseHandshake(socket: TLSSocket, failure: HandshakeFailure): void {
-    this.#logger.warn({ ...failure, remoteAddress: addressOf(socket) }, "a TLS handshake failed");
+  #refuseHandshake(socket: TLSSocket, failure: HandshakeFailure | null): void {
+    if (failure !== null) this.#logger.warn(failure, "a TLS handshake failed");
     socket.destroy();
   }
 

@@ -1,11 +1,13 @@
 // The options of TLS sockets, and the log lines about handshakes that fail.
 
 import { constants, X509Certificate } from "node:crypto";
+import type { Socket } from "node:net";
 import { checkServerIdentity, type ConnectionOptions, type TlsOptions, type TLSSocket } from "node:tls";
 
 import { oneLine, type Chain } from "./authorities.js";
 import { namesAnyNode, namesNode } from "./certificates.js";
 import { RefusedError } from "./errors.js";
+import { addressOf } from "./handshake-limiter.js";
 import type { Keyring, TransportTls } from "./keyring.js";
 
 /**
@@ -53,6 +55,7 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
 /** The details of a log line about a failed handshake. */
 export interface HandshakeFailure {
   readonly reason: string;
+  readonly remoteAddress: string;
   /** The error code of OpenSSL or Node. */
   readonly code?: string | undefined;
   readonly subject?: string;
@@ -79,19 +82,23 @@ function reasonFor(code: string): string | undefined {
   return reason;
 }
 
-/** Explains the error of a server's "tlsClientError" event. */
-export function handshakeFailure({ code, message }: NodeJS.ErrnoException): HandshakeFailure {
-  return { reason: reasonFor(code ?? "") ?? message, code };
+/** Explains a server's "tlsClientError" event. Returns null if the caller has hung up without a byte, as a health check does. */
+export function handshakeFailure({ code, message }: NodeJS.ErrnoException, socket: TLSSocket): HandshakeFailure | null {
+  // After a hang-up, only the TCP socket below still knows the address, and Node has no public name for that socket.
+  const { _parent: tcp = socket } = socket as TLSSocket & { _parent?: Socket };
+  if (code === "ECONNRESET" && tcp.bytesRead === 0) return null;
+  return { reason: reasonFor(code ?? "") ?? message, remoteAddress: addressOf(tcp), code };
 }
 
 /** Returns why a server must not believe the certificate of a caller that has finished its handshake, or null if it may. */
 export function certificateRefusal(socket: TLSSocket, chain: Chain, keyring: Keyring): HandshakeFailure | null {
   const [certificate] = chain;
-  if (certificate === undefined) return { reason: "the caller has presented no certificate" };
+  const remoteAddress = addressOf(socket);
+  if (certificate === undefined) return { reason: "the caller has presented no certificate", remoteAddress };
   // The handshake may have begun before its authority was withdrawn.
   if (socket.authorized && keyring.stillTrusts(chain)) return null;
   const code = socket.authorized ? undefined : String(socket.authorizationError);
   const reason = code === undefined ? UNKNOWN_AUTHORITY : (reasonFor(code) ?? "the caller's certificate is invalid");
   const { subject, issuer, validTo } = certificate;
-  return { reason, code, subject: oneLine(subject), issuer: oneLine(issuer), validTo };
+  return { reason, remoteAddress, code, subject: oneLine(subject), issuer: oneLine(issuer), validTo };
 }

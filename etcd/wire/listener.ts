@@ -155,7 +155,7 @@ class Listener implements WireServer {
   #createTls(keyring: Keyring): TlsServer {
     const server = createTlsServer({ ...serverTls(keyring.tls as TransportTls), ALPNProtocols: ["h2", "http/1.1"] });
     server.on("tlsClientError", (error, socket) => {
-      this.#logHandshake(handshakeFailure(error), socket.remoteAddress);
+      this.#logHandshake(handshakeFailure(error, socket));
       socket.destroy();
     });
     return server.on("secureConnection", (socket: TLSSocket) => {
@@ -166,14 +166,14 @@ class Listener implements WireServer {
       const refusal = certificateRefusal(socket, chain, keyring);
       // The connection stays open without the certificate, so that the client gets a status instead of a reset.
       if (refusal === null) connection.chain = chain;
-      else if (chain.length > 0) this.#logHandshake(refusal, connection.address);
+      else if (chain.length > 0) this.#logHandshake(refusal);
       if (socket.alpnProtocol === "h2") this.#serveHttp2(socket, connection);
       else this.#http1.emit("connection", socket);
     });
   }
 
-  #logHandshake(failure: HandshakeFailure, address: string | undefined): void {
-    this.#logger.warn({ ...failure, address }, "a TLS handshake on the etcd port failed");
+  #logHandshake(failure: HandshakeFailure | null): void {
+    if (failure !== null) this.#logger.warn(failure, "a TLS handshake on the etcd port failed");
   }
 
   #renew(keyring: Keyring): void {

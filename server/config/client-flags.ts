@@ -25,6 +25,7 @@ export function clientFlagsOf(
   const { clusterId, secretFile, tls } = resolveSettings(clusterSettings, given);
   const named =
     clusterId === clusterSettings.clusterId.defaultValue ? [] : [`--cluster-id ${shellWord(clusterId, platform)}`];
+  if (tls?.nodeName !== undefined) named.push(`--tls-node-name ${shellWord(tls.nodeName, platform)}`);
   const files = new Map<string, string | undefined>();
   if (config.secret !== undefined || secretFile !== undefined) files.set("--secret-file", secretFile);
   if (tls !== undefined)

@@ -1,6 +1,6 @@
 import { shell } from "../../runtime/index.js";
 import { addressText } from "../config/address-text.js";
-import { LOOPBACK } from "../config/config.js";
+import { LOOPBACK, type ResolvedCluster } from "../config/config.js";
 import { DEFAULT_DATA_DIR, DEFAULT_GROUP, nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import type { NodeStatus } from "../protocol/status.js";
 
@@ -9,6 +9,15 @@ interface Cluster {
   readonly own: NodeStatus;
   /** The environment variables in which a node of this cluster can get its credentials. */
   readonly credentials?: readonly string[];
+}
+
+/** Returns the environment variables that give a new node the kinds of credentials that this cluster has. */
+export function credentialVariablesOf({ secret, tls }: ResolvedCluster): string[] {
+  return [
+    ...(secret === undefined ? [] : ["KVRAFT_SECRET"]),
+    ...(tls === undefined ? [] : ["KVRAFT_TLS_CA_FILE", "KVRAFT_TLS_CERT_FILE", "KVRAFT_TLS_KEY_FILE"]),
+    ...(tls?.nodeName === undefined ? [] : ["KVRAFT_TLS_NODE_NAME"]),
+  ];
 }
 
 /**

@@ -27,6 +27,7 @@ import {
   type Probe,
 } from "./member-change.js";
 import { Promotions } from "./promotions.js";
+import { credentialVariablesOf } from "./start-command.js";
 import { setIdentity, setTarget, type SystemState, type Target } from "./system-state.js";
 
 const LOG_DEADLINE = { timeoutMs: 5000 };
@@ -34,7 +35,6 @@ const LOG_DEADLINE = { timeoutMs: 5000 };
 const STARTUP_MS = 2500;
 const RETRY_MS = 100;
 const SILENT: NoProbe = { trouble: "it does not answer" };
-const TLS_VARIABLES = ["KVRAFT_TLS_CA_FILE", "KVRAFT_TLS_CERT_FILE", "KVRAFT_TLS_KEY_FILE"];
 
 export class System {
   readonly starts: GroupStarts;
@@ -212,7 +212,7 @@ export class System {
         present,
         own: nodeStatus(this.#parts),
         memory: memoryCapacityOf(config, this.#parts.runtime),
-        credentials: [...(config.secret === undefined ? [] : ["KVRAFT_SECRET"]), ...(config.tls ? TLS_VARIABLES : [])],
+        credentials: credentialVariablesOf(config),
         locate: (member) =>
           member.id === this.#parts.id ? { ...transport.advertised, id: member.id } : peers.addressOf(member),
         probe: (node) => this.#probe(peers.addressOf({ id: node.id, address: addressText(node) }) ?? node, before),

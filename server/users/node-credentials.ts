@@ -43,6 +43,14 @@ export class NodeCredentials {
     this.#clock = clock;
     this.#logger = logger;
     this.#follow(credentialsIn(settings));
+    for (const setting of ["tls", "etcdTls"] as const) {
+      try {
+        if (config[setting] !== undefined) checkRenewal(setting, undefined, config[setting]);
+      } catch (err) {
+        // There are no older files to keep, and the node takes up better ones as soon as they are written.
+        logger.warn({ err }, "the node starts with a certificate that may not work");
+      }
+    }
   }
 
   /** Reads everything again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */

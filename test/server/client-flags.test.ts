@@ -18,7 +18,7 @@ test("the status page's command is accepted by a node with a name, a secret and 
     writeFileSync(join(folder, name), content as string, { mode: 0o600 });
     return join(folder, name);
   };
-  const { ca, cert, key } = new Authority("test").issue("1");
+  const { ca, cert, key } = new Authority("test").issue("kv-1");
   await using node = await startNode({
     nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
     myid: 1,
@@ -26,7 +26,7 @@ test("the status page's command is accepted by a node with a name, a secret and 
     httpPort: 0,
     clusterId: "shop",
     secretFile: file("the secret", SECRET),
-    tls: { caFile: file("ca", ca), certFile: file("cert", cert), keyFile: file("key", key) },
+    tls: { caFile: file("ca", ca), certFile: file("cert", cert), keyFile: file("key", key), nodeName: "kv-{id}" },
   });
   const get = async (path: string) => (await fetch(`http://127.0.0.1:${node.httpAddress!.port}/${path}`)).text();
   const samples = await get("cluster");
