@@ -94,8 +94,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /**
-   * Reads the node's secrets and certificates from their files again, or takes them from `settings`. If a secret is no longer
-   * accepted, the connections that may have used it are closed, and their callers connect again.
+   * Reads the node's secrets and certificates from their files again, or takes them from `settings`. If a secret or an
+   * authority is no longer accepted, the connections that may rest on it are closed, and their callers connect again. Renewed
+   * certificate files also take effect without this call.
    * @throws ConfigError or InvalidArgumentError, after which the node keeps its credentials.
    * @example
    * node.reload({ secret: newSecret, previousSecret: oldSecret });

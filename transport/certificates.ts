@@ -39,7 +39,7 @@ export function alternativeNamesIn({ subjectAltName = "" }: X509Certificate): st
   return Array.from(subjectAltName.matchAll(/(?:^|, )(?:DNS|email):([^,]+)/g), ([, name]) => name as string);
 }
 
-export function commonNameOf({ subject = "" }: X509Certificate): string | undefined {
+export function commonNameOf({ subject }: X509Certificate): string | undefined {
   const [, name] = /^CN=(.*)$/m.exec(subject) ?? [];
   return name;
 }

@@ -159,7 +159,7 @@ async function compose() {
     await run(image.healthcheck, nodes[0].env);
   });
   await assert.rejects(run(["kvraft", "get", "greeting", "--nodes", nodes[0].address]), /REFUSED/);
-  await monitoring((await (await nodes[0].get("/metrics")).text()) + (await otherMetrics()));
+  await monitoring((await (await nodes[0].get("/metrics")).text()) + (await otherMetrics()) + (await tlsMetrics()));
   await stopAll(nodes);
   await assert.rejects(run(image.healthcheck, nodes[0].env));
 }
@@ -183,6 +183,36 @@ async function otherMetrics() {
   await fetch(`http://127.0.0.1:${etcdPort}/v3/maintenance/status`, { method: "POST", body: "{}" });
   const metrics = await node.metrics();
   await client.close();
+  await node.close();
+  return metrics;
+}
+
+/** Returns the metrics of a node with a certificate. */
+async function tlsMetrics() {
+  const { startNode } = await fromPackage("server/index.js");
+  const [certFile, keyFile] = [join(scratch, "node.pem"), join(scratch, "node.key")];
+  await run([
+    "openssl",
+    "req",
+    "-x509",
+    "-newkey",
+    "rsa:2048",
+    "-nodes",
+    "-subj",
+    "/CN=1",
+    "-keyout",
+    keyFile,
+    "-out",
+    certFile,
+  ]);
+  const tls = { caFile: certFile, certFile, keyFile };
+  const node = await startNode({
+    nodes: `1=127.0.0.1:${await freePort()}`,
+    myid: 1,
+    tls,
+    dataDir: join(scratch, "tls"),
+  });
+  const metrics = await node.metrics();
   await node.close();
   return metrics;
 }

@@ -475,3 +475,21 @@ tests:
           - exp_labels: { severity: warning, job: kvraft }
             exp_annotations:
               summary: "The nodes run different releases. Finish the upgrade."
+  - name: KvraftCertificateExpiring
+    interval: 1m
+    input_series:
+      - series: 'kvraft_certificate_days_left{job="kvraft",instance="a",setting="tls.cert",subject="CN=1",fingerprint="0A"}'
+        values: 14x9 13x20 stale
+      - series: 'kvraft_certificate_days_left{job="kvraft",instance="a",setting="tls.cert",subject="CN=1",fingerprint="0B"}'
+        values: _x31 90x60
+      - series: 'kvraft_certificate_days_left{job="kvraft",instance="a",setting="tls.ca",subject="CN=ca",fingerprint="0C"}'
+        values: 3000x100
+    alert_rule_test:
+      - { alertname: KvraftCertificateExpiring, eval_time: 19m, exp_alerts: [] }
+      - alertname: KvraftCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, setting: tls.cert, subject: CN=1 }
+            exp_annotations:
+              summary: 'The certificate "CN=1" in tls.cert of a has 13 days left. Renew it, or remove it from its bundle.'
+      - { alertname: KvraftCertificateExpiring, eval_time: 32m, exp_alerts: [] }

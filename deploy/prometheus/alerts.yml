@@ -174,3 +174,9 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Logins on the etcd port of {{ $labels.instance }} keep failing. The node's log says from where, and why."
+      - alert: KvraftCertificateExpiring
+        expr: min by (job, instance, setting, subject) (kvraft_certificate_days_left) < 14
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The certificate "{{ $labels.subject }}" in {{ $labels.setting }} of {{ $labels.instance }} has {{ printf "%.0f" $value }} days left. Renew it, or remove it from its bundle.'

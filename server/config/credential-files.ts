@@ -29,7 +29,7 @@ export function credentialsIn(settings: CredentialSettings): CredentialSettings 
   const pinned = ([name, value]: [string, unknown]): [string, unknown] => {
     if (name.endsWith("File") && typeof value === "string" && value !== "") return [name, resolve(expandHome(value))];
     const isTls = (name === "tls" || name === "etcdTls") && value?.constructor === Object;
-    return [name, isTls ? Object.fromEntries(Object.entries(value as object).map(pinned)) : value];
+    return [name, isTls ? Object.fromEntries(Object.entries(value).map(pinned)) : value];
   };
   return Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => pinned([name, settings[name]])));
 }

@@ -106,12 +106,9 @@ test("an etcd token works on every node and after a restart, until its user is r
   expect(await statusOn(3)).toBe(INVALID.status);
 });
 
-describe("the etcd port accepts the same certificates as the native port", () => {
+describe("by default, the etcd port accepts the same certificates as the native port", () => {
   const authority = new Authority("the cluster's");
-  const tlsOf = (name: string, by = authority) => {
-    const { cert, key } = by.issue(name);
-    return { ca: authority.certificate, cert: String(cert), key: String(key) };
-  };
+  const tlsOf = (name: string, by = authority) => ({ ...by.issue(name), ca: authority.certificate });
 
   async function start(secret?: typeof SECRET) {
     const cluster = await EtcdNodes.start(1, { tls: tlsOf("1"), secret });

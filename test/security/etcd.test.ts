@@ -97,12 +97,9 @@ test("reading the lease id of a lock gives no power over that lock", async () =>
   expect(lock.signal.aborted).toBe(false);
 });
 
-describe("the etcd port accepts the same certificates as the native port", () => {
+describe("by default, the etcd port accepts the same certificates as the native port", () => {
   const authority = new Authority("the cluster's");
-  const tlsOf = (name: string, by = authority) => {
-    const { cert, key } = by.issue(name);
-    return { ca: authority.certificate, cert: String(cert), key: String(key) };
-  };
+  const tlsOf = (name: string, by = authority) => ({ ...by.issue(name), ca: authority.certificate });
 
   async function start(secret?: typeof SECRET) {
     const cluster = await EtcdNodes.start(1, { tls: tlsOf("1"), secret });

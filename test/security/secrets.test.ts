@@ -25,11 +25,8 @@ describe("no secret appears in an error", () => {
     ["a secret in place of a file's name", { secretFile: SECRET }],
     ["a list in place of a file's name", { secretFile: [SECRET] }],
     ["both at once", { secret: SECRET, secretFile: SECRET }],
-    [
-      "a key in place of a file's name",
-      { tls: { ...tls, key: undefined, keyFile: `${SECRET}\n${tls.key as string}` } },
-    ],
-    ["a key in place of a certificate's name", { tls: { certFile: `${SECRET}\n${tls.key as string}` } }],
+    ["a key in place of a file's name", { tls: { ...tls, key: undefined, keyFile: `${SECRET}\n${tls.key}` } }],
+    ["a key in place of a certificate's name", { tls: { certFile: `${SECRET}\n${tls.key}` } }],
     ["a key that is a list", { tls: { ...tls, key: [SECRET, tls.key] } }],
     ["a key that is none", { tls: { ...tls, key: SECRET } }],
   ])("%s", (_, settings) => {

@@ -57,10 +57,7 @@ test(
 
 test("certificates of one authority work in all clusters of a store", async () => {
   const authority = new Authority("the store's");
-  const tlsOf = (name: string, by = authority) => {
-    const { ca, cert, key } = by.issue(name);
-    return { ca: String(ca), cert: String(cert), key: String(key) };
-  };
+  const tlsOf = (name: string, by = authority) => by.issue(name);
   const start = async (options: Partial<NodeOptions>) => (await TestNodes.start(1, options)).node(1);
   const addressOf = ({ address }: KvNode) => `${address.host}:${address.port}`;
   const home = await start({ tls: tlsOf("1") });

@@ -72,10 +72,7 @@ test("no number of operators' commands keeps a cluster busy", async () => {
 
 describe("a certificate authenticates only the user or node it names", () => {
   const authority = new Authority("the cluster's");
-  const tlsOf = (...names: [string, ...string[]]) => {
-    const { ca, cert, key } = authority.issue(...names);
-    return { ca: String(ca), cert: String(cert), key: String(key) };
-  };
+  const tlsOf = (...names: [string, ...string[]]) => authority.issue(...names);
 
   test("node 3's certificate cannot act as node 1, and creating the first users requires a node's certificate", async () => {
     const nodes = await TestNodes.prepare(3);

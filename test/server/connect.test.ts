@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { resolveSeeds } from "../../server/config/seeds.js";
-import { connect, type TlsConfig } from "../../server/index.js";
+import { connect } from "../../server/index.js";
 import { TestNodes } from "../harness/process/nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
@@ -52,10 +52,8 @@ test("connect takes an address, or finds one as the command line does, and names
 
 test("with TLS, an address without an id accepts a node's certificate, and no user's", async () => {
   const authority = new Authority("the cluster's");
-  const [ofNode, ofUser] = ["1", "ada"].map((name) => {
-    const { ca, cert, key } = authority.issue(name);
-    return { ca, cert, key } as TlsConfig;
-  }) as [TlsConfig, TlsConfig];
+  const ofNode = authority.issue("1");
+  const ofUser = authority.issue("ada");
   const outcomes: unknown[] = [];
   for (const tls of [ofNode, ofUser]) {
     const node = await (await TestNodes.prepare(1, { tls, timeout: 50 })).start(1);

@@ -156,8 +156,9 @@ test("metrics start at zero, count errors, follow the members, and cover the rul
       const text = await leader.metrics();
       const names = (from: string): string[] => [...new Set(from.match(/(?<!:)kvraft_\w+/g))].sort();
       const used = names(readText("deploy/prometheus/alerts.yml") + readText("deploy/grafana/dashboard.json"));
-      // This node has no samples for shards and the etcd port. CI's deploy stage scrapes nodes that have.
-      const lineOf = (name: string): string => (/shard|etcd/.test(name) ? `^# TYPE ${name} ` : `^${name}[{ ]`);
+      // This node has no samples for shards, the etcd port and certificates. CI's deploy stage scrapes nodes that have.
+      const lineOf = (name: string): string =>
+        /shard|etcd|certificate/.test(name) ? `^# TYPE ${name} ` : `^${name}[{ ]`;
       expect(used.filter((name) => !new RegExp(lineOf(name), "m").test(text))).toEqual([]);
       expect(names(readText("docs/reference/metrics.md"))).toEqual(names(text.match(/^# TYPE .*/gm)!.join()));
       expect(text).toContain('kvraft_voters{group="kv"} 3\n');

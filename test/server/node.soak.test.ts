@@ -6,10 +6,7 @@ import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { Authority } from "../transport/certificates.js";
 
 describe("TLS", () => {
-  const tlsOf = (authority: Authority, ...names: [string, ...string[]]): TlsConfig => {
-    const { ca, cert, key } = authority.issue(...names);
-    return { ca, cert, key } as TlsConfig;
-  };
+  const tlsOf = (authority: Authority, ...names: [string, ...string[]]): TlsConfig => authority.issue(...names);
 
   test("nodes and clients with certificates; unauthenticated peers and clients that pose as nodes are refused", async () => {
     const authority = new Authority("the cluster's");

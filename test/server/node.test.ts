@@ -130,7 +130,7 @@ describe("TLS", () => {
     const authority = new Authority("the cluster's");
     const dataDir = scratch();
     const write = (name: string, ...names: [string, ...string[]]): Record<string, string> => {
-      const { ca, cert, key } = authority.issue(...names) as { ca: string; cert: string; key: string };
+      const { ca, cert, key } = authority.issue(...names);
       for (const [part, pem] of Object.entries({ ca, cert, key })) writeFileSync(join(dataDir, `${name}.${part}`), pem);
       return { caFile: `${name}.ca`, certFile: `${name}.cert`, keyFile: `${name}.key` };
     };

@@ -10,10 +10,7 @@ import { Authority } from "../transport/certificates.js";
 
 test("a damaged node gets its data and its users back over TLS, and admits no stranger meanwhile", async () => {
   const authority = new Authority("the cluster's");
-  const tlsOf = (name: string) => {
-    const { ca, cert, key } = authority.issue(name);
-    return { ca: String(ca), cert: String(cert), key: String(key) };
-  };
+  const tlsOf = (name: string) => authority.issue(name);
   const nodes = await TestNodes.prepare(3, { replaceLostData: true });
   const start = (id: number) => nodes.start(id, { tls: tlsOf(String(id)) });
   const as = (name: string, addresses = nodes.addresses): KvClient => {

@@ -103,8 +103,8 @@ test("TLS", async () => {
   const files = { node1: authority.issue("1", "127.0.0.1"), web: authority.issue("web") };
   writeFileSync(join(cwd, "ca.pem"), authority.certificate);
   for (const [name, { cert, key }] of Object.entries(files)) {
-    writeFileSync(join(cwd, `${name}.pem`), cert as string);
-    writeFileSync(join(cwd, `${name}.key`), key as string, { mode: 0o600 });
+    writeFileSync(join(cwd, `${name}.pem`), cert);
+    writeFileSync(join(cwd, `${name}.key`), key, { mode: 0o600 });
   }
   // The page's node uses the etcd port of the cluster above.
   await cluster.kill("SIGTERM");

@@ -64,7 +64,7 @@ export class CertificateCluster extends SecuredCluster {
   }
 
   protected override credentialsOf(id: number): Partial<NodeConfig> {
-    return { tls: this.#authority.issue(String(id), "127.0.0.1") as NodeConfig["tls"] };
+    return { tls: this.#authority.issue(String(id), "127.0.0.1") };
   }
 
   override rootOn(): Promise<Identity> {
