@@ -21,7 +21,7 @@ export abstract class SecuredCluster extends Cluster {
    * An ordinary user must get no more errors than root meanwhile.
    */
   async disturb(kills: number, check: () => Promise<void>): Promise<void> {
-    const twins = await Twins.of(this);
+    const twins = new Twins(this, await this.rootOn(this.urlOf(1)), await this.addUser("twin", ["twins/"]));
     const without = async (id: number, stop: () => Promise<void>): Promise<void> => {
       await twins.during(id, async () => {
         await stop();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { gateway, post, type Identity } from "./gateway.js";
-import type { SecuredCluster } from "./secured.js";
+import type { Cluster } from "./harness.js";
 
 const KEY = btoa("twins/key");
 const PAUSE_MS = 200;
@@ -14,19 +14,16 @@ interface Twin {
 }
 
 export class Twins {
-  readonly #cluster: SecuredCluster;
+  readonly #cluster: Cluster;
   readonly #root: Twin;
   readonly #user: Twin;
   #calls = 0;
 
-  private constructor(cluster: SecuredCluster, root: Identity, user: Identity) {
+  /** The user must be able to read and write the prefix `twins/`. */
+  constructor(cluster: Cluster, root: Identity, user: Identity) {
     this.#cluster = cluster;
     this.#root = { identity: root, errors: [] };
     this.#user = { identity: user, errors: [] };
-  }
-
-  static async of(cluster: SecuredCluster): Promise<Twins> {
-    return new Twins(cluster, await cluster.rootOn(cluster.urlOf(1)), await cluster.addUser("twin", ["twins/"]));
   }
 
   /** Runs `disturb`, which stops the node `id`, while both twins use the other nodes. */
