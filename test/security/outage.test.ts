@@ -184,6 +184,7 @@ describe("without a majority, a node serves no data that is newer than the right
           return (await web.statusOfAll(3000).catch(() => [])).flatMap(({ status }) => status?.id ?? []);
         };
         expect(await answering()).toEqual([1]);
+        expect((await cluster.connect({ secret }).members.list()).members).toHaveLength(3);
 
         // The log may hold a removal that the node cannot tell to be committed.
         cluster.crash(1);
