@@ -190,7 +190,8 @@ async function otherMetrics() {
 /** Returns the metrics of a node with a certificate. */
 async function tlsMetrics() {
   const { startNode } = await fromPackage("server/index.js");
-  const [certFile, keyFile] = [join(scratch, "node.pem"), join(scratch, "node.key")];
+  const certFile = join(scratch, "node.pem");
+  const keyFile = join(scratch, "node.key");
   await run([
     "openssl",
     "req",

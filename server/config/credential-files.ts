@@ -28,7 +28,7 @@ export type CredentialSettings = Pick<NodeConfig, (typeof CREDENTIAL_SETTINGS)[n
 export function credentialsIn(settings: CredentialSettings): CredentialSettings {
   const pinned = ([name, value]: [string, unknown]): [string, unknown] => {
     if (name.endsWith("File") && typeof value === "string" && value !== "") return [name, resolve(expandHome(value))];
-    const isTls = (name === "tls" || name === "etcdTls") && value?.constructor === Object;
+    const isTls = (name === "tls" || name === "etcdTls") && typeof value === "object" && value !== null;
     return [name, isTls ? Object.fromEntries(Object.entries(value).map(pinned)) : value];
   };
   return Object.fromEntries(CREDENTIAL_SETTINGS.map((name) => pinned([name, settings[name]])));

@@ -1,4 +1,4 @@
-import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -106,13 +106,14 @@ describe("a node's certificate files", () => {
     expect([credentials.keyring.tls, warnings().length]).toEqual([early, 1]);
   });
 
-  test.runIf(process.platform !== "win32")("are followed through the symbolic link of a Kubernetes volume", () => {
+  test("are followed through the symbolic link of a Kubernetes volume", () => {
     const volume = scratch();
     const publish = (version: string, issued: Issued): void => {
       mkdirSync(join(volume, version));
       for (const [part, text] of Object.entries(issued)) writeFileSync(join(volume, version, part), text);
-      symlinkSync(version, join(volume, "..next"));
-      renameSync(join(volume, "..next"), join(volume, "..data"));
+      rmSync(join(volume, "..data"), { force: true, recursive: true });
+      // On Windows, only a junction needs no privilege.
+      symlinkSync(join(volume, version), join(volume, "..data"), "junction");
     };
     publish("1", first);
     const at = (part: string): string => join(volume, "..data", part);
@@ -145,7 +146,8 @@ describe("a node's certificate files", () => {
   });
 
   test("never take in the authority of the other port", () => {
-    const [tls, etcdTls] = [new PemFiles(first), new PemFiles(other.issue("etcd"))];
+    const tls = new PemFiles(first);
+    const etcdTls = new PemFiles(other.issue("etcd"));
     const { poll, warnings } = follow({ tls: tls.setting, etcdPort: 0, etcdTls: etcdTls.setting });
     for (const files of [tls, etcdTls]) files.write({ ca: bundle });
     poll();
@@ -166,7 +168,8 @@ describe("a node's certificate files", () => {
 });
 
 test("a client reads renewed files before it connects, and keeps the old ones if they are damaged", () => {
-  const [first, renewed] = [authority.issue("app"), other.issue("app")];
+  const first = authority.issue("app");
+  const renewed = other.issue("app");
   const files = new PemFiles(first);
   const { logger, linesWith } = recorder();
   const keyring = clientKeyring({ tls: first }, { tls: files.setting }, handClock().clock, logger);

@@ -222,4 +222,16 @@ export const accessMutants: readonly Mutant[] = [
     edits: [["service/server/queries.ts", "this.#leader.authorize([query], caller) ?? ", ""]],
     scripts: ["test/security/restarts.test.ts"],
   },
+  {
+    name: "trusts-any-certificate",
+    bug: "the native port accepts a certificate of another authority",
+    edits: [["transport/tls.ts", "socket.authorized && keyring.stillTrusts(chain)", "keyring.stillTrusts(chain)"]],
+    scripts: ["test/transport/handshake.test.ts"],
+  },
+  {
+    name: "takes-half-a-bundle",
+    bug: "a bundle that is cut off in its second certificate withdraws that authority",
+    edits: [["server/config/tls-config.ts", "certificates.length < begunIn(next[part])", "begunIn(next[part]) < 0"]],
+    scripts: ["test/server/node-credentials.test.ts"],
+  },
 ];
