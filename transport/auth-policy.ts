@@ -1,7 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 
 import type { Caller } from "../labrpc/internal.js";
-import { alternativeNamesIn, commonNameOf, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
+import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
 import {
   credentialForUser,
   noCredential,
@@ -145,10 +145,10 @@ function identifyClient(
   return typeof client === "string" ? refusalBy(users, client) : { role: client.user.role, name: client.name };
 }
 
-/** Returns the names in a certificate that may be a user's. Unlike for a node, the common name always counts. */
+/** Returns the names in a certificate that may be a user's. Unlike for a node, every common name counts. */
 export function clientNamesOf(certificate: X509Certificate | undefined): string[] {
   if (certificate === undefined) return [];
-  const names = [alternativeNamesIn(certificate) ?? [], commonNameOf(certificate) ?? []].flat();
+  const names = [...alternativeNamesIn(certificate), ...commonNamesIn(certificate)];
   return [...new Set(names)].filter((name) => name !== DEFAULT_USER);
 }
 

@@ -24,27 +24,32 @@ export function namesAnyNode(certificate: X509Certificate, nodeName: string | un
   });
 }
 
-/** Returns the names in a certificate. As with host names, the common name counts only if there is no alternative name. */
-export function namesIn(certificate: X509Certificate): string[] {
+/** Returns the names that may be a node's id. As with host names, the common name counts only if there is no alternative name. */
+function namesIn(certificate: X509Certificate): string[] {
+  // `alternativeNamesIn` leaves quoted names out, which must not make the common name count.
+  if (certificate.subjectAltName?.includes('"') === true) return [];
   const names = alternativeNamesIn(certificate);
-  if (names === null) return [];
-  const common = commonNameOf(certificate);
-  return names.length > 0 || common === undefined ? names : [common];
+  return names.length > 0 ? names : leadingCommonNameOf(certificate);
 }
 
-/** Returns the DNS names and e-mail addresses, or null if they are ambiguous. */
-export function alternativeNamesIn({ subjectAltName = "" }: X509Certificate): string[] | null {
-  // Node quotes a name that contains a comma. Such a name could pass for two, so none of the names is trusted.
-  if (subjectAltName.includes('"')) return null;
-  return Array.from(subjectAltName.matchAll(/(?:^|, )(?:DNS|email):([^,]+)/g), ([, name]) => name as string);
+/** Returns the DNS names and e-mail addresses, except those with unusual characters, which no user or node has. */
+export function alternativeNamesIn({ subjectAltName = "" }: X509Certificate): string[] {
+  // Node writes such a name as a JSON string. It may contain a comma, and so could pass for two.
+  const entries = subjectAltName.replaceAll(/"(?:[^"\\]|\\.)*"/g, '"').split(", ");
+  return entries.flatMap((entry) => /^(?:DNS|email):([^"]+)$/.exec(entry)?.slice(1) ?? []);
 }
 
-export function commonNameOf({ subject }: X509Certificate): string | undefined {
-  const [, name] = /^CN=(.*)$/m.exec(subject) ?? [];
-  return name;
+/** Returns every common name. A subject from a directory often has several, as in "CN=Users, CN=web". */
+export function commonNamesIn({ subject = "" }: { readonly subject?: string }): string[] {
+  // Node gives undefined for an empty subject, and escapes line breaks and plus signs within a value.
+  return subject.split(/\n| \+ /).flatMap((part) => (part.startsWith("CN=") ? part.slice("CN=".length) : []));
+}
+
+/** Returns the only common name that can make a certificate a node's, or none. */
+function leadingCommonNameOf({ subject }: X509Certificate): string[] {
+  return /^CN=(.*)$/m.exec(subject)?.slice(1) ?? [];
 }
 
 function hostNamesIn(certificate: X509Certificate): string[] {
-  const names = [...(alternativeNamesIn(certificate) ?? []), commonNameOf(certificate) ?? []];
-  return names.flat().map((name) => name.toLowerCase());
+  return [...alternativeNamesIn(certificate), ...leadingCommonNameOf(certificate)].map((name) => name.toLowerCase());
 }

@@ -8,7 +8,7 @@ import { rememberedRemoval, removeUser } from "../../server/users/users.js";
 import { clientNamesOf, clientOf, namesAnyNode } from "../../transport/index.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
-import { Authority } from "../transport/certificates.js";
+import { Authority, type Profile } from "../transport/certificates.js";
 import { CANCELED, closed, DENIED, INVALID, LIMIT, SECRET } from "./etcd.shared.js";
 import { userNamed } from "./removal.shared.js";
 
@@ -70,4 +70,18 @@ test("a certificate's common name counts as a user's name, and one that names se
     expect(typeof client === "string" ? client : client.name).toMatch(expected);
     expect(namesAnyNode(certificate, undefined)).toBe(false);
   }
+});
+
+test.each<[Profile, string[]]>([
+  [{ commonName: "Users", moreCommonNames: ["web"] }, ["Users", "web"]],
+  [{ moreCommonNames: ["ann", "web"] }, ["ann", "web"]],
+  [{ names: ["o'neil.example.com", "web"] }, ["web"]],
+  [{ names: ["x, DNS:ann", 'x", DNS:ann, DNS:"', "web"] }, ["web"]],
+  [{ commonName: "x + CN=ann\nCN=ann", names: ["web"] }, ["web"]],
+  [{ commonName: "Users", moreCommonNames: ["1"] }, ["Users", "1"]],
+  [{ commonName: "1", names: ["x,y"] }, ["1"]],
+])("no name of a certificate hides another, or passes for two: %j", (profile, expected) => {
+  const certificate = new X509Certificate(authority.issueFor(profile).cert);
+  expect(clientNamesOf(certificate).filter((name) => /^\w+$/.test(name))).toEqual(expected);
+  expect(namesAnyNode(certificate, undefined)).toBe(false);
 });

@@ -31,10 +31,16 @@ const DAY_MS = 86_400_000;
 const timeOf = (days: number): Buffer =>
   der(0x17, Buffer.from(new Date(NOW_MS + days * DAY_MS).toISOString().replace(/^\d\d|[-T:]|\.\d+/g, "")));
 
-function nameOf({ commonName, organization }: Profile): Buffer {
-  const part = (type: Buffer, text: string | undefined): Buffer[] =>
-    text === undefined ? [] : [der(0x31, sequence(type, der(0x0c, Buffer.from(text))))];
-  return sequence(...part(ORGANIZATION, organization), ...part(COMMON_NAME, commonName));
+function nameOf({ commonName, organization, moreCommonNames = [] }: Profile): Buffer {
+  const part = (type: Buffer, ...texts: (string | undefined)[]): Buffer[] => {
+    const values = texts.flatMap((text) => (text === undefined ? [] : sequence(type, der(0x0c, Buffer.from(text)))));
+    return values.length === 0 ? [] : [der(0x31, ...values)];
+  };
+  return sequence(
+    ...part(ORGANIZATION, organization),
+    ...part(COMMON_NAME, commonName),
+    ...part(COMMON_NAME, ...moreCommonNames),
+  );
 }
 
 function alternativeName(name: string): Buffer {
@@ -49,6 +55,8 @@ const pem = (bytes: Buffer): string =>
 
 export interface Profile {
   readonly commonName?: string;
+  /** They follow `commonName` in the subject, as the values of one relative distinguished name. */
+  readonly moreCommonNames?: readonly string[];
   readonly organization?: string;
   /** The alternative names. */
   readonly names?: readonly string[];
