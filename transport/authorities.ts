@@ -14,6 +14,8 @@ export type Chain = readonly X509Certificate[];
 const CERTIFICATE = /-----BEGIN [A-Z\d ]*CERTIFICATE-----[^-]*-----END [A-Z\d ]*CERTIFICATE-----/g;
 /** The remote side chooses the chain, and the search for a path is quadratic in its length. */
 const MAX_CHAIN_LENGTH = 10;
+/** OpenSSL's trust settings in DER, as `openssl x509 -addtrust clientAuth` appends them to a certificate. */
+const TRUSTED_FOR_CLIENTS = Buffer.from("300c300a06082b06010505070302", "hex");
 
 /** Returns the certificates in PEM data. As in OpenSSL, the first damaged one ends the list. */
 export function certificatesIn(pem: Pem): X509Certificate[] {
@@ -36,13 +38,31 @@ export function chainOf(socket: object): Chain {
   return chain;
 }
 
-/** Whether signatures lead from the first certificate of `chain` to a root among `authorities`. Dates are not checked. */
-export function leadsTo(authorities: readonly X509Certificate[], chain: Chain): boolean {
+/**
+ * Returns a bundle in which OpenSSL takes each authority as a trust anchor for clients, also an intermediate one. Node's option
+ * `allowPartialTrustChain` would do the same, but its servers do not pass that on.
+ */
+export function asTrustAnchors(pem: Pem): string[] {
+  return certificatesIn(pem).map((certificate) => {
+    if (isRoot(certificate)) return certificate.toString();
+    const base64 = Buffer.concat([certificate.raw, TRUSTED_FOR_CLIENTS]).toString("base64");
+    const lines = base64.replaceAll(/.{1,64}/g, "$&\n");
+    return `-----BEGIN TRUSTED CERTIFICATE-----\n${lines}-----END TRUSTED CERTIFICATE-----\n`;
+  });
+}
+
+const isRoot = ({ subject, issuer }: X509Certificate): boolean => subject === issuer;
+
+/**
+ * Whether signatures lead from the first certificate of `chain` to a root among `authorities`, or to any of them if `needsRoot` is
+ * false. Dates are not checked.
+ */
+export function leadsTo(authorities: readonly X509Certificate[], chain: Chain, { needsRoot = true } = {}): boolean {
   const issuers = [...authorities, ...chain.slice(1).filter(({ ca }) => ca)];
   // A set also iterates over the elements that are added meanwhile.
   const reached = new Set(chain.slice(0, 1));
   for (const certificate of reached) {
-    if (certificate.subject === certificate.issuer && isAmong(authorities, certificate)) return true;
+    if ((!needsRoot || isRoot(certificate)) && isAmong(authorities, certificate)) return true;
     for (const issuer of issuers) {
       if (!reached.has(issuer) && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) {
         reached.add(issuer);

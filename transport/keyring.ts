@@ -26,6 +26,8 @@ export interface TransportTls {
    * `{id}`, all nodes share the name. If it is set, a caller accepts no other certificate from a server. By default the name is the id.
    */
   readonly nodeName?: string | undefined;
+  /** @internal Whether a server trusts an intermediate authority in `ca` without its root, as etcd does. */
+  readonly trustsIntermediates?: boolean | undefined;
 }
 
 export interface Keys {
@@ -83,7 +85,8 @@ export class Keyring {
 
   /** Returns false if a chain that a handshake has verified rests on an authority that has been withdrawn. */
   stillTrusts(chain: Chain): boolean {
-    return this.#remaining === undefined || chain.length === 0 || leadsTo(this.#remaining, chain);
+    const needsRoot = this.tls?.trustsIntermediates !== true;
+    return this.#remaining === undefined || chain.length === 0 || leadsTo(this.#remaining, chain, { needsRoot });
   }
 
   /** Returns the credentials with which a caller tries to authenticate, in order. */

@@ -4,7 +4,7 @@ import { constants, X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { checkServerIdentity, type ConnectionOptions, type TlsOptions, type TLSSocket } from "node:tls";
 
-import { oneLine, type Chain } from "./authorities.js";
+import { asTrustAnchors, oneLine, type Chain } from "./authorities.js";
 import { namesAnyNode, namesNode } from "./certificates.js";
 import { RefusedError } from "./errors.js";
 import { addressOf } from "./handshake-limiter.js";
@@ -14,10 +14,11 @@ import type { Keyring, TransportTls } from "./keyring.js";
  * Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. The server must ask
  * `certificateRefusal` about each caller: Node's own rejection would close the socket before the certificate can be logged.
  */
-export function serverTls({ ca, cert, key }: TransportTls): TlsOptions {
+export function serverTls({ ca, cert, key, trustsIntermediates }: TransportTls): TlsOptions {
+  const anchors = trustsIntermediates === true ? asTrustAnchors(ca) : ca;
   return {
     // Without any `ca`, Node would trust the public authorities.
-    ca: ca.length === 0 ? [] : ca,
+    ca: ca.length === 0 ? [] : anchors,
     cert,
     key,
     requestCert: ca.length > 0,
@@ -70,6 +71,7 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
   [/^CERT_HAS_EXPIRED/, "the caller's certificate, or that of its authority, has expired"],
   [/^CERT_NOT_YET_VALID/, "the caller's certificate is not valid yet; check the clocks"],
   [/^INVALID_PURPOSE/, "the caller's certificate is not for client authentication; check its extended key usage"],
+  [/^UNABLE_TO_GET_ISSUER_CERT$/, "the caller's authority is an intermediate one; add its root to tls.ca"],
   [/^UNABLE_TO_(GET|VERIFY)|SELF_SIGNED|^CERT_SIGNATURE_FAILURE/, UNKNOWN_AUTHORITY],
   [/ALERT_.*(UNKNOWN_CA|CERTIFICATE)/, "the caller has refused this node's certificate"],
   [/WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG/, "the caller does not use TLS"],

@@ -19,6 +19,7 @@ export interface ResolvedTls extends Readonly<Record<Part, string>> {
 /** Without an authority of its own, `ca` is that of the nodes, or empty if they have no TLS. */
 export interface ResolvedEtcdTls extends ResolvedTls {
   readonly hasOwnAuthority: boolean;
+  readonly trustsIntermediates: boolean;
 }
 
 /** Reads the files of a setting. `defaultCa` is used if it names no authority. @throws naming the field. */
@@ -41,8 +42,9 @@ export function tlsOf(name: TlsSetting, given: TlsConfig, defaultCa?: string): R
 
 /** Reads `etcdTls`. `native` is the node's `tls`. @throws naming the field. */
 export function etcdTlsOf(given: TlsConfig, native: ResolvedTls | undefined): ResolvedEtcdTls {
-  const tls = { ...tlsOf("etcdTls", given, native?.ca ?? ""), hasOwnAuthority: namesAuthority(given) };
-  if (tls.hasOwnAuthority) checkSeparate(tls, native);
+  const hasOwnAuthority = namesAuthority(given);
+  const tls = { ...tlsOf("etcdTls", given, native?.ca ?? ""), hasOwnAuthority, trustsIntermediates: hasOwnAuthority };
+  if (hasOwnAuthority) checkSeparate(tls, native);
   return tls;
 }
 
@@ -115,8 +117,10 @@ export function checkSeparate(etcd: TransportTls, native: TransportTls | undefin
   if (native === undefined || native.nodeName !== undefined) return;
   const ofNodes = certificatesIn(native.ca);
   const ofClients = certificatesIn(etcd.ca);
+  // The way from an intermediate authority to the nodes' root may lead through one that only the port's certificate file has.
+  const issuers = [...ofClients, ...certificatesIn(etcd.cert)];
   const isShared = (each: X509Certificate): boolean =>
-    ofNodes.some(({ publicKey }) => publicKey.equals(each.publicKey)) || leadsTo(ofNodes, [each, ...ofClients]);
+    ofNodes.some(({ publicKey }) => publicKey.equals(each.publicKey)) || leadsTo(ofNodes, [each, ...issuers]);
   if (!ofClients.some(isShared)) return;
   const advice = "use another authority, set tls.nodeName, or leave etcdTls.caFile out to share the nodes' authority";
   throw invalid(

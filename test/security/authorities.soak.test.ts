@@ -12,7 +12,7 @@ import { EtcdClient, PROTOCOLS } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { until } from "../harness/waiting.js";
 import { Authority, type Issued } from "../transport/certificates.js";
-import { recorder } from "./certificates.shared.js";
+import { PemFiles, recorder } from "./certificates.shared.js";
 import { closed, DENIED, INVALID, NO_CERTIFICATE, NO_LOGIN, SECRET } from "./etcd.shared.js";
 
 const nodes = new Authority("nodes");
@@ -75,6 +75,31 @@ describe("a certificate of the etcd port's own authority never counts as a node'
     await put(as(apiServer), "k");
     await expect(put(as(), "k")).rejects.toMatchObject(NO_CERTIFICATE);
     await expect(as().login("root", "x")).rejects.toMatchObject(NO_CERTIFICATE);
+  });
+});
+
+describe("an intermediate authority of the etcd port admits no other authority of its root", () => {
+  const [own, sibling] = ["etcd", "kubernetes"].map((name) => new Authority(name, { parent: clients }));
+
+  test("etcdTls.ca needs no root, also after a renewal", async () => {
+    const files = new PemFiles({ ...etcdTls, ca: own.certificate });
+    const { as, linesWith } = await start({ secret: SECRET, etcdTls: files.setting });
+    const withChain = own.issue("web");
+    for (const cert of [withChain.cert, withChain.cert.replace(own.certificate, "")])
+      await put(as({ ...withChain, cert }), "k");
+    for (const other of [sibling, clients])
+      await expect(put(as(other.issue("web")), "k")).rejects.toMatchObject(NO_CERTIFICATE);
+
+    files.write({ ca: sibling.certificate });
+    await until(5000, "the renewal", () => linesWith("renewed certificate files").length > 0);
+    await put(as(sibling.issue("web")), "k");
+    await expect(put(as(withChain), "k")).rejects.toMatchObject(NO_CERTIFICATE);
+  });
+
+  test("tls.ca needs the root, and the log says so", async () => {
+    const { as, linesWith } = await start({ tls: { ...nodes.issue("1", "127.0.0.1"), ca: own.certificate } });
+    await expect(put(as(own.issue("web")), "k")).rejects.toMatchObject(NO_CERTIFICATE);
+    expect(linesWith("add its root")).toHaveLength(1);
   });
 });
 

@@ -183,7 +183,9 @@ test("a client reads renewed files before it connects, and keeps the old ones if
 describe("the settings of TLS", () => {
   const tls = authority.issue("1");
   const { cert, key } = other.issue("etcd");
-  const below = new Authority("etcd", { parent: authority }).certificate;
+  const middle = new Authority("etcd", { parent: authority });
+  const below = middle.certificate;
+  const farBelow = { ca: new Authority("issuer", { parent: middle }).certificate, cert: cert + below, key };
 
   test.each<[what: string, settings: Partial<NodeConfig>, field: string]>([
     ["etcdTls without a port", { etcdPort: undefined, etcdTls: tls }, "etcdPort"],
@@ -194,6 +196,7 @@ describe("the settings of TLS", () => {
     ["a wrong key", { etcdTls: { ...tls, key } }, "etcdTls.key"],
     ["the nodes' authority as the etcd port's own", { tls, etcdTls: { ca: tls.ca, cert, key } }, "etcdTls.ca"],
     ["an authority below the nodes'", { tls, etcdTls: { ca: below, cert, key } }, "etcdTls.ca"],
+    ["an authority two levels below the nodes'", { tls, etcdTls: farBelow }, "etcdTls.ca"],
     ["a wildcard as the nodes' name", { tls: { ...tls, nodeName: "*.example.com" } }, "tls.nodeName"],
     ["a misspelt {id}", { tls: { ...tls, nodeName: "kv-{ID}" } }, "tls.nodeName"],
   ])("refuse %s", (_what, settings, field) => {

@@ -22,8 +22,10 @@ interface List {
 
 const MAPS = `/api/v1/namespaces/${NAMESPACE}/configmaps`;
 const NAMES = Array.from({ length: 25 }, (_, i) => `m${10 + i}`);
+/** The name in the certificate that kubeadm issues. */
+const USER = "kube-apiserver-etcd-client";
 /** The prefixes that docs/etcd.md gives the API server's user. */
-const PREFIXES = /user add kubernetes --read (\S+) --write \1/.exec(readText("docs/etcd.md"))![1].split(",");
+const PREFIXES = new RegExp(`user add ${USER} --read (\\S+) --write \\1`).exec(readText("docs/etcd.md"))![1].split(",");
 const KILLS = 3;
 const UPDATE_PAUSE_MS = 400;
 
@@ -51,7 +53,7 @@ export function kubernetesStory(options: { readonly engine: Engine; readonly wat
 
   beforeAll(async () => {
     cluster = await CertificateCluster.start({ engine: options.engine });
-    const { ca, cert, key } = await cluster.addUserFiles("kubernetes", PREFIXES);
+    const { ca, cert, key } = await cluster.addUserFiles(USER, PREFIXES);
     flags.push(`--etcd-cafile=${ca}`, `--etcd-certfile=${cert}`, `--etcd-keyfile=${key}`);
     // Compaction starts only in the last test. On a busy machine it would expire the pages and watches of the others.
     await api.start(cluster.urls, [...flags, "--etcd-compaction-interval=0"]);
