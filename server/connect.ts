@@ -127,7 +127,9 @@ export class KvClient implements AsyncDisposable {
     });
     this.users = new ClusterUsers({
       runtime,
-      keyring,
+      get secret() {
+        return keyring.secret;
+      },
       ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
       statuses: async () => (await this.statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
       clientOf: (other) =>

@@ -1,6 +1,6 @@
 import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../../service/internal.js";
-import { parseUserSecret, randomUserSecret, type Keyring } from "../../transport/index.js";
+import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
@@ -47,7 +47,8 @@ interface Limit {
 
 interface Cluster {
   readonly runtime: Runtime;
-  readonly keyring: Keyring;
+  /** The client's own secret. It is read for each call, because it can be replaced. */
+  readonly secret: Secret | undefined;
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
@@ -105,10 +106,10 @@ export class ClusterUsers {
     integer(0, MAX_OVERLAP_MS, "milliseconds")(overlapMs, "overlapMs");
     if (overlapMs > 0 && !newSecret)
       throw new InvalidArgumentError("an overlap needs a new secret; add newSecret (--new-secret)");
-    const { runtime, keyring } = this.#cluster;
+    const { runtime } = this.#cluster;
     const { users, overview, status } = await this.read(timeoutMs);
     if (overlapMs > 0 && !hasDetails(status)) throw tooLow(status);
-    const own = keyring.secret;
+    const own = this.#cluster.secret;
     const known = users.find((user) => user.name === name);
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
     const needsSecret = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);

@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 
 import { ClusterUsers } from "../../server/client/cluster-users.js";
 import { simulate } from "../../sim/index.js";
-import { Keyring } from "../../transport/index.js";
 
 /** Adds a user to a cluster whose replica of "kv" shows its shard map from `caughtUpAtMs` on. Returns the groups that were asked for theirs. */
 function groupsAskedAfter(caughtUpAtMs: number): Promise<string[]> {
@@ -17,8 +16,7 @@ function groupsAskedAfter(caughtUpAtMs: number): Promise<string[]> {
       return { shards: { groups: async () => ({ groups: [] }) }, close: async () => {} };
     };
     const ask = async () => ({ ok: true, users: [], status: status() });
-    const keyring = new Keyring({});
-    await new ClusterUsers({ runtime, keyring, ask, statuses: async () => [status()], clientOf }).set("ada");
+    await new ClusterUsers({ runtime, ask, statuses: async () => [status()], clientOf }).set("ada");
     return asked;
   });
 }
