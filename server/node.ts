@@ -173,8 +173,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const group = this.#groupOfUsers;
     const { service } = this.#parts.group(group);
     const removal = rememberedRemoval(given);
-    // A replica that lags may show too low a version, with which the removal would not be remembered.
-    if (removal !== null && service.versions.cluster < CLUSTER_VERSION_3) await this.#parts.access.untilCurrent();
+    // A replica that lags may show too low a version, with which a change would be refused or a removal not remembered.
+    if (service.versions.cluster < versionOf(removal ?? given)) await this.#parts.access.untilCurrent();
     const { cluster } = service.versions;
     const command = removal !== null && cluster >= CLUSTER_VERSION_3 ? removal : given;
     if (versionOf(command) > cluster) throw new VersionError(versionTooLow(versionOf(command), cluster, true));
