@@ -51,7 +51,7 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
 
 const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
-/** Who a caller is, and the credential that it has shown. A stream loses its rights when that credential ends. */
+/** A caller's identity and credential. A stream loses its rights when that credential ends. */
 export interface Login {
   /** The user's record at the start of the call, or null for the cluster's owner. */
   readonly user: AuthUser | null;

@@ -46,7 +46,7 @@ export type AdminReply =
       readonly leader: number | null;
     };
 
-/** What an operator's client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none. */
+/** The data that a client needs to issue users' secrets. A node of release 0.2.0, or without a secret, sends none. */
 export interface UsersOverview {
   /** The nodes' public key for new secrets. */
   readonly nodesKey: Uint8Array;

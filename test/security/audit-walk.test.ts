@@ -84,7 +84,7 @@ test("every operator action of the native port has an audit line", () => {
     );
     const routed = (table: object) =>
       Object.entries(table).map(([kind, call]) => [kind, [ShardKind.routed, shard, epoch, call]] as const);
-    // The service refuses some kinds as malformed, whoever sends them: etcd's, and those of a leader.
+    // The service refuses some kinds as malformed, from any caller: etcd's, and those of a leader.
     const unlessMalformed = (error: Error): void => expect(error.message).toMatch(/malformed/);
     for (const [kind, query] of [...routed(nativeQueries(64)), ...Object.entries(queries)])
       calls.set(kind, (end) => end.call("kv/KVServer.Ask", [[query], false]).catch(unlessMalformed));

@@ -5,7 +5,7 @@ import { text } from "node:stream/consumers";
 
 import type { TransportTls } from "../../../transport/index.js";
 
-/** What a caller presents. An open cluster needs neither. */
+/** A caller's certificate and token. An open cluster needs neither. */
 export interface Identity {
   readonly tls?: TransportTls;
   readonly token?: string;
