@@ -56,6 +56,13 @@ export class SigningKeys {
     return this.#seedOf(publicKey) !== undefined;
   }
 
+  /** Whether these keys include all of `other`'s. */
+  covers(other: SigningKeys): boolean {
+    return (
+      this.has(other.publicKey) && [...other.#retiredSeeds().keys()].every((key) => this.has(Buffer.from(key, "hex")))
+    );
+  }
+
   /** Returns the private key for a user that expects this public key. Users of release 0.1.0 name none, and get the current one. */
   privateKeyFor(expected: Uint8Array | undefined): KeyObject {
     return signingKeyOf((expected && this.#seedOf(expected)) ?? signingSeedOf(this.#secret));

@@ -99,7 +99,7 @@ export function makeNodeService(node: NodeActions, access: Access, rotation: Pic
       if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: expected a user command");
       const command = args as UserCommand;
       return toReply(null, () =>
-        access.operate(caller, describeChange(command), async () => {
+        access.operate(caller, describeChange(command, access.users), async () => {
           const isDone = await node.changeUsers(command);
           if (!isDone) throw new KvraftError("NO_SUCH_USER", describeFailure(command));
         }),

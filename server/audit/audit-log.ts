@@ -23,6 +23,11 @@ export class AuditLog {
     this.#logger.info(detailsOf(caller), what);
   }
 
+  /** Records an action that came through a signal or a call in the node's own process, and so has no caller. */
+  recordLocal(what: string, details: object = {}): void {
+    this.#logger.info({ audit: true, role: "process", ...details }, what);
+  }
+
   /** Records an action that clients poll or retry, unless the same connection has had the same line within ten minutes. */
   recordOnce(caller: Caller, what: string): void {
     const nowMs = this.#clock.now();

@@ -23,24 +23,24 @@ const CATCH_UP_POLL_MS = 20;
 export class Access {
   /** Checks each request to a key/value group against the caller's key prefixes. */
   readonly guard: KvGuard = {
-    canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
+    canJudge: (caller) => !isUser(caller) || this.users.isCurrent(),
     command: (caller, op) =>
       op[0] === OpKind.grant ? this.#grantDenial(caller) : this.#denial(caller, op, touchedByWrite),
     question: (caller, query) => this.#denial(caller, query, touchedByQuery),
     writablePrefix: (name, key) =>
-      name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
+      name === "" ? "" : this.users.find(name)?.write.find((each) => key.startsWith(each)),
     operator: (caller) => {
       if (caller.role === "node" || this.#isOperator(caller)) return null;
       this.logDenial(caller, "manage shards");
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
     writers: {
-      has: (name) => mayWrite(this.#users.find(name)),
+      has: (name) => mayWrite(this.users.find(name)),
       read: async () => new Set((await this.#readUsers()).filter(mayWrite).map(({ name }) => name)),
     },
   };
   readonly audit: AuditLog;
-  readonly #users: UserStore;
+  readonly users: UserStore;
   readonly #readUsers: () => Promise<readonly UserRecord[]>;
   readonly #clock: Clock;
   /** Resolves when the last queued operator command has finished. */
@@ -56,7 +56,7 @@ export class Access {
     readUsers = (): Promise<readonly UserRecord[]> => Promise.resolve(users.list()),
   ) {
     this.#readUsers = readUsers;
-    this.#users = users;
+    this.users = users;
     this.#clock = clock;
     this.audit = new AuditLog(logger, clock);
   }
@@ -128,13 +128,13 @@ export class Access {
   /** Waits for this node's replica of the users to catch up. @throws BusyError if that takes too long. */
   async untilCurrent(): Promise<void> {
     const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS };
-    const isCurrent = await poll(this.#clock, limits, () => this.#users.isCurrent());
+    const isCurrent = await poll(this.#clock, limits, () => this.users.isCurrent());
     if (!isCurrent) throw new BusyError("this node has not caught up with the cluster's users; try again");
   }
 
   /** A named user must still have the role with which it has connected. */
   #isOperator({ role, name }: Caller): boolean {
-    return role === "operator" && (name === "" || this.#users.find(name)?.role === "operator");
+    return role === "operator" && (name === "" || this.users.find(name)?.role === "operator");
   }
 
   /** Records a denied request in the audit log. The role of a caller that has failed to authenticate is unknown. */
@@ -157,14 +157,14 @@ export class Access {
 
   /** A lease takes space in the store, and is of no use to a user that cannot attach a key to it. */
   #grantDenial(caller: Caller): string | null {
-    if (!isUser(caller) || mayWrite(this.#users.find(caller.name))) return null;
+    if (!isUser(caller) || mayWrite(this.users.find(caller.name))) return null;
     this.logDenial(caller, "open a lease");
     return `${nameOf(caller)} may not open a lease, because it may write no key; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
   }
 
   #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
     if (!isUser(caller)) return null;
-    const user = this.#users.find(caller.name);
+    const user = this.users.find(caller.name);
     const touched = touchedBy(what);
     for (const right of ["read", "write"] as const) {
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));

@@ -10,10 +10,12 @@ import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import type { UsersOverview } from "../protocol/admin.js";
 import type { NodeStatus } from "../protocol/status.js";
+import type { Access } from "./access.js";
 import type { NodeCredentials } from "./node-credentials.js";
 import { retireKeys, type UserRecord, type UserStore } from "./users.js";
 
 interface Parts {
+  readonly access: Access;
   readonly keyring: Keyring;
   readonly credentials: NodeCredentials;
   readonly users: UserStore | null;
@@ -25,6 +27,7 @@ interface Parts {
 }
 
 const CLOCK_CHECK_MS = 60_000;
+const MAX_NAMED_USERS = 20;
 const RETRY_MS = 200;
 const SUBMIT_TIMEOUT_MS = 5000;
 
@@ -41,14 +44,18 @@ export class Rotation {
 
   /** Reads the credentials again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
   reload(settings?: CredentialSettings): void {
-    const { credentials, keyring, logger } = this.#parts;
-    const wasNeeded = this.status() === "needed";
-    credentials.reload(settings);
-    logger.info({ hasPreviousSecret: keyring.secrets.length > 1 }, "the secrets and certificates were reloaded");
-    if (wasNeeded && keyring.secrets.length === 1) {
-      const advice = 'set it again until "kvraft status" says that it can be removed';
-      logger.warn({}, `previousSecret was removed too early, so users cannot connect; ${advice}`);
+    const { access, credentials, keyring } = this.#parts;
+    const before = keyring.secret === undefined ? null : this.#signingKeys();
+    try {
+      credentials.reload(settings);
+    } catch (error) {
+      access.audit.recordLocal("the secrets and certificates were not reloaded");
+      throw error;
     }
+    access.audit.recordLocal("the secrets and certificates were reloaded", {
+      hasPreviousSecret: keyring.secrets.length > 1,
+    });
+    if (before !== null) this.#warnOfLockedOut(before);
     this.start();
   }
 
@@ -98,6 +105,26 @@ export class Rotation {
       }
     };
     wait().then(end, () => {});
+  }
+
+  /** Warns of the users that recognize a node by a key which this node had before a reload, and has no longer. */
+  #warnOfLockedOut(before: SigningKeys): void {
+    const { logger, users } = this.#parts;
+    const now = this.#signingKeys();
+    if (users === null || now.covers(before)) return;
+    // The key in a secret from below cluster version 3 is unknown, so it may be the lost one.
+    const isLockedOut = ({ verifier, nodesKey }: UserRecord): boolean =>
+      verifier !== null && (nodesKey === undefined || (before.has(nodesKey) && !now.has(nodesKey)));
+    const names = users
+      .list()
+      .filter(isLockedOut)
+      .map(({ name }) => name);
+    if (names.length === 0) return;
+    logger.warn(
+      { count: names.length, users: names.slice(0, MAX_NAMED_USERS) },
+      "a secret of the nodes was removed too early, so the users that were added under it cannot connect; " +
+        'set it as previousSecret until "kvraft status" says that it can be removed',
+    );
   }
 
   /** Returns whether nothing is left to store. */

@@ -1,4 +1,4 @@
-import { decode, encode, InvariantError } from "../../runtime/index.js";
+import { decode, encode, formatTimeOfDay, InvariantError } from "../../runtime/index.js";
 import { CLUSTER_VERSION_3, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 
@@ -242,12 +242,28 @@ function isSameVerifier(one: Uint8Array | null | undefined, other: Uint8Array | 
   return one && other ? Buffer.compare(one, other) === 0 : !one && !other;
 }
 
-/** Describes a change for the audit log. */
-export function describeChange([kind, name, role, read, write]: UserCommand): string {
+/** Describes a change to `users` for the audit log. */
+export function describeChange(command: UserCommand, users: Pick<UserStore, "find">): string {
+  const [kind, name, role, read, write, verifier, details] = command;
   if (kind === OpKind.retireKeys) return "store the signing keys of an earlier secret";
   if (kind === OpKind.alignRemoved) return `remember ${name.length} removed users, and forget ${role.length}`;
   if (kind === OpKind.remove) return `remove user "${name}"`;
-  return `make "${name}" a user: ${role}, reads ${JSON.stringify(read)}, writes ${JSON.stringify(write)}`;
+  const rights = `make "${name}" a user: ${role}, reads ${JSON.stringify(read)}, writes ${JSON.stringify(write)}`;
+  return [rights, ...describeSecret(users.find(name), verifier, details)].join("; ");
+}
+
+function describeSecret(
+  before: UserRecord | undefined,
+  verifier: Uint8Array | null,
+  details?: SecretDetails,
+): string[] {
+  const untilMs = details?.previous?.untilMs;
+  const overlap =
+    untilMs === undefined ? "end its old secret" : `keep its old secret until ${formatTimeOfDay(untilMs)}`;
+  if (isSameVerifier(before?.verifier, verifier)) {
+    return details === undefined || before?.previous?.untilMs === untilMs ? [] : [overlap];
+  }
+  return [...(verifier ? ["give it a new secret"] : []), ...(before?.verifier ? [overlap] : [])];
 }
 
 /** Explains why `UserStore.apply` returned false for a command. */

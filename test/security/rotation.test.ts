@@ -224,3 +224,69 @@ describe("A user's old secret lasts for the overlap, and no longer", () => {
     }),
   );
 });
+
+describe("The log tells an operator what a change of credentials did", () => {
+  function withLog(tell: (cluster: NodeCluster, lines: Record<string, unknown>[]) => Promise<void>) {
+    const lines: Record<string, unknown>[] = [];
+    const note = (details: object, message: string): void => void lines.push({ ...details, message });
+    const logger = { debug: () => {}, info: note, warn: note, error: note };
+    return withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === 3));
+        await tell(cluster, lines);
+      },
+      { settings: { logger } },
+    );
+  }
+  const auditOf = (lines: Record<string, unknown>[], pattern: RegExp) =>
+    lines.filter(({ audit }) => audit).flatMap(({ message }) => pattern.exec(String(message))?.[1] ?? []);
+  const lockedOut = (lines: Record<string, unknown>[]) =>
+    lines.filter(({ message }) => String(message).includes("removed too early")).map(({ users }) => users);
+
+  test("the audit line of a user says what became of its secrets", () =>
+    withLog(async (cluster, lines) => {
+      const { users } = cluster.connect();
+      await users.set("web", {});
+      await users.set("web", { newSecret: true, overlapMs: 60_000 });
+      await users.set("web", { role: "operator" });
+      await users.set("web", { overlapMs: 0 });
+      await users.set("web", { newSecret: true });
+      expect(auditOf(lines, /^make "web".*writes \[\](.*)/)).toEqual([
+        "; give it a new secret",
+        expect.stringMatching(/^; give it a new secret; keep its old secret until \d/),
+        "",
+        "; end its old secret",
+        "; give it a new secret; end its old secret",
+      ]);
+    }));
+
+  test("a reload has an audit line, also if it fails", () =>
+    withLog(async (cluster, lines) => {
+      cluster.node(1).reload();
+      expect(() => cluster.node(1).reload({ secret: "short" })).toThrow("at least 16 bytes");
+      expect(auditOf(lines, /certificates (were .*)/)).toEqual(["were reloaded", "were not reloaded"]);
+    }));
+
+  test("an abandoned change names the users that were added meanwhile, and its advice brings them back", () =>
+    withLog(async (cluster, lines) => {
+      await cluster.connect().users.set("early", RIGHTS);
+      for (const node of cluster.running) node.reload({ secret: SECOND, previousSecret: cluster.secret });
+      const late = await cluster.connect().users.set("late", RIGHTS);
+      for (const node of cluster.running) node.reload({ secret: cluster.secret });
+      expect(lockedOut(lines)).toEqual([["late"], ["late"], ["late"]]);
+      expect(await outcomeWith(cluster, late)).toBe("REFUSED");
+      await rotate(cluster, SECOND, cluster.secret);
+      expect(await outcomeWith(cluster, late)).toBe("served");
+      expect(lockedOut(lines)).toHaveLength(3);
+    }));
+
+  test("a second change that begins too early names the users of the first secret", () =>
+    withLog(async (cluster, lines) => {
+      await cluster.connect().users.set("web", RIGHTS);
+      cluster.node(1).reload({ secret: SECOND, previousSecret: cluster.secret });
+      expect(lockedOut(lines)).toEqual([]);
+      cluster.node(1).reload({ secret: THIRD, previousSecret: SECOND });
+      expect(lockedOut(lines)).toEqual([["web"]]);
+    }));
+});

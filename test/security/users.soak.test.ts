@@ -209,7 +209,7 @@ test("the log records what operators did and what was denied", async () => {
   await until(() => lines.length === 4, "four lines");
   expect(lines).toEqual([
     ": list the users",
-    ': make "web" a user: client, reads ["app/"], writes []',
+    ': make "web" a user: client, reads ["app/"], writes []; give it a new secret',
     'web: denied: read "x"',
     'web: denied: take a snapshot of group "kv"',
   ]);

@@ -88,19 +88,24 @@ async function add(
   { client, limits }: ClientContext,
   name: string,
   texts: Texts,
-  { err }: Outside,
+  outside: Outside,
 ): Promise<CommandResult> {
   const { all, read, write, overlap: overlapMs, ...flags } = readFlags(userFlags, texts);
   const rights = { read: all ? [""] : read, write: all ? [""] : write };
   const given = Object.entries({ ...flags, ...rights, overlapMs }).filter(([, value]) => value !== undefined);
-  const isKnown = (await client.users.list(limits)).some((user) => user.name === name);
+  const known = (await client.users.list(limits)).find((user) => user.name === name);
+  const isKnown = known !== undefined;
   if (!isKnown && !all && read === undefined && write === undefined) {
     throw new InvalidArgumentError(`user ${name} needs permissions; pass --all, or --read and --write with prefixes`);
   }
   const secret = await client.users.set(name, Object.fromEntries(given) as UserSettings, limits);
   if (secret === null)
     return { json: { name, secret }, text: isKnown ? `user ${name} is changed` : `user ${name} is added` };
-  if (texts["json"] === undefined) err(SECRET_NOTICE);
+  if (known?.overlapUntilMs !== undefined) {
+    const what = `the oldest secret of ${name} has ended now, although its overlap ran until ${formatTimeOfDay(known.overlapUntilMs)}`;
+    warn(outside, `${what}; give the new secret to each program that still has that one`);
+  }
+  if (texts["json"] === undefined) outside.err(SECRET_NOTICE);
   return { json: { name, secret }, text: secret, isExact: true };
 }
 
