@@ -1,10 +1,14 @@
+import { spawnSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 
+import { shellWord } from "../../runtime/index.js";
 import type { NodeStatus } from "../../server/index.js";
+import { Child } from "../../tools/launcher/index.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Program } from "../harness/process/processes.js";
+import { Program, PROGRAM } from "../harness/process/processes.js";
 
 test("kvraft cluster serves etcd's API, and in a later run on the same port without the flag", async () => {
   const args = ["cluster", "--data-dir", scratch(), "--size", "1", "--port", "0"];
@@ -31,4 +35,47 @@ test("kvraft cluster leaves the nodes a memory limit that the user has set", asy
   expect(groups["kv"].store!.maxBytes).toBeLessThan(256 << 20);
   program.signal("SIGINT");
   expect(await program.ended).toBe(0);
+});
+
+const ONE_NODE = ["--size", "1", "--port", "0"];
+const PATIENTLY = { timeout: 20_000 };
+const logOf = (dataDir: string) => readFileSync(join(dataDir, "node-1.log"), "utf8");
+
+test.skipIf(process.platform === "win32")("SIGHUP makes the nodes of kvraft cluster take up a new secret", async () => {
+  const dataDir = scratch();
+  const program = new Program(["cluster", "--data-dir", dataDir, ...ONE_NODE]);
+  await program.event(({ event }) => event === "ready");
+  writeFileSync(join(dataDir, "secret"), "a new secret that is long enough");
+  program.signal("SIGHUP");
+  await expect.poll(() => logOf(dataDir), PATIENTLY).toContain("were reloaded");
+  expect(await new Program(["put", "key", "value", "--config", join(dataDir, "cluster.json")]).ended).toBe(0);
+  expect(await program.kill("SIGINT")).toBe(0);
+  expect(program.stdout).not.toContain('"event":"exit"');
+});
+
+const hasScript = process.platform === "linux" && spawnSync("script", ["--version"]).status === 0;
+
+test.runIf(hasScript)("kvraft cluster outlives SIGHUP in an open terminal, and stops when that closes", async () => {
+  const dataDir = scratch();
+  const [pidFile, exitFile] = [join(dataDir, "pid"), join(dataDir, "exit")];
+  const cluster = [process.execPath, PROGRAM, "cluster", "--data-dir", dataDir, ...ONE_NODE].map(shellWord).join(" ");
+  const command = `trap : HUP; sh -c 'echo $$ >"$0"; exec "$@"' ${shellWord(pidFile)} ${cluster}; echo $? >${shellWord(exitFile)}`;
+  writeFileSync(exitFile, "");
+  const env = { ...process.env, SHELL: "/bin/sh" };
+  const terminal = new Child("script", ["--quiet", "--command", command, "/dev/null"], { env });
+  onTestFinished(() => terminal.signal("SIGKILL"));
+  await expect.poll(() => terminal.stdout, PATIENTLY).toContain("the cluster is up");
+  const pid = Number(readFileSync(pidFile, "utf8"));
+  const exitCode = () => readFileSync(exitFile, "utf8");
+  onTestFinished(() => void (exitCode() === "" && process.kill(pid, "SIGKILL")));
+
+  // A shell forwards the signal while its terminal is still there, and no second signal follows.
+  process.kill(pid, "SIGHUP");
+  await expect.poll(() => logOf(dataDir), PATIENTLY).toContain("were reloaded");
+  expect(await new Program(["put", "key", "value", "--config", join(dataDir, "cluster.json")]).ended).toBe(0);
+  await terminal.kill();
+  await expect.poll(exitCode, PATIENTLY).not.toBe("");
+  expect(logOf(dataDir)).toContain('"why":"SIGTERM"');
+  // The last lines of output are lost with the terminal, which the exit code 6 reports.
+  expect(exitCode()).toMatch(/^[06]\n$/);
 });

@@ -1,7 +1,10 @@
+import { closeSync, openSync } from "node:fs";
+
 /** A second SIGINT within this time is a duplicate: the terminal signals both npx and this process, and npx forwards its copy. */
 const ECHO_MS = 500;
 /** Windows has no SIGTERM. Its service managers send SIGINT or SIGBREAK, which exists only there. */
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGBREAK"] as const;
+const TERMINAL_POLL_MS = 200;
 
 /**
  * Calls `begin` on the first SIGINT or SIGTERM, and exits immediately on a second one. It also calls `begin` if the IPC channel
@@ -32,6 +35,36 @@ export function onStop(begin: (why: string) => void): void {
 /** Calls `reload` on each SIGHUP, which then no longer ends the process. */
 export function onHangUp(reload: () => void): void {
   process.on("SIGHUP", reload);
+}
+
+/**
+ * Calls `reload` on each SIGHUP, and `end` once a SIGHUP has arrived and the process has lost its controlling terminal. A shell
+ * may forward the signal before its terminal is gone, so the terminal is polled from then on.
+ */
+export function onHangUpInTerminal(reload: () => void, end: () => void): void {
+  // On Windows, SIGHUP only ever means that the console has closed.
+  if (process.platform === "win32") return onHangUp(end);
+  const hadTerminal = hasTerminal();
+  let timer: NodeJS.Timeout | undefined;
+  const check = (): void => {
+    if (hasTerminal()) return;
+    clearInterval(timer);
+    end();
+  };
+  onHangUp(() => {
+    if (hadTerminal) timer ??= setInterval(check, TERMINAL_POLL_MS).unref();
+    reload();
+  });
+}
+
+/** Returns whether the process has a controlling terminal, even if its standard streams are redirected. */
+function hasTerminal(): boolean {
+  try {
+    closeSync(openSync("/dev/tty", "r"));
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /**

@@ -8,7 +8,7 @@ import { DEFAULT_DATA_DIR, DEFAULT_ENGINE, ENGINE_NAMES, nodeSettings } from "..
 import { partOfMemory } from "../../../server/config/state-limits.js";
 import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
-import { onStop } from "../signals.js";
+import { onHangUpInTerminal, onStop } from "../signals.js";
 import { visible } from "../visible.js";
 import { Crew, type Report } from "./crew.js";
 import { HOST, HTTP_OFFSET, prepareDirectory, SECRET_FILE } from "./plan.js";
@@ -102,6 +102,14 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     report({ event: "stopping" }, "stopping; press Ctrl-C again to stop immediately");
     end(Exit.ok);
   });
+  const reload = (): void => {
+    for (const crew of crews) crew.reload();
+    report(
+      { event: "reloading" },
+      "the nodes are reloading their secrets and certificates; their logs have the result",
+    );
+  };
+  onHangUpInTerminal(reload, () => end(Exit.ok));
   if (!json) outside.err(`starting ${plans.flatMap(({ nodes }) => nodes).length} nodes ...\n`);
   for (const crew of crews) crew.start().catch(end);
   const outcome = await ended;

@@ -79,6 +79,11 @@ export class Crew {
     await Promise.all(this.#supervisors.map((each) => each.stop(CLOSE_TIMEOUT_MS + GRACE_MS)));
   }
 
+  /** Makes the nodes read their secrets and certificates again. */
+  reload(): void {
+    for (const { supervisor } of this.#hands.values()) supervisor.reload();
+  }
+
   kill(): void {
     for (const each of this.#supervisors) each.kill();
   }

@@ -32,6 +32,8 @@ export class Supervisor {
   #backoffMs = INITIAL_BACKOFF_MS;
   #isStopping = false;
   #isRetired = false;
+  #isReady = false;
+  #isReloadPending = false;
   #ended: (() => void) | undefined;
 
   constructor(options: SupervisorOptions) {
@@ -52,7 +54,13 @@ export class Supervisor {
     });
     if (log !== null) closeSync(log.fd);
     this.#child = child;
-    child.on("message", (message) => this.#options.onReady(message as ReadyMessage, child.pid as number));
+    this.#isReady = false;
+    this.#isReloadPending = false;
+    child.on("message", (message) => {
+      this.#isReady = true;
+      if (this.#isReloadPending) this.reload();
+      this.#options.onReady(message as ReadyMessage, child.pid as number);
+    });
     // If the spawn fails, there is an "error" event but no "exit".
     child.once("error", (error) => this.#onEnd(error.message, null, startedAt, logStart));
     child.once("exit", (code, signal) => this.#onEnd(signal ?? `exit code ${code}`, code, startedAt, logStart));
@@ -73,6 +81,12 @@ export class Supervisor {
     const timer = setTimeout(() => child.kill("SIGKILL"), timeoutMs);
     await ended;
     clearTimeout(timer);
+  }
+
+  /** Sends SIGHUP. A process that is starting gets it once it is ready, because it may have no handler before that. */
+  reload(): void {
+    this.#isReloadPending = !this.#isReady;
+    if (this.#isReady) this.#child?.kill("SIGHUP");
   }
 
   /** Lets the process run, but never restarts it. Returns whether it is running. */
