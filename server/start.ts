@@ -80,6 +80,13 @@ export function makeNode(options: NodeOptions): KvNode {
       `every user of this machine can read the file that ${field} names; run chmod 600 on it`,
     );
   }
+  // Releases have accepted such a text as a secret, so it cannot be refused.
+  if (typeof config.secret === "string" && /^\s*\{.*\b(peer|client)"?\s*:/s.test(config.secret)) {
+    options.logger?.warn(
+      { field: "secret" },
+      'the secret looks like {"peer": ..., "client": ...}, but a secret file or a variable holds one secret, so the whole text counts as that; write the pair as "secret" in the configuration file',
+    );
+  }
   const clearText = clearTextWarning(config);
   if (clearText !== null) options.logger?.warn({ field: clearText.field }, clearText.message);
   const inBytes = Object.entries(groupSettings).map(([group, each]) => [group, withBytes(group, each)] as const);

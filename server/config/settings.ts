@@ -167,11 +167,11 @@ export const clusterSettings = {
     "name of the cluster; peers and clients with a different one are refused",
   ),
   /**
-   * The secret that nodes and clients share, at least 16 bytes; nodes accept it with or without a trailing line end. A file also
-   * accepts `{"peer": ..., "client": ...}`. There is no flag, because other users of the machine could see it.
+   * The secret that nodes and clients share, at least 16 bytes; nodes accept it with or without a trailing line end. A
+   * configuration file also accepts `{"peer": ..., "client": ...}`. There is no flag, because other users of the machine could see it.
    */
   secret: setting(hidden(secret), undefined, "<secret>", "secret that nodes and clients share"),
-  /** A file that holds the secret. It is UTF-8 or UTF-16; leading and trailing whitespace is ignored. */
+  /** A file that holds one secret, never the pair of `peer` and `client`. It is UTF-8 or UTF-16; leading and trailing whitespace is ignored. */
   secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
   /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
   tls: setting(someOf(tlsSettings), undefined),
