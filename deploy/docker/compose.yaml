@@ -10,6 +10,8 @@ x-node: &node
 x-settings: &settings
   KVRAFT_NODES: 1=kvraft-1:7001,2=kvraft-2:7001,3=kvraft-3:7001
   KVRAFT_SECRET: ${KVRAFT_SECRET:?put KVRAFT_SECRET in .env; openssl rand -hex 32 makes one}
+  # This is empty, except while the secret is being replaced.
+  KVRAFT_PREVIOUS_SECRET: ${KVRAFT_PREVIOUS_SECRET:-}
   # A node whose files are damaged or lost gets a fresh copy from the others.
   KVRAFT_REPLACE_LOST_DATA: "true"
   # Requests to a published port do not arrive on the container's loopback, so the status page needs this. Port 7001 still asks
