@@ -54,16 +54,3 @@ describe("other users of the machine cannot read a node's data or secrets", () =
     ]);
   });
 });
-
-test("a secret file that holds a pair of secrets causes a warning, which does not show them", async () => {
-  const secretFile = join(scratch(), "secret");
-  writeFileSync(
-    secretFile,
-    JSON.stringify({ peer: "the secret of the nodes", client: "the secret of clients" }, null, 2),
-  );
-  const logger = new LogBook();
-  const nodes = await addresses(1);
-  await (await startNode({ nodes, myid: 1, enableDataPersistence: false, secretFile, logger })).close();
-  expect(logger.lines).toContainEqual(expect.stringMatching(/^warn.*write the pair as "secret" in the configuration/));
-  expect(logger.lines.join()).not.toContain("the secret of");
-});

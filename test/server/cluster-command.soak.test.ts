@@ -1,4 +1,3 @@
-import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -7,6 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { shellWord } from "../../runtime/index.js";
 import type { NodeStatus } from "../../server/index.js";
 import { Child } from "../../tools/launcher/index.js";
+import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
 import { Program, PROGRAM } from "../harness/process/processes.js";
 
@@ -41,7 +41,8 @@ const ONE_NODE = ["--size", "1", "--port", "0"];
 const PATIENTLY = { timeout: 20_000 };
 const logOf = (dataDir: string) => readFileSync(join(dataDir, "node-1.log"), "utf8");
 
-test.skipIf(process.platform === "win32")("SIGHUP makes the nodes of kvraft cluster take up a new secret", async () => {
+test("SIGHUP makes the nodes of kvraft cluster take up a new secret", async () => {
+  needs("signals");
   const dataDir = scratch();
   const program = new Program(["cluster", "--data-dir", dataDir, ...ONE_NODE]);
   await program.event(({ event }) => event === "ready");
@@ -53,11 +54,12 @@ test.skipIf(process.platform === "win32")("SIGHUP makes the nodes of kvraft clus
   expect(program.stdout).not.toContain('"event":"exit"');
 });
 
-const hasScript = process.platform === "linux" && spawnSync("script", ["--version"]).status === 0;
-
-test.runIf(hasScript)("kvraft cluster outlives SIGHUP in an open terminal, and stops when that closes", async () => {
+test("kvraft cluster outlives SIGHUP in an open terminal, and stops when that closes", async () => {
+  // The `script` of util-linux provides the terminal.
+  needs("linux");
   const dataDir = scratch();
-  const [pidFile, exitFile] = [join(dataDir, "pid"), join(dataDir, "exit")];
+  const pidFile = join(dataDir, "pid");
+  const exitFile = join(dataDir, "exit");
   const cluster = [process.execPath, PROGRAM, "cluster", "--data-dir", dataDir, ...ONE_NODE].map(shellWord).join(" ");
   const command = `trap : HUP; sh -c 'echo $$ >"$0"; exec "$@"' ${shellWord(pidFile)} ${cluster}; echo $? >${shellWord(exitFile)}`;
   writeFileSync(exitFile, "");
