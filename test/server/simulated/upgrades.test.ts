@@ -4,7 +4,7 @@ import { KvStore } from "../../../kvraft/index.js";
 import { decode, encode } from "../../../runtime/index.js";
 import { RELEASE } from "../../../server/config/release.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { UserStore } from "../../../server/users/users.js";
+import { setUser, UserStore } from "../../../server/users/users.js";
 import {
   Client,
   CLUSTER_VERSION,
@@ -61,6 +61,21 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
       const metrics = await cluster.node(1).metrics();
       expect(metrics).toContain(`\nkvraft_cluster_version ${CLUSTER_VERSION}\n`);
       expect(metrics).toContain(`\nkvraft_build_info{release="${RELEASE}"} 1\n`);
+    }),
+  );
+
+  test(
+    "is no reason for a node that has yet to catch up to refuse a change of a user",
+    story(async (cluster) => {
+      await Promise.all([cluster.start(1), cluster.start(2)]);
+      await cluster.connect().users.set("web");
+      const web = (await cluster.node(1).users()).find(({ name }) => name === "web")!;
+      // The record names the key that has signed its secret, which takes cluster version 3.
+      expect(web.nodesKey).toBeDefined();
+      const late = await cluster.start(3);
+      expect(late.status().clusterVersion).toBe(1);
+      expect(await late.changeUsers(setUser({ ...web, read: ["app/"] }))).toBe(true);
+      expect(await cluster.node(1).users()).toContainEqual({ ...web, read: ["app/"] });
     }),
   );
 
