@@ -4,7 +4,7 @@ import { describeFault, Injector, pick, shuffled, type ActiveFault, type Fault }
 import type { FaultKind, Targets } from "../index.js";
 import type { Feature } from "./features.js";
 import type { Fleet } from "./fleet.js";
-import type { Site } from "./inventory.js";
+import type { Service, Site } from "./inventory.js";
 import type { FleetMachine } from "./machine.js";
 import { FAULT_SERVERS } from "./plan.js";
 
@@ -43,8 +43,9 @@ export class StepFaults {
 
   /** Injects a fault into a cluster, its joiners included. It lasts until the caller ends it. */
   inject(fault: Fault, random: Random, site: Site): Pick<ActiveFault, "end"> {
-    const { pool, operatorHost } = this.#fleet;
-    const own = [...site.members, ...site.joiners].map((service) => pool.machineOf(service));
+    const { clock, pool, operatorHost } = this.#fleet;
+    const services = [...site.members, ...site.joiners];
+    const own = services.map((service) => pool.machineOf(service));
     if (own.length === 0) return { end: ignore };
     // A cluster has any number of machines, so the fault's server numbers wrap around.
     const order = shuffled(random, own.length);
@@ -66,7 +67,16 @@ export class StepFaults {
     this.#fleet.note(`fault in ${site.name} for ${fault.forMs} ms: ${describeFault(fault, [])} (${legend})`);
     this.counts[`fault.${fault.kind}`] = (this.counts[`fault.${fault.kind}`] ?? 0) + 1;
     for (const [feature, kinds] of KINDS_OF_FEATURES) if (kinds.includes(fault.kind)) site.store.features.add(feature);
-    return this.#apply(fault, targets, machines, group);
+    const active = this.#apply(fault, targets, machines, group);
+    if (fault.kind !== "diskFull") return active;
+    const { machine } = services[own.indexOf(machines[fault.server] as FleetMachine)] as Service;
+    site.fullUntilMs.set(machine, Infinity);
+    return {
+      end: () => {
+        active.end();
+        site.fullUntilMs.set(machine, clock.now());
+      },
+    };
   }
 
   #apply(fault: Fault, targets: Targets, machines: readonly FleetMachine[], group: string): Pick<ActiveFault, "end"> {

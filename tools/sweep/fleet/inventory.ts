@@ -41,6 +41,8 @@ export class Site {
   readonly joiners = new Set<Service>();
   /** The addresses of former members. */
   readonly former: NodeAddress[] = [];
+  /** For each machine whose disk a fault has filled, when that fault ended. It is Infinity while the fault lasts. */
+  readonly fullUntilMs = new Map<Machine, number>();
 
   /** Only the name tells clusters at version 2 apart, so a held cluster has its own, as the manual advises. */
   constructor(name: string, store: Store, isHeld: boolean, clusterId = isHeld ? name : "kvraft") {

@@ -72,7 +72,10 @@ export class ClerkProgram extends Program {
     const { restores } = this.store;
     const sinceMs = this.fleet.clock.now();
     await this.append(async ({ key, text }) => {
-      const isDone = await clerk.append(key, text).then(() => true, this.#excuse);
+      const isDone = await clerk.append(key, text).then(
+        () => true,
+        (error: unknown) => this.#excuse(error, sinceMs),
+      );
       if (!isDone) return false;
       this.#expected = { text, restores, sinceMs };
       this.#restores = restores;
@@ -83,15 +86,16 @@ export class ClerkProgram extends Program {
     this.checkRead(await clerk.get(this.key), readAtMs);
   }
 
-  /** Returns false for the errors that the manual announces, and throws any other. */
-  #excuse = (error: unknown, restores = this.#restores, wasLost = false): false => {
+  /** Returns false for the errors that the manual announces for a call made at `sinceMs`, and throws any other. */
+  #excuse(error: unknown, sinceMs: number, restores = this.#restores, wasLost = false): false {
     const isRestored = wasLost || restores < this.store.restores;
     if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
       return false;
-    if (this.store.hasFullDisks && ["DISK_FULL", "COMPACTED"].includes(codeOf(error))) return false;
+    if (this.store.hasFullDisks && codeOf(error) === "COMPACTED") return false;
+    if (codeOf(error) === "DISK_FULL" && this.mayLackSpace(sinceMs)) return false;
     if (this.store.shardMap.haveGroupsLeft && codeOf(error) === "GROUP_LEFT") return false;
     throw error;
-  };
+  }
 
   /** Lists the key and watches it, until a restore ends the watch. Each event must add exactly one append. */
   async #watch(): Promise<void> {
@@ -109,7 +113,7 @@ export class ClerkProgram extends Program {
         this.#watched = value;
       }
     } catch (error) {
-      this.#excuse(error, restores, this.store.wasLost(this.key, sinceMs));
+      this.#excuse(error, sinceMs, restores, this.store.wasLost(this.key, sinceMs));
     }
   }
 
@@ -119,7 +123,7 @@ export class ClerkProgram extends Program {
     const { highestToken } = ledger;
     const restores = this.#restores;
     const sinceMs = this.fleet.clock.now();
-    const excuse = (error: unknown): false => this.#excuse(error, restores, this.store.wasLost(LOCK, sinceMs));
+    const excuse = (error: unknown): false => this.#excuse(error, sinceMs, restores, this.store.wasLost(LOCK, sinceMs));
     const lock = await this.#client.clerk.lock(LOCK, { ttlMs: LOCK_TTL_MS }).catch(excuse);
     if (lock === false) return;
     const { token } = lock;

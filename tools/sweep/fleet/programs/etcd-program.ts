@@ -79,6 +79,7 @@ export class EtcdProgram extends Program {
     const machine = pool.machineOf(endpoint);
     const end = this.host.end(machine.host.name, () => machine.service === endpoint);
     const call: EtcdCall = { method, token: this.#token, request };
+    const sinceMs = clock.now();
     const timeout = clock.sleep(CALL_TIMEOUT_MS).then(() => null);
     const reply = await Promise.race([end.call<EtcdReply>(ETCD_METHOD, call), timeout]);
     if (reply !== null && "response" in reply) return reply.response as EtcdMethods[K]["response"];
@@ -94,7 +95,7 @@ export class EtcdProgram extends Program {
       this.#token = "";
       return null;
     }
-    if (this.store.hasFullDisks && reply.message === etcdError("noSpace").message) return null;
+    if (reply.message === etcdError("noSpace").message && this.mayLackSpace(sinceMs)) return null;
     throw Object.assign(new Error(this.#lastProblem), { code: `status ${reply.status}` });
   }
 }

@@ -1,6 +1,6 @@
 import type { Host } from "../../../../sim/internal.js";
 import type { Fleet } from "../fleet.js";
-import type { Store } from "../inventory.js";
+import type { Site, Store } from "../inventory.js";
 import type { Write } from "../ledger.js";
 
 /** The name of the programs' user, and the prefix of all keys that it may read and write. */
@@ -9,6 +9,8 @@ export const APP_PREFIX = "p";
 
 /** A program pauses this long between two calls. */
 export const THINK_MS = 400;
+/** The manual promises that writes resume within about this time once a disk has room again. */
+const RESUME_MS = 1000;
 
 /** A program that appends to a key of its own, as an ordinary user, and reads it back. */
 export abstract class Program {
@@ -69,4 +71,14 @@ export abstract class Program {
   }
 
   protected abstract whyNot(): string;
+
+  /** Whether a write sent at `sinceMs` may be refused for lack of space. That takes a cluster in which no majority has room. */
+  protected mayLackSpace(sinceMs: number): boolean {
+    const lacksSpace = ({ voters, fullUntilMs }: Site): boolean => {
+      const roomy = voters.filter(({ machine }) => (fullUntilMs.get(machine) ?? -Infinity) + RESUME_MS < sinceMs);
+      const running = roomy.filter((voter) => this.fleet.pool.machineOf(voter).node !== null);
+      return roomy.length < voters.length && 2 * running.length <= voters.length;
+    };
+    return this.store.hasFullDisks || this.store.sites.some(lacksSpace);
+  }
 }
