@@ -12,7 +12,16 @@ export {
   SeededRandom,
   TimeoutError,
 } from "./runtime/index.js";
-export type { CallOptions, Clock, LastReply, Random, Runtime, TimerHandle } from "./runtime/index.js";
+export type {
+  CallOptions,
+  CallTracer,
+  Clock,
+  LastReply,
+  Random,
+  Runtime,
+  TimerHandle,
+  TracedCall,
+} from "./runtime/index.js";
 export { makeService, Network, RemoteError, Server } from "./labrpc/index.js";
 export type { ClientEnd, Service } from "./labrpc/index.js";
 export { makeRaft, Persister } from "./raft/index.js";

@@ -15,7 +15,7 @@ export {
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
 export type { Listener, Socket, Sockets } from "./sockets.js";
-export type { CallOptions, Clock, Random, Runtime, TimerHandle } from "./types.js";
+export type { CallOptions, CallTracer, Clock, Random, Runtime, TimerHandle, TracedCall } from "./types.js";
 export {
   AbortError,
   assert,

@@ -1,10 +1,11 @@
 import { randomFillSync, randomInt } from "node:crypto";
+import { tracingChannel } from "node:diagnostics_channel";
 import os from "node:os";
 import { getHeapStatistics } from "node:v8";
 
 import { oldGenerationBytes } from "./heap.js";
 import { SeededRandom } from "./random.js";
-import type { Clock, Runtime, TimerHandle } from "./types.js";
+import type { CallTracer, Clock, Runtime, TimerHandle } from "./types.js";
 
 /** Node cannot wait longer than this in one timer; longer waits are made of several. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
@@ -128,6 +129,7 @@ export function realRuntime(seed?: number): Runtime {
     timeOfDay: () => Date.now(),
     suspendedMs,
     warn: emitWarning,
+    tracer: tracingChannel("kvraft:call") as unknown as CallTracer,
     pid: process.pid,
     heapBytes: oldGenerationBytes(
       getHeapStatistics().heap_size_limit,

@@ -26,6 +26,20 @@ export interface Random {
   fork?(name: string): Random;
 }
 
+/** Describes a call of a Clerk to a tracer. */
+export interface TracedCall {
+  /** The name of the method, such as "put". */
+  readonly method: string;
+  /** The key, the prefix, or the name of the lock, if the call has one. */
+  readonly key: string | undefined;
+}
+
+/** Observes the calls of Clerks. A `TracingChannel` of node:diagnostics_channel has this shape. */
+export interface CallTracer {
+  readonly hasSubscribers: boolean;
+  tracePromise(run: () => Promise<unknown>, call: TracedCall): Promise<unknown>;
+}
+
 /** All sources of nondeterminism that the protocol modules may use. A simulation injects its own. */
 export interface Runtime {
   readonly clock: Clock;
@@ -52,6 +66,8 @@ export interface Runtime {
   suspendedMs?(): number;
   /** Optional. Reports a problem that no call can return and for which the program has set no handler. */
   warn?(message: string): void;
+  /** Optional. Observes each call of a Clerk. `realRuntime` has the tracing channel "kvraft:call". */
+  readonly tracer?: CallTracer;
   /** Optional. The id of this process. */
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */

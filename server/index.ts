@@ -85,6 +85,7 @@ export type {
   Comparison,
   Entry,
   EveryOptions,
+  Followed,
   Holder,
   Job,
   JobRun,

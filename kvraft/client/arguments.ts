@@ -100,3 +100,17 @@ export function checkBytes(transaction: WriteOp): void {
   const limit = `${MAX_TRANSACTION_BYTES >> 20} MiB`;
   throw new InvalidArgumentError(`a transaction may take at most ${limit}; this one takes ${bytes} bytes, so split it`);
 }
+
+export function refuseWork(call: string, options: unknown, surplus: readonly unknown[]): void {
+  if (typeof options !== "function" && typeof surplus[0] !== "function") return;
+  throw new InvalidArgumentError(
+    `${call} takes no function; use withLock(name, [options], work), which also releases the lock`,
+  );
+}
+
+export function refuseListener(call: string, options: unknown, field: string): void {
+  if (typeof options !== "function") return;
+  throw new InvalidArgumentError(
+    `${call} takes no listener; use \`for await (const { ${field} } of clerk.${call}(prefix))\``,
+  );
+}

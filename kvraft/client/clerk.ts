@@ -23,13 +23,14 @@ import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
 import { checkArguments, checkCount, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
-import { Known, optionsAfter, sizeOf } from "./arguments.js";
+import { Known, optionsAfter, refuseListener, refuseWork, sizeOf } from "./arguments.js";
 import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
 import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
+import { follow, type Followed } from "./follow.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
 import { openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
@@ -37,6 +38,7 @@ import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
 import { RenewedLeases } from "./renewed-leases.js";
 import { scan } from "./scan.js";
+import { traceCalls } from "./tracing.js";
 import type { Transaction } from "./transaction.js";
 import { runTransaction, type Transactor } from "./transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
@@ -63,6 +65,10 @@ export class KVClerk implements Clerk {
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#leases = new RenewedLeases(options.runtime);
     this.#watches = new Watches(this.#client, streams ?? new ClientStreams(this.#client as never, this.#runtime));
+  }
+
+  static {
+    traceCalls(this.prototype, (clerk) => clerk.#runtime.tracer);
   }
 
   /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
@@ -358,14 +364,18 @@ export class KVClerk implements Clerk {
 
   watch(prefix: string, passed?: WatchOptions, ...surplus: unknown[]): AsyncIterable<Changes> {
     checkKey(prefix);
-    if (typeof passed === "function")
-      throw new InvalidArgumentError(
-        "watch takes no listener; use `for await (const { changes } of clerk.watch(prefix))`",
-      );
+    refuseListener("watch", passed, "changes");
     const options = optionsAfter("watch", prefix, passed, Known.watch, surplus) ?? {};
     checkCount("from", options.from ?? 0);
     if (typeof (options.progress ?? false) !== "boolean") throw mustBe("progress", "true or false", options.progress);
     return this.#watches.watch(prefix, options);
+  }
+
+  follow(prefix: string, passed?: { readonly signal?: AbortSignal }, ...surplus: unknown[]): AsyncIterable<Followed> {
+    checkKey(prefix);
+    refuseListener("follow", passed, "values");
+    const { signal } = optionsAfter("follow", prefix, passed, Known.observe, surplus) ?? {};
+    return follow(this.#store, prefix, signal ? { signal } : {}, this.#watches.isClosed);
   }
 
   async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
@@ -411,13 +421,6 @@ export class KVClerk implements Clerk {
 
 function leaseCall(options: CallOptions, route: string | undefined): ServiceCallOptions {
   return callOf("lease", options, undefined, undefined, route);
-}
-
-function refuseWork(call: string, options: unknown, surplus: readonly unknown[]): void {
-  if (typeof options !== "function" && typeof surplus[0] !== "function") return;
-  throw new InvalidArgumentError(
-    `${call} takes no function; use withLock(name, [options], work), which also releases the lock`,
-  );
 }
 
 /** Generates ten random letters and digits. Two small numbers convert to a string faster than one large number. */

@@ -132,6 +132,7 @@ export const TABLE: Record<string, Row> = {
     semaphore: ["l", 2],
     elect: ["l", "v"],
     observe: ["l"],
+    follow: ["p/"],
     every: ["j", 60_000, nothing],
   }),
   "Clerk.withLock": async (runtime) => {

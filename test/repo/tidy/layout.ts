@@ -21,6 +21,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   service: ["runtime", "labrpc", "storage", "consensus", "raft"],
   kvraft: ["runtime", "labrpc", "consensus", "service"],
   shards: ["runtime", "labrpc", "service", "kvraft"],
+  adapters: ["runtime", "kvraft"],
   sim: ["runtime", "labrpc", "raft", "service", "kvraft", "shards"],
   "tools/sweep": [
     "runtime",

@@ -1,0 +1,68 @@
+import { describe, expect, test } from "vitest";
+
+import { nodeStory, withNodes } from "../harness/sim/node-story.js";
+import { shardedStory } from "../harness/sim/sharded-nodes.js";
+
+async function nextOf(items) {
+  const { value } = await items.next();
+  return { values: Object.fromEntries(value.values), changes: value.changes.map(({ type, key }) => `${type} ${key}`) };
+}
+
+describe("follow", () => {
+  test(
+    "yields the keys at once, and each revision as a whole, through a failover",
+    nodeStory(async (cluster, leader, clerk) => {
+      await clerk.put("config/a", "1");
+      const items = clerk.follow("config/")[Symbol.asyncIterator]();
+      expect(await nextOf(items)).toEqual({ values: { "config/a": "1" }, changes: ["put config/a"] });
+      cluster.crash(leader);
+      await clerk.transaction((tx) => {
+        tx.delete("config/a");
+        tx.put("config/b", "2");
+      });
+      expect(await nextOf(items)).toEqual({
+        values: { "config/b": "2" },
+        changes: ["delete config/a", "put config/b"],
+      });
+      const last = items.next();
+      await clerk.close();
+      expect(await last).toMatchObject({ done: true });
+      await expect(nextOf(clerk.follow("config/")[Symbol.asyncIterator]())).rejects.toMatchObject({ code: "CLOSED" });
+    }),
+  );
+
+  test("yields the net effect of the revisions that were compacted before it could read them", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        for (const name of ["changed", "deleted", "same"]) await clerk.put(`c/${name}`, "old");
+        const items = clerk.follow("c/")[Symbol.asyncIterator]();
+        await items.next();
+        await clerk.delete("c/deleted");
+        for (let i = 0; i < 100; i++) await clerk.put("c/changed", String(i).repeat(1000));
+        await clerk.put("c/changed", "new");
+        expect(await nextOf(items)).toEqual({
+          values: { "c/changed": "new", "c/same": "old" },
+          changes: ["delete c/deleted", "put c/changed"],
+        });
+      },
+      { nodes: 1, settings: { maxHistoryBytes: 65_536 } },
+    ));
+
+  test(
+    "ends with its signal, and needs a folder in a sharded store",
+    shardedStory(async (nodes) => {
+      const { clerk } = await nodes.startStore();
+      const stop = new AbortController();
+      const items = clerk.follow("config/", { signal: stop.signal })[Symbol.asyncIterator]();
+      expect(await nextOf(items)).toEqual({ values: {}, changes: [] });
+      stop.abort();
+      await expect(items.next()).rejects.toMatchObject({ code: "ABORTED" });
+      await expect(nextOf(clerk.follow("conf")[Symbol.asyncIterator]())).rejects.toMatchObject({
+        code: "CROSS_FOLDER",
+      });
+      expect(() => clerk.follow("config/", (() => {}) as never)).toThrow("follow takes no listener");
+    }),
+  );
+});
