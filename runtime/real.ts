@@ -5,7 +5,7 @@ import { getHeapStatistics } from "node:v8";
 
 import { oldGenerationBytes } from "./heap.js";
 import { SeededRandom } from "./random.js";
-import type { CallTracer, Clock, Runtime, TimerHandle } from "./types.js";
+import type { Clock, Runtime, TimerHandle } from "./types.js";
 
 /** Node cannot wait longer than this in one timer; longer waits are made of several. */
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
@@ -129,7 +129,7 @@ export function realRuntime(seed?: number): Runtime {
     timeOfDay: () => Date.now(),
     suspendedMs,
     warn: emitWarning,
-    tracer: tracingChannel("kvraft:call") as unknown as CallTracer,
+    tracer: tracingChannel("kvraft:call"),
     pid: process.pid,
     heapBytes: oldGenerationBytes(
       getHeapStatistics().heap_size_limit,
