@@ -11,8 +11,9 @@ import type { Replicated, ReplicatedService } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage } from "../../storage/index.js";
+import { auditingLeases } from "../audit/lease-revocations.js";
 import { auditingShards } from "../audit/shard-calls.js";
-import { AnswerCounter, timedHandler } from "../monitoring/answer-counter.js";
+import { AnswerCounter, isLongPoll, timedHandler } from "../monitoring/answer-counter.js";
 import { GroupWatch, type GroupObserver, type GroupWatcher } from "../monitoring/observer.js";
 import { forwarding } from "../peers/forward.js";
 import { localEnd } from "../peers/local-end.js";
@@ -132,7 +133,9 @@ export class Group {
       const guarded = space.guard(this.kv.service, name, (command) => addsNoKeys(command, shards));
       const service = observer === undefined ? guarded : this.#timed(guarded, observer);
       this.servers.peer.addService(service);
-      this.servers.client.addService(state.audit ? auditingShards(service, name, shards, state.audit) : service);
+      const { audit } = state;
+      const audited = audit && auditingLeases(auditingShards(service, name, shards, audit), name, shards, audit);
+      this.servers.client.addService(audited ?? service);
     } else {
       const { stateMachine } = state;
       const { isOpen, addsNoData = () => false, ...settings } = state.settings;
@@ -316,6 +319,7 @@ export class Group {
           observer.answered(kind, ms);
           this.#answered[`${kind}s`].add(operations, ms);
         },
+        kind === "read" ? isLongPoll : undefined,
       );
     }
     return makeService(service.name, handlers);

@@ -22,13 +22,20 @@ export class AnswerCounter {
   }
 }
 
+/** Whether the arguments of `Method.ask` are a long poll. Its duration is a wait for a change or a lock, and no latency. */
+export function isLongPoll(args: unknown): boolean {
+  return Array.isArray(args) && args[1] === true;
+}
+
 /** Wraps a handler to report each request's latency and number of operations. The number is 0 if this node did not serve it. */
 export function timedHandler(
   handler: Handler,
   now: () => number,
   answered: (operations: number, ms: number) => void,
+  isExempt?: (args: unknown) => boolean,
 ): Handler {
   return async (args: unknown, caller) => {
+    if (isExempt?.(args) === true) return handler(args, caller);
     const begun = now();
     const reply = (await handler(args, caller)) as Reply;
     answered(reply[0] === Status.ok ? reply[OkReplyAt.answers].length : 0, now() - begun);
