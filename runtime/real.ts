@@ -130,6 +130,7 @@ export function realRuntime(seed?: number): Runtime {
     suspendedMs,
     warn: emitWarning,
     tracer: tracingChannel("kvraft:call"),
+    hostname: os.hostname(),
     pid: process.pid,
     heapBytes: oldGenerationBytes(
       getHeapStatistics().heap_size_limit,

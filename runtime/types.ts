@@ -68,6 +68,8 @@ export interface Runtime {
   warn?(message: string): void;
   /** Optional. Observes each call of a Clerk. `realRuntime` has the tracing channel "kvraft:call". */
   readonly tracer?: CallTracer;
+  /** Optional. The name of this machine. With it, the key of each lock names the host and the process that hold it. */
+  readonly hostname?: string;
   /** Optional. The id of this process. */
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */

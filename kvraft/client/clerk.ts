@@ -26,6 +26,7 @@ import { checkArguments, checkCount, checkKey, checkValue, closeOptionsOf } from
 import { Known, optionsAfter, refuseListener, refuseWork, sizeOf } from "./arguments.js";
 import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
+import { claimSuffix } from "./claims.js";
 import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
@@ -74,6 +75,10 @@ export class KVClerk implements Clerk {
   /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
   static loseLeases(clerk: KVClerk, isLost?: (key: string) => boolean): void {
     clerk.#leases.loseAll(isLost);
+  }
+
+  static clientOf(clerk: KVClerk): StoreClient {
+    return clerk.#client;
   }
 
   /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
@@ -339,7 +344,7 @@ export class KVClerk implements Clerk {
       watch: (watched, passed) => this.watch(watched, passed),
       awaitPermit: (...args) => this.#watches.awaitPermit(...args),
       list: (prefix, passed) => this.list(prefix, passed),
-      unique: () => randomName(this.#runtime.random),
+      unique: (permits) => randomName(this.#runtime.random) + claimSuffix(this.#runtime, permits),
     });
   }
 

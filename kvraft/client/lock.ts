@@ -68,8 +68,8 @@ export interface LockStore extends KeepAliveStore {
    */
   awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
-  /** Returns a random, unique name that contains no slash. */
-  unique(): string;
+  /** Returns a unique name without a slash, for a key in a queue with this many permits. */
+  unique(permits: number): string;
 }
 
 /**
@@ -97,7 +97,7 @@ export class LockQueue {
     return await within(store.clock, "lock", options, async (callOptions) => {
       if (!shouldWait && (await this.#isFull(callOptions))) return null;
       for (;;) {
-        const key = `${this.#prefix}${store.unique()}`;
+        const key = `${this.#prefix}${store.unique(this.#permits)}`;
         const waiter = new Waiter(store, key, ttlMs);
         const { created, ahead } = await waiter.begin((lease) =>
           store.join(this.#prefix, key, value, lease, ttlMs, callOptions),

@@ -1,0 +1,31 @@
+// The name of a key in a wait queue says which process has put it there: "ID@HOST:PID:TIME", and for a semaphore ":PERMITS".
+// The value cannot say that, because it belongs to the observers of an election. No release orders a queue by these names.
+
+import { timeOfDay, type Runtime } from "../../runtime/index.js";
+
+/** A process's request for a lock. */
+export interface Claim {
+  readonly host: string;
+  readonly pid: number;
+  /** The time of the request by that process's clock, in milliseconds since 1970. */
+  readonly sinceMs: number;
+  readonly permits: number;
+}
+
+const MAX_HOST_LENGTH = 64;
+const CLAIM = /@([\w.-]+):(\d{1,10}):(\d{1,15})(?::(\d{1,16}))?$/;
+
+/** Returns what follows the random id of a new key. It is empty if the runtime has no host name, as in a simulation. */
+export function claimSuffix(runtime: Runtime, permits: number): string {
+  const { hostname, pid = 0 } = runtime;
+  if (!hostname) return "";
+  // A slash would move the key into another queue.
+  const host = hostname.slice(0, MAX_HOST_LENGTH).replace(/[^\w.-]/g, "_");
+  return `@${host}:${pid}:${timeOfDay(runtime)}${permits === 1 ? "" : `:${permits}`}`;
+}
+
+/** Returns null for a key without a claim, such as one of release 0.2.0 or of an etcd client. */
+export function claimOf(key: string): Claim | null {
+  const [, host, pid, sinceMs, permits = 1] = CLAIM.exec(key) ?? [];
+  return host === undefined ? null : { host, pid: Number(pid), sinceMs: Number(sinceMs), permits: Number(permits) };
+}
