@@ -34,7 +34,6 @@ import { SystemState } from "../membership/system-state.js";
 import { FreeSpace } from "../monitoring/free-space.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
 import { NodeMetrics } from "../monitoring/metrics.js";
-import type { Sample } from "../monitoring/rates.js";
 import { awaitName } from "../peers/await-name.js";
 import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
@@ -50,6 +49,7 @@ import { NodeFiles } from "./node-files.js";
 import { listenFor } from "./node-listener.js";
 import type { NodeEvents, NodeOptions } from "./node-options.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
+import { clusterViews } from "./node-report.js";
 import type { NodeActions } from "./node-service.js";
 import { clusterStatus } from "./node-status.js";
 import { OwnClients } from "./own-clients.js";
@@ -235,8 +235,7 @@ export class Assembly implements NodeParts {
         const metrics = this.metrics ?? this.makeMetrics();
         const status = (): NodeStatus => this.#node.status();
         const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
-        const samples = (): Promise<Sample[]> => clusterStatus(this);
-        const http = { ...config.http, names: hosts, status, cluster: samples, clientFlags, metrics };
+        const http = { ...config.http, names: hosts, status, ...clusterViews(this), clientFlags, metrics };
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
       this.system.start();

@@ -5,9 +5,15 @@ import { ListenError, HandshakeLimiter } from "../../transport/index.js";
 import type { ClientFlags } from "../config/client-flags.js";
 import { overviewOf } from "../membership/member-overview.js";
 import { notHealthy, notReady, type NodeStatus } from "../protocol/status.js";
+import type { Diagnosis } from "./diagnosis.js";
 import { healthOf } from "./health.js";
 import { statusPage } from "./page.js";
 import type { Sample } from "./rates.js";
+
+/** What the dashboard shows. */
+export interface Report extends Diagnosis {
+  readonly samples: readonly Sample[];
+}
 
 export interface HttpOptions {
   readonly host: string;
@@ -19,6 +25,7 @@ export interface HttpOptions {
   readonly status: () => NodeStatus;
   /** Returns the status of every node. */
   readonly cluster: () => Promise<readonly Sample[]>;
+  readonly report: () => Promise<Report>;
   /** Returns the flags for the command that the page offers, for a browser on this machine or on another. */
   readonly clientFlags: (isLocal: boolean) => ClientFlags;
   readonly metrics: { readonly contentType: string; text(): Promise<string> };
@@ -34,7 +41,8 @@ export interface HttpServer {
  * values.
  *
  *   /          a live page of the whole cluster
- *   /cluster   what the page shows, as JSON: the status of each node
+ *   /report    what the page shows, as JSON: the findings, the shard groups and the status of each node
+ *   /cluster   the status of each node, as JSON
  *   /members   the members and how many voters may fail, as `kvraft member list --json` prints them
  *   /flags     the flags for the command that the page offers, as JSON; never a secret
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
@@ -94,6 +102,8 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
   switch (path) {
     case "/":
       return sendPage(response);
+    case "/report":
+      return send(response, 200, "application/json", `${JSON.stringify(await options.report())}\n`);
     case "/cluster":
       return send(response, 200, "application/json", `${JSON.stringify(await options.cluster())}\n`);
     case "/members": {
@@ -115,7 +125,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
         response,
         404,
         "text/plain",
-        "not found; the paths are /, /cluster, /members, /healthz, /readyz, /status and /metrics\n",
+        "not found; the paths are /, /report, /cluster, /members, /healthz, /readyz, /status and /metrics\n",
       );
   }
 }

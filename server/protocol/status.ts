@@ -6,29 +6,9 @@ import type { EndState } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { MemberStateName } from "../membership/member-state.js";
 import type { ComparisonStatus } from "./comparison.js";
+import type { StoreStatus } from "./store-status.js";
 
-/** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
-export interface StoreStatus {
-  readonly keys: number;
-  readonly maxKeys: number | null;
-  readonly bytes: number;
-  /** The size at which the store is full. By default it is lower while keys and short values, which take heap, dominate. */
-  readonly maxBytes: number | null;
-  /** The part of `bytes` that lies on V8's heap. Release 0.2.0 does not report it. */
-  readonly heapBytes?: number;
-  /** The size of the change history, which `maxHistoryBytes` bounds. */
-  readonly historyBytes: number;
-  readonly revision: number;
-  readonly sessions: number;
-}
-
-/** Returns how full a store is, from 0 to 1, by bytes or by keys, whichever is closer to its limit. */
-export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): number {
-  return Math.max(keys / (maxKeys ?? Infinity), bytes / (maxBytes ?? Infinity));
-}
-
-/** The fraction of a store's byte or key limit at which the status and the metrics warn that it is nearly full. */
-export const NEARLY_FULL = 0.8;
+export { fullness, NEARLY_FULL, type StoreStatus } from "./store-status.js";
 
 /** The client operations that a node has served since it started. */
 export interface Answered {

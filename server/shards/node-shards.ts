@@ -19,7 +19,8 @@ export function linkOptionsOf({ config: { clusterId }, transportOptions }: LinkP
   return { ...transportOptions, clusterId };
 }
 
-function clientOf(parts: LinkParts, group: ShardGroup): KvClient {
+/** Returns a client of a shard group, with the node's credentials. The caller must close it. */
+export function clientOf(parts: LinkParts, group: ShardGroup): KvClient {
   const link = linkOptionsOf(parts);
   return new KvClient(optionsForGroup(link, group), link.keyring, group.clusterIdentity);
 }

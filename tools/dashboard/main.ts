@@ -1,5 +1,6 @@
 import type { ClientFlags } from "../../server/config/client-flags.js";
-import type { MemberOverview } from "../../server/membership/member-overview.js";
+import { bytes, count, percent, SHARD_GROUP_COLUMNS } from "../../server/monitoring/figures.js";
+import type { Report } from "../../server/monitoring/http.js";
 import {
   loadBetween,
   transferCommand,
@@ -8,9 +9,10 @@ import {
   type NodeView,
   type Sample,
 } from "../../server/monitoring/rates.js";
-import { memberProblemLines, verdictOf } from "../../server/monitoring/verdict.js";
+import { fullness, NEARLY_FULL } from "../../server/protocol/store-status.js";
 import { byId, el, fill } from "../inspector/page/dom.js";
 import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
+import { showFindings } from "./findings.js";
 import { plot } from "./plot.js";
 import { learnersOf, roleOf } from "./roles.js";
 
@@ -28,40 +30,36 @@ interface DataPoint {
   readonly lag: ReadonlyMap<number, number | null>;
 }
 
-let last: { readonly samples: readonly Sample[]; readonly overview: MemberOverview; readonly atMs: number } | null =
-  null;
+let last: { readonly report: Report; readonly atMs: number } | null = null;
 let clientFlags: ClientFlags = { flags: "", note: "" };
 let history: DataPoint[] = [];
 const chosen = byId("group") as HTMLSelectElement;
 const dark = matchMedia("(prefers-color-scheme: dark)");
 
-const count = (value: number): string => Math.round(value).toLocaleString("en-US");
 const ms = (value: number): string => `${value < 10 ? value.toFixed(1) : count(value)} ms`;
 
-function show(samples: readonly Sample[], overview: MemberOverview, atMs: number): void {
+function show(report: Report, atMs: number): void {
+  const { samples, findings, verdict } = report;
   showGroups(samples);
   const group = chosen.value;
   const view = viewOf(samples, group);
   const load = (kind: "reads" | "writes"): Load | null =>
-    last && loadBetween(last.samples, samples, { group, kind, seconds: (atMs - last.atMs) / 1000 });
+    last && loadBetween(last.report.samples, samples, { group, kind, seconds: (atMs - last.atMs) / 1000 });
   const lag = new Map(view.nodes.map((node) => [node.id, node.lag]));
   history = [...history, { reads: load("reads"), writes: load("writes"), lag }].slice(-POINTS);
-  last = { samples, overview, atMs };
+  last = { report, atMs };
 
   const alive = samples.filter(({ status }) => status !== null).length;
   const nodes = alive === samples.length ? `all ${alive} nodes answer` : `${alive} of ${samples.length} nodes answer`;
   const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
   const change = view.nodes.some((node) => node.group?.isChangingMembers) ? "; the members are changing" : "";
-  const problems = memberProblemLines(overview);
-  showSummary(`${leads}; ${nodes}${change}; ${verdictOf(overview)}.`, !overview.hasLeader || problems.length > 0);
-  fill(
-    byId("troubles"),
-    ...[...problems, ...(overview.warnings ?? [])].map((line) => el("li", {}, line.replace(/^n/, "N"))),
-  );
+  showSummary(`${leads}; ${nodes}${change}${verdict === null ? "" : `; ${verdict}`}.`);
+  showFindings(findings);
   const status = samples.find((sample) => sample.status !== null)?.status;
   byId("title").textContent = `${status?.clusterId ?? "kvraft"} (${status?.engine ?? "?"})`;
-  document.title = `${leads} · kvraft`;
-  showNodes(view.nodes);
+  document.title = `${findings[0]?.severity === "error" ? findings[0].text : leads} · kvraft`;
+  showNodes(view.nodes, samples);
+  showShardGroups(report);
   showPlots(view.nodes);
   const command = `${transferCommand(samples, group)} ${clientFlags.flags}`.trim();
   byId("note").textContent = clientFlags.note;
@@ -69,9 +67,8 @@ function show(samples: readonly Sample[], overview: MemberOverview, atMs: number
 }
 
 /** Updates the summary only if it has changed, because screen readers announce every update. */
-function showSummary(text: string, isBad: boolean): void {
+function showSummary(text: string): void {
   const summary = byId("summary");
-  summary.className = isBad ? "bad" : "";
   if (summary.textContent !== text) summary.textContent = text;
 }
 
@@ -83,25 +80,61 @@ function showGroups(samples: readonly Sample[]): void {
   byId("choice").hidden = chosen.options.length < 2;
 }
 
-const COLUMNS: readonly (readonly [heading: string, className: string, cell: (node: NodeView) => string])[] = [
-  ["Term", "number", ({ group }) => String(group?.term ?? "–")],
+type Cell = (node: NodeView, status: Sample["status"]) => string | HTMLElement;
+
+const COLUMNS: readonly (readonly [heading: string, className: string, cell: Cell])[] = [
+  ["Term", "number wide", ({ group }) => String(group?.term ?? "–")],
   ["Behind", "number", ({ lag }) => (lag === null ? "–" : count(lag))],
   ["Applied", "number wide", ({ group }) => (group ? count(group.appliedIndex) : "–")],
   ["Keys", "number wide", ({ group }) => (group?.store ? count(group.store.keys) : "–")],
-  ["Disk", "wide", ({ group }) => (group ? (group.disk?.health ?? "memory") : "–")],
+  ["Size", "number wide", ({ group }) => (group?.store ? bytes(group.store.bytes) : "–")],
+  ["Used", "", ({ group }) => (group?.store ? gauge(fullness(group.store)) : "–")],
+  ["Disk", "wide", diskOf],
+  ["Release", "wide", (_, status) => status?.release ?? "–"],
+  ["Cluster version", "wide", ({ group }) => String(group?.clusterVersion ?? "–")],
+  ["Shards", "wide", ({ group }) => String(group?.sharding?.shards.length ?? "–")],
   ["Address", "wide", ({ address }) => address],
 ];
 
-function showNodes(nodes: readonly NodeView[]): void {
+function gauge(fraction: number): HTMLElement {
+  const meter = el("meter", {
+    value: String(fraction),
+    high: String(NEARLY_FULL),
+    optimum: "0",
+    "aria-hidden": "true",
+  });
+  return el("span", {}, meter, percent(fraction));
+}
+
+function diskOf({ group }: NodeView, status: Sample["status"]): string {
+  if (group === null) return "–";
+  if (group.disk === null) return "memory";
+  const health = status?.diskSpace === "full" ? "full" : group.disk.health;
+  return typeof status?.freeDiskBytes === "number" ? `${health}, ${bytes(status.freeDiskBytes)} free` : health;
+}
+
+function showShardGroups({ shardGroups }: Report): void {
+  byId("sharding").hidden = shardGroups.length === 0;
+  const heads = SHARD_GROUP_COLUMNS.map(([heading]) => el("th", { scope: "col" }, heading));
+  const rows = shardGroups.map((group) =>
+    el("tr", {}, ...SHARD_GROUP_COLUMNS.map(([, cell]) => el("td", {}, cell(group)))),
+  );
+  fill(byId("shard-groups"), el("thead", {}, el("tr", {}, ...heads)), el("tbody", {}, ...rows));
+}
+
+function showNodes(nodes: readonly NodeView[], samples: readonly Sample[]): void {
   const theme = themeOf(dark.matches);
-  const heads = COLUMNS.map(([heading, className]) => el("th", { class: className, scope: "col" }, heading));
+  const isSharded = nodes.some(({ group }) => group?.sharding !== undefined);
+  const columns = COLUMNS.filter(([heading]) => isSharded || heading !== "Shards");
+  const heads = columns.map(([heading, className]) => el("th", { class: className, scope: "col" }, heading));
   const learners = learnersOf(nodes);
-  const rows = nodes.map((node) => {
+  const rows = nodes.map((node, i) => {
+    const status = samples[i]?.status ?? null;
     const { id, group, trouble } = node;
     const name = roleOf(node, learners);
     const role = el("span", { class: `role ${name === "leader" ? "leader" : ""}` }, name);
     role.style.color = trouble === null ? termColor(theme, group?.term ?? 0) : theme.bad;
-    const cells = COLUMNS.map(([, className, cell]) => el("td", { class: className }, cell(node)));
+    const cells = columns.map(([, className, cell]) => el("td", { class: className }, cell(node, status)));
     return el("tr", {}, el("th", { scope: "row" }, `Node ${id}`), el("td", {}, role), ...cells);
   });
   const head = el("tr", {}, el("th", { scope: "col" }, "Node"), el("th", { scope: "col" }, "Role"), ...heads);
@@ -149,15 +182,13 @@ async function get<T>(path: string): Promise<T> {
 async function poll(): Promise<void> {
   try {
     // The flags are fetched each time, because the node may have restarted with other settings.
-    const [samples, overview, flags] = await Promise.all([
-      get<Sample[]>("cluster"),
-      get<MemberOverview>("members"),
-      get<ClientFlags>("flags"),
-    ]);
+    const [report, flags] = await Promise.all([get<Report>("report"), get<ClientFlags>("flags")]);
     clientFlags = flags;
-    show(samples, overview, performance.now());
+    show(report, performance.now());
   } catch {
-    showSummary(`The node at ${location.host} does not answer; trying again.`, true);
+    const text = `the node at ${location.host} does not answer, so this page is out of date`;
+    showSummary("Trying again ...");
+    showFindings([{ severity: "error", text, advice: "start that node, or open the page of another one" }]);
   }
   setTimeout(() => void poll(), REFRESH_MS);
 }
@@ -172,7 +203,7 @@ async function copy(): Promise<void> {
 defineColors(document.documentElement);
 chosen.addEventListener("change", () => {
   history = [];
-  if (last !== null) show(last.samples, last.overview, performance.now());
+  if (last !== null) show(last.report, performance.now());
 });
 byId("copy").addEventListener("click", () => void copy());
 void poll();

@@ -1,10 +1,13 @@
 import type { KvClient } from "../../../server/connect.js";
+import type { Diagnosis } from "../../../server/monitoring/diagnosis.js";
+import { count } from "../../../server/monitoring/figures.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { loadBetween, viewOf, type Load, type Sample } from "../../../server/monitoring/rates.js";
 import type { Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
 import { visible } from "../visible.js";
-import { reportOn } from "./status-report.js";
+import { closingLines, troubleLines, withFindings, type Diagnoser } from "./status-report.js";
+import { describe } from "./status-table.js";
 
 const REFRESH_MS = 1000;
 /** The characters of a sparkline, in eight heights. */
@@ -22,8 +25,9 @@ export interface WatchOptions {
   readonly group: string;
   readonly timeoutMs: number;
   readonly json: boolean;
-  /** Formats the table of `kvraft status` for a terminal of this width. */
-  readonly tableOf: (samples: readonly Sample[], columns: number) => string;
+  readonly diagnoser: Diagnoser;
+  /** Adds the command line's flags to the commands that a text suggests. */
+  readonly complete: (text: string) => string;
 }
 
 /**
@@ -31,7 +35,7 @@ export interface WatchOptions {
  * statuses.
  */
 export async function watch(options: WatchOptions, outside: Outside): Promise<Sample[]> {
-  const { client, group, timeoutMs, json, tableOf } = options;
+  const { client, group, timeoutMs, json, diagnoser, complete } = options;
   const screen = outside.isTerminal && !json ? new Screen(outside.out) : null;
   const stop = new AbortController();
   const leave = onLeave(() => stop.abort());
@@ -51,13 +55,16 @@ export async function watch(options: WatchOptions, outside: Outside): Promise<Sa
       if (points.length > MAX_POINTS) points.shift();
       samples = next;
       atMs = nowMs;
-      if (json) outside.out(visible(`${JSON.stringify(samples)}\n`));
-      else if (screen === null) outside.out(visible(`${lineOf(samples, group, points.at(-1) as DataPoint)}\n`));
+      const diagnosis = await diagnoser.diagnose(healthOf(next), Math.min(timeoutMs, REFRESH_MS), 0);
+      if (json) outside.out(visible(`${JSON.stringify(withFindings(next, diagnosis))}\n`));
+      else if (screen === null) outside.out(visible(`${lineOf(next, group, points.at(-1) as DataPoint, diagnosis)}\n`));
       else
         screen.show(() => [
-          headOf(samples, group),
+          ...troubleLines(diagnosis).flatMap((line) => wrapped(complete(line), screen.columns)),
+          headOf(next, group),
           "",
-          ...new Set([...tableOf(samples, screen.columns).split("\n"), ...reportOn(healthOf(samples)).lines]),
+          describe(next, screen.columns),
+          ...closingLines(diagnosis),
           "",
           ...plots(points, screen.columns),
         ]);
@@ -76,15 +83,26 @@ function headOf(samples: readonly Sample[], group: string): string {
   return `${leads}, ${alive} of ${samples.length} nodes answer   (Ctrl-C to stop)`;
 }
 
-const count = (value: number): string => Math.round(value).toLocaleString("en-US");
+/** Breaks a line at spaces, because the screen would cut off the end of an advice. */
+function wrapped(line: string, columns: number): string[] {
+  const indent = "    ";
+  const space = line.lastIndexOf(" ", columns);
+  if (line.length <= columns || space <= indent.length) return [line];
+  return [line.slice(0, space), ...wrapped(indent + line.slice(space + 1), columns)];
+}
+
 const ms = (value: number | null): string => (value === null ? "-" : `${value.toFixed(1)} ms`);
 
 /** Formats one sample as a line, for output that is not a terminal. */
-function lineOf(samples: readonly Sample[], group: string, { reads, writes, lag }: DataPoint): string {
+function lineOf(
+  samples: readonly Sample[],
+  group: string,
+  { reads, writes, lag }: DataPoint,
+  { findings }: Diagnosis,
+): string {
   const { leader, term } = viewOf(samples, group);
-  const away = healthOf(samples).nodes.flatMap(({ id, problems, unreached }) =>
-    problems.length + unreached.length > 0 ? id : [],
-  );
+  const away = [...new Set(findings.flatMap(({ severity, node }) => (severity === "error" ? (node ?? []) : [])))];
+  const general = findings.filter(({ severity, node }) => severity !== "note" && node === undefined);
   return [
     new Date().toISOString(),
     leader === null ? "no node leads" : `node ${leader} leads term ${term}`,
@@ -92,6 +110,7 @@ function lineOf(samples: readonly Sample[], group: string, { reads, writes, lag 
     `${count(reads.perSecond)} reads/s p99 ${ms(reads.p99Ms)}`,
     `${lag} entries behind`,
     ...(away.length === 0 ? [] : [`in trouble: node ${away.join(", ")}`]),
+    ...general.map(({ text }) => text),
   ].join("; ");
 }
 

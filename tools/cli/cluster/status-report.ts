@@ -1,102 +1,71 @@
-// The verdict of `kvraft status`: the lines below its table, and its exit code.
+// The diagnosis of `kvraft status`, and its text around the table of nodes.
 
-import { KvraftError, shell, type Clock } from "../../../runtime/index.js";
-import type { KvClient } from "../../../server/connect.js";
-import { loneFounderWarnings } from "../../../server/membership/lone-founders.js";
-import { overviewOf } from "../../../server/membership/member-overview.js";
+import type { Clock } from "../../../runtime/index.js";
+import { diagnose, type Diagnosis } from "../../../server/monitoring/diagnosis.js";
+import type { Finding } from "../../../server/monitoring/findings.js";
+import { GroupClients } from "../../../server/monitoring/group-clients.js";
 import type { Health } from "../../../server/monitoring/health.js";
+import type { Sample } from "../../../server/monitoring/rates.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
-import { problemLines, verdictOf } from "../../../server/monitoring/verdict.js";
-import { OPEN_DEFAULT_NOTICE } from "../../../server/users/users.js";
-import { NotShardedError, type ShardGroup } from "../../../shards/internal.js";
+import { SHARD_GROUP_COLUMNS } from "../../../server/monitoring/figures.js";
 import type { ClientContext } from "../options.js";
+import { table } from "../table.js";
 
-export interface StatusReport {
-  readonly lines: readonly string[];
-  readonly isWell: boolean;
-}
+/** Diagnoses the cluster of a command's client. Close it, because it keeps connections to the shard groups. */
+export class Diagnoser {
+  readonly #context: Omit<ClientContext, "slowLimits">;
+  readonly #clock: Clock;
+  readonly #others: GroupClients;
 
-/** Whether all members were asked. A user may name only some, to see just those. */
-function isWhole({ electorates, samples }: Health): boolean {
-  return electorates.every(({ voters }) => voters.every((id) => samples.some((sample) => sample.id === id)));
-}
+  constructor(context: Omit<ClientContext, "slowLimits">, clock: Clock) {
+    this.#context = context;
+    this.#clock = clock;
+    this.#others = new GroupClients((group) => context.client.shards.connectTo(group), clock);
+  }
 
-/** Says how far a change of the nodes' secret has come. */
-function rotationLines({ samples }: Health): string[] {
-  const rotating = samples.filter(({ status }) => status?.previousSecret !== undefined);
-  if (rotating.length === 0) return [];
-  const start = `node ${rotating.map(({ id }) => id).join(", ")}: the previous secret is still accepted`;
-  if (rotating.every(({ status }) => status?.previousSecret === "removable"))
-    return [`${start}; remove it once every node and client has the new one`];
-  return [
-    `${start}; keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3`,
-  ];
-}
-
-/** Reports on one cluster. If it is not the one that the user has named, each line begins with its `name`. */
-export function reportOn(health: Health, name?: string): StatusReport {
-  const problems = problemLines(health.nodes);
-  // All clusters of a store have the same users, so one line is enough.
-  const isDefaultOpen = name === undefined && health.samples.some(({ status }) => status?.isDefaultOpen);
-  const advice = [...rotationLines(health), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
-  const lines = [...problems, ...loneFounderWarnings(health.samples), ...advice].map((line) =>
-    name === undefined ? line : `${name}: ${line}`,
-  );
-  if (!isWhole(health)) return { lines, isWell: problems.length === 0 };
-  const isWell = problems.length === 0 && health.leaderless.length === 0;
-  return { lines: [...lines, `${name ?? "health"}: ${verdictOf(overviewOf(health))}`], isWell };
-}
-
-/** If the cluster holds a shard map, reports on the store's groups at the map's addresses, because its clients need them too. */
-export async function reportOnShardGroups(
-  { client, group, limits }: ClientContext,
-  health: Health,
-  clock: Clock,
-): Promise<StatusReport> {
-  const parts = health.samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
-  const hasMap = parts.some(([name, { sharding }]) => name === group && sharding?.hasMap);
-  if (!hasMap || !isWhole(health) || health.leaderless.includes(group)) return { lines: [], isWell: true };
-  const own = new Set(parts.map(([, { sharding }]) => sharding?.name));
-  const reportOnOther = async (other: KvClient, name: string): Promise<StatusReport> => {
-    try {
-      return reportOn(await checkReadiness(() => other.statusOfAll(limits.timeoutMs), clock), name);
-    } catch (error) {
-      return failure(error, name);
-    } finally {
-      await other.close();
-    }
-  };
-  // This cluster has its own report, but the map may still have the addresses from before a move.
-  const reportOnOwn = async (listed: ShardGroup): Promise<StatusReport> => {
-    const other = client.shards.connectTo(listed);
-    try {
-      await other.statusOfAll(limits.timeoutMs);
-      return { lines: [], isWell: true };
-    } catch (error) {
-      const servers = health.samples.map(({ address, status }) => status?.advertised ?? address).join(",");
-      const flags = listed.group === undefined ? [] : ["--group-name", listed.group];
-      const join = shell`kvraft shards join ${listed.name} ${servers} ${flags}`;
-      return failure(error, `shard group ${listed.name}`, `. If this cluster has moved, run "${join}"`);
-    } finally {
-      await other.close();
-    }
-  };
-  try {
-    const { groups } = await client.shards.groups(limits);
-    const reports = await Promise.all(
-      groups.map((each) =>
-        own.has(each.name)
-          ? reportOnOwn(each)
-          : reportOnOther(client.shards.connectTo(each), `shard group ${each.name}`),
-      ),
+  /** `catchUpMs` is the time that a node of a shard group gets to become ready. */
+  diagnose(health: Health, timeoutMs = this.#context.limits.timeoutMs, catchUpMs?: number): Promise<Diagnosis> {
+    const { client, group } = this.#context;
+    return diagnose(
+      health,
+      {
+        mapOf: () => client.shards.controller().state({ timeoutMs }),
+        healthOf: (other) => checkReadiness(() => this.#others.samplesOf(other, timeoutMs), this.#clock, catchUpMs),
+      },
+      [group],
     );
-    return { lines: reports.flatMap(({ lines }) => lines), isWell: reports.every(({ isWell }) => isWell) };
-  } catch (error) {
-    return error instanceof NotShardedError ? { lines: [], isWell: true } : failure(error, "the shard map");
+  }
+
+  close(): Promise<void> {
+    return this.#others.close();
   }
 }
 
-function failure(error: unknown, name: string, advice = ""): StatusReport {
-  if (!(error instanceof KvraftError)) throw error;
-  return { lines: [`${name}: ${error.message}${advice}`], isWell: false };
+export function linesOf({ text, advice }: Finding): string[] {
+  return advice === undefined ? [text] : [text, `  what to do: ${advice}`];
+}
+
+/** Returns what is wrong and what to do, followed by an empty line, or nothing if all is well. */
+export function troubleLines({ findings }: Diagnosis): string[] {
+  const lines = findings.filter(({ severity }) => severity !== "note").flatMap(linesOf);
+  return lines.length === 0 ? [] : [...lines, ""];
+}
+
+/** Returns the lines below the table of nodes: the shard groups, the notes and the verdict. */
+export function closingLines({ findings, shardGroups, verdict }: Diagnosis): string[] {
+  const rows = shardGroups.map((group) => SHARD_GROUP_COLUMNS.map(([, cell]) => cell(group)));
+  const headings = SHARD_GROUP_COLUMNS.map(([heading]) => heading);
+  return [
+    ...(rows.length === 0 ? [] : ["", table([headings, ...rows]), ""]),
+    ...findings.filter(({ severity }) => severity === "note").flatMap(linesOf),
+    ...(verdict === null ? [] : [`health: ${verdict}`]),
+  ];
+}
+
+/** The JSON of the command is a list of nodes, so each one carries its own findings and those of the whole cluster. */
+export function withFindings(samples: readonly Sample[], { findings }: Diagnosis): object[] {
+  return samples.map((sample) => ({
+    ...sample,
+    findings: findings.filter(({ node = sample.id }) => node === sample.id),
+  }));
 }

@@ -1,0 +1,40 @@
+// Gathers what a node's dashboard shows.
+
+import { onAbort } from "../../runtime/index.js";
+import { ClosedError } from "../../service/internal.js";
+import { diagnose, type StoreProbe } from "../monitoring/diagnosis.js";
+import { GroupClients } from "../monitoring/group-clients.js";
+import { healthOf } from "../monitoring/health.js";
+import type { HttpOptions, Report } from "../monitoring/http.js";
+import { clientOf } from "../shards/node-shards.js";
+import type { NodeParts } from "./node-parts.js";
+import { clusterStatus, type StatusParts } from "./node-status.js";
+
+type ReportParts = StatusParts & Pick<NodeParts, "transportOptions" | "shutdown" | "clients" | "group">;
+
+/** The page gives up after five seconds, and a report waits for the peers, the shard map and the shard groups in turn. */
+const TIMEOUT_MS = 1000;
+
+/** Returns the sources of the HTTP port's views of the cluster. Concurrent requests share a report, because any caller may ask. */
+export function clusterViews(parts: ReportParts): Pick<HttpOptions, "cluster" | "report"> {
+  const { runtime, shutdown } = parts;
+  const others = new GroupClients((group) => {
+    if (shutdown.aborted) throw new ClosedError();
+    return clientOf(parts, group);
+  }, runtime.clock);
+  onAbort(shutdown, () => void others.close());
+  const probe: StoreProbe = {
+    mapOf: async (name) =>
+      await parts.clients.routesOf(parts.group(name)).controller().state({ timeoutMs: TIMEOUT_MS }),
+    healthOf: async (group) => healthOf(await others.samplesOf(group, TIMEOUT_MS)),
+  };
+  const gather = async (): Promise<Report> => {
+    const samples = await clusterStatus(parts);
+    return { ...(await diagnose(healthOf(samples), probe)), samples };
+  };
+  let pending: Promise<Report> | undefined;
+  return {
+    cluster: () => clusterStatus(parts),
+    report: () => (pending ??= gather().finally(() => (pending = undefined))),
+  };
+}

@@ -1,0 +1,142 @@
+// Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these findings.
+
+import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
+import { loneFounderWarnings } from "../membership/lone-founders.js";
+import { overviewOf } from "../membership/member-overview.js";
+import { DISK_IS_FULL, fullness, NEARLY_FULL, notHealthy } from "../protocol/status.js";
+import type { NodeStatus, StoreStatus } from "../protocol/status.js";
+import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
+import { bytes, count, percent } from "./figures.js";
+import type { Health } from "./health.js";
+import type { Sample } from "./rates.js";
+import { problemLines } from "./verdict.js";
+
+export interface Finding {
+  /** An error makes `kvraft status` exit with 1. A warning may become an error, and a note needs no action. */
+  readonly severity: "error" | "warning" | "note";
+  readonly text: string;
+  /** What to do, unless `text` says so or another finding has the cause. */
+  readonly advice?: string;
+  /** The node that the finding concerns, if it is a single one. */
+  readonly node?: number;
+}
+
+/** A store refuses a write before it reaches its limit of bytes, so it counts as full from this fraction on. */
+const FULL = 0.99;
+
+/** Returns the findings, causes before their effects. */
+export function findingsOf(health: Health): Finding[] {
+  const { samples } = health;
+  const outage = outageOf(health);
+  const isDefaultOpen = samples.some(({ status }) => status?.isDefaultOpen);
+  const warnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
+  return [
+    ...outage,
+    ...[...newestStores(samples)].flatMap(([name, store]) => capacityOf(name, store)),
+    ...nodeErrors(health, outage.length > 0),
+    ...samples.flatMap(({ status }) => (status === null ? [] : [...spaceOf(status), ...versionNotes(status)])),
+    ...warnings.map((text): Finding => ({ severity: "warning", text })),
+    ...rotationNotes(samples),
+  ];
+}
+
+/** Whether all members were asked. A user may name only some, to see just those. */
+export function isWhole({ electorates, samples }: Health): boolean {
+  return electorates.every(({ voters }) => voters.every((id) => samples.some((sample) => sample.id === id)));
+}
+
+/** Returns each key/value group's store, as the replica that has applied most reports it. */
+export function newestStores(samples: readonly Sample[]): Map<string, StoreStatus> {
+  const groups = samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
+  groups.sort(([, a], [, b]) => a.appliedIndex - b.appliedIndex);
+  return new Map(groups.flatMap(([name, { store }]) => (store === null ? [] : [[name, store] as const])));
+}
+
+function outageOf(health: Health): Finding[] {
+  if (!isWhole(health)) return [];
+  const { hasMajority, hasLeader, members } = overviewOf(health);
+  if (hasMajority && hasLeader) return [];
+  if (hasMajority) {
+    const advice = "an election takes a few seconds; if this lasts, read the logs of the nodes";
+    return [{ severity: "error", text: "there is no leader, so reads and writes wait", advice }];
+  }
+  const missing = members.filter(({ role, problem }) => role === "voter" && problem !== null).map(({ id }) => id);
+  const advice =
+    missing.length === 0
+      ? "restore the network between the nodes"
+      : `bring back node ${missing.join(", ")}; if their data is gone for good, do not start empty nodes, but follow "A lost majority" in docs/recovery.md`;
+  return [{ severity: "error", text: "there is no majority, so the cluster serves no reads or writes", advice }];
+}
+
+function capacityOf(name: string, store: StoreStatus): Finding[] {
+  const fraction = fullness(store);
+  if (fraction < NEARLY_FULL) return [];
+  const { keys, maxKeys, maxBytes } = store;
+  const isByKeys = keys / (maxKeys ?? Infinity) === fraction;
+  const room = (maxBytes ?? Infinity) - store.bytes;
+  const isFull =
+    keys >= (maxKeys ?? Infinity) || store.bytes >= FULL * (maxBytes ?? Infinity) || room < store.bytes / keys;
+  const used = isByKeys
+    ? `${count(keys)} of ${count(maxKeys ?? 0)} keys`
+    : `${bytes(store.bytes)} of ${bytes(maxBytes ?? 0)}`;
+  const usage = name === "kv" ? '"kvraft usage"' : `"kvraft usage --group ${name}"`;
+  const limit = isByKeys ? "maxKeys" : "maxStateBytes or the memory";
+  const advice = `run ${usage} to find keys to delete, or raise ${limit} on every node`;
+  return isFull
+    ? [{ severity: "error", text: `group ${name}: the store is full (${used}), so it refuses new data`, advice }]
+    : [{ severity: "warning", text: `group ${name}: the store is ${percent(fraction)} full (${used})`, advice }];
+}
+
+/** The advice for a node follows the last of its problems. */
+function nodeErrors({ nodes, samples }: Health, isOutage: boolean): Finding[] {
+  return nodes.flatMap((node, i) => {
+    const lines = problemLines([node]);
+    const advice = adviceFor(samples[i] as Sample, node.problems, isOutage);
+    return lines.map((text, line): Finding => {
+      const isLast = line === lines.length - 1;
+      return { severity: "error", text, node: node.id, ...(isLast && advice !== null && { advice }) };
+    });
+  });
+}
+
+function adviceFor({ status }: Sample, problems: readonly string[], isOutage: boolean): string | null {
+  const has = (text: string): boolean => problems.some((problem) => problem.includes(text));
+  if (has(DISK_IS_FULL)) return "enlarge its disk, remove other files from it, or delete keys";
+  if (has("the disk hangs")) return "check its disk";
+  if (status !== null && notHealthy(status).length > 0) return "read its log, remove the cause, and restart it";
+  if (isOutage) return null;
+  if (status === null)
+    return "start it, or check its log and its network; if it is gone for good, replace it (docs/members.md)";
+  if (status.isRemoved) return "stop it";
+  if (problems.length === 0) return "check the network between these nodes";
+  return "it should recover by itself; if this lasts, read its log";
+}
+
+function spaceOf({ id, diskSpace }: NodeStatus): Finding[] {
+  if (diskSpace !== "freeing") return [];
+  const text = `node ${id} is short of disk space, and is freeing its log`;
+  return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];
+}
+
+function versionNotes(status: NodeStatus): Finding[] {
+  const { id, clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
+  const note = (text: string): Finding[] => [{ severity: "note", text, node: id }];
+  if (maxClusterVersion < clusterVersion)
+    return note(
+      `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
+    );
+  if (maxClusterVersion >= CLUSTER_VERSION) return [];
+  const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;
+  return note(`node ${id} holds the cluster version at ${maxClusterVersion}, because of ${why}`);
+}
+
+/** Says how far a change of the nodes' secret has come. */
+function rotationNotes(samples: readonly Sample[]): Finding[] {
+  const rotating = samples.filter(({ status }) => status?.previousSecret !== undefined);
+  if (rotating.length === 0) return [];
+  const next = rotating.every(({ status }) => status?.previousSecret === "removable")
+    ? "remove it once every node and client has the new one"
+    : "keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3";
+  const text = `node ${rotating.map(({ id }) => id).join(", ")}: the previous secret is still accepted; ${next}`;
+  return [{ severity: "note", text }];
+}

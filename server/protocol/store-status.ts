@@ -1,0 +1,24 @@
+// The dashboard shares this module with the nodes, so it must not use Node.js APIs.
+
+/** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
+export interface StoreStatus {
+  readonly keys: number;
+  readonly maxKeys: number | null;
+  readonly bytes: number;
+  /** The size at which the store is full. By default it is lower while keys and short values, which take heap, dominate. */
+  readonly maxBytes: number | null;
+  /** The part of `bytes` that lies on V8's heap. Release 0.2.0 does not report it. */
+  readonly heapBytes?: number;
+  /** The size of the change history, which `maxHistoryBytes` bounds. */
+  readonly historyBytes: number;
+  readonly revision: number;
+  readonly sessions: number;
+}
+
+/** Returns how full a store is, from 0 to 1, by bytes or by keys, whichever is closer to its limit. */
+export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): number {
+  return Math.max(keys / (maxKeys ?? Infinity), bytes / (maxBytes ?? Infinity));
+}
+
+/** The fraction of a store's byte or key limit at which the status and the metrics warn that it is nearly full. */
+export const NEARLY_FULL = 0.8;

@@ -1,0 +1,16 @@
+import type { Finding } from "../../server/monitoring/findings.js";
+import { byId, el, fill } from "../inspector/page/dom.js";
+
+let shown = "";
+
+/** Updates the list only if it has changed, because an update ends a selection, and screen readers announce it. */
+export function showFindings(findings: readonly Finding[]): void {
+  if (shown === JSON.stringify(findings)) return;
+  shown = JSON.stringify(findings);
+  const items = findings.map(({ severity, text, advice }) => {
+    const remedy = advice === undefined ? [] : [el("p", {}, `What to do: ${advice}`)];
+    return el("li", { class: severity }, el("b", {}, `${severity}: `), text, ...remedy);
+  });
+  fill(byId("findings"), ...items);
+  byId("findings").hidden = items.length === 0;
+}
