@@ -117,6 +117,9 @@ export function isQuery(query: unknown): boolean {
     case QueryKind.entry:
     case QueryKind.changes:
       return rest.length === 1 && isCount(rest[0]);
+    case QueryKind.sizes:
+    case QueryKind.leases:
+      return rest.length === 1 && (typeof rest[0] === "string" || (kind === QueryKind.leases && isCount(rest[0])));
     case QueryKind.list: {
       const [from, to, limit, keysOnly, at] = rest;
       const isSpan = typeof from === "string" && typeof to === "string";

@@ -202,6 +202,8 @@ export const QueryKind = {
   keepLease: 4,
   readIndex: 9,
   leaseTtl: 10,
+  sizes: 15,
+  leases: 16,
 } as const;
 
 /**
@@ -219,6 +221,9 @@ export type Query =
    * change.
    */
   | readonly [kind: typeof QueryKind.renewLease, lease: Int64]
+  /** These two return a page of a survey; see survey.ts. Release 0.2.0 takes them for malformed. */
+  | readonly [kind: typeof QueryKind.sizes, prefix: string, cursor: string]
+  | readonly [kind: typeof QueryKind.leases, prefix: string, cursor: string | number]
   /** ReadIndex for a follower: returns the leader's applied index. A replica that has applied it may read linearizably. */
   | readonly [kind: typeof QueryKind.readIndex]
   /** Returns the milliseconds that a lease has left and its full TTL, or null if it has ended. */
@@ -234,7 +239,7 @@ export const EntryQueryAt = { key: 1, at: 2 } as const;
 
 /** Returns the revision at or from which a query reads, or 0 if it names none. */
 export function revisionOf(query: Query): number {
-  if (typeof query === "string") return 0;
+  if (typeof query === "string" || query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return 0;
   return query[0] === QueryKind.list ? query[ListQueryAt.at] : (query[EntryQueryAt.at] ?? 0);
 }
 

@@ -28,6 +28,7 @@ export type { StoreListener } from "./store/kv-store.js";
 export { sizeOf } from "./client/arguments.js";
 export { KV_SERVICE } from "./service-name.js";
 export { KVClerk } from "./client/clerk.js";
+export { Surveyor } from "./client/surveyor.js";
 export { isQuery, isWriteOp } from "./command-checks.js";
 export { leaseOfPut, LOCKS, RANGE, ttlOfPut } from "./commands.js";
 export { show as showKey } from "./errors.js";

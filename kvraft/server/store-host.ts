@@ -21,12 +21,15 @@ import { list, skipNewerKeys } from "../store/reads.js";
 import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
+import { leasesPage, sizesPage } from "./survey-pages.js";
+import type { SurveyPage } from "../survey.js";
 import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.js";
 
 /** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
 const IDLE_POLL_MS = 2000;
 
 type ListQuery = Extract<Query, readonly [typeof QueryKind.list, ...unknown[]]>;
+type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
 /** The replicated log, as the host of a store needs it. */
 export type HostLog = Omit<LeaseExpiryOptions, "leases">;
@@ -83,6 +86,7 @@ export class StoreHost {
     if (typeof query === "string") return this.store.query(query);
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
+    if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
     const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
     const version = this.#log.clusterVersion();
     if (version < 2) return result;
@@ -154,6 +158,12 @@ export class StoreHost {
   #shortened(query: ListQuery): ListQuery {
     const from = this.#skipped.get(query)?.from;
     return from === undefined ? query : (query.with(ListQueryAt.from, from) as unknown as ListQuery);
+  }
+
+  #survey([kind, prefix, cursor]: SurveyQuery, caller: Caller | undefined): SurveyPage<unknown> {
+    const { view } = this.store;
+    if (kind === QueryKind.sizes) return sizesPage(view, prefix, cursor);
+    return leasesPage(view, prefix, cursor, { caller, remainingMs: (lease) => this.#expiry.remainingMs(lease) });
   }
 
   #timeToLive(id: Int64): LeaseTtlResult {

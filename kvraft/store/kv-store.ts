@@ -185,7 +185,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
         return this.#changes(query[ChangesQueryAt.prefix], query[ChangesQueryAt.from]);
       case QueryKind.readIndex:
       case QueryKind.leaseTtl:
-        // Only a server knows its log position and its leases' deadlines.
+      case QueryKind.sizes:
+      case QueryKind.leases:
+        // Only a server knows its log position, its leases' deadlines and the caller of a survey.
         return null;
       case QueryKind.renewLease:
         return this.#keys.leaseOf(query[RenewLeaseQueryAt.lease]) === undefined

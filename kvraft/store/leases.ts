@@ -175,9 +175,9 @@ export class Leases {
     return this.#table.map(({ id, ttlMs, isOwn }) => [Number(id), ttlMs, isOwn] as const).sort(([a], [b]) => a - b);
   }
 
-  /** Returns a copy of the list of all leases. */
-  list(): Granted[] {
-    return this.#table.slice();
+  /** Returns a copy of the list of all leases, or of a part of it. */
+  list(start?: number, end?: number): Granted[] {
+    return this.#table.slice(start, end);
   }
 
   #insert(lease: Granted): void {

@@ -11,7 +11,7 @@ import type { Router } from "./router.js";
  */
 export const CONNECT_MS = 1000;
 
-const READS = ["Status", "Users"];
+const READS = ["Status", "Users", "Rights"];
 
 interface AdminRoute {
   readonly router: Router;

@@ -89,6 +89,11 @@ export class ClusterUsers {
     }));
   }
 
+  /** @internal Returns the prefixes that this client may read. Any user may ask. @throws RemoteError from release 0.2.0. */
+  async readable(timeoutMs: number): Promise<readonly string[]> {
+    return (await this.#cluster.ask("Rights", [], timeoutMs)).readable ?? [];
+  }
+
   /** @internal Returns the users of this cluster. */
   async read(timeoutMs: number): Promise<UsersReply> {
     const { users = [], removed = [], overview, status } = await this.#cluster.ask("Users", [], timeoutMs);

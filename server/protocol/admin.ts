@@ -32,6 +32,8 @@ export type AdminReply =
       /** The names of the removed users. A node of release 0.2.0 omits it. */
       readonly removed?: readonly string[];
       readonly overview?: UsersOverview;
+      /** The prefixes that the caller may read. */
+      readonly readable?: readonly string[];
       readonly change?: MemberReply;
       readonly admission?: Admission;
       /** By group, the index of the entry at which the replicas compare their states. */

@@ -125,6 +125,13 @@ export class Access {
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
   }
 
+  /** Returns the prefixes that the caller may read. @throws BusyError if this node's replica of the users does not catch up. */
+  async readableBy(caller: Caller | undefined): Promise<readonly string[]> {
+    if (caller === undefined || !isUser(caller)) return [""];
+    await this.untilCurrent();
+    return this.users.find(caller.name)?.read ?? [];
+  }
+
   /** Waits for this node's replica of the users to catch up. @throws BusyError if that takes too long. */
   async untilCurrent(): Promise<void> {
     const limits = { intervalMs: CATCH_UP_POLL_MS, timeoutMs: CATCH_UP_TIMEOUT_MS };

@@ -169,6 +169,10 @@ function describeQuery(query: Query): string {
       return `list ${query[ListQueryAt.prefix]}*${at(query[ListQueryAt.at])}`;
     case QueryKind.changes:
       return `changes to ${query[ChangesQueryAt.prefix]}* from ${query[ChangesQueryAt.from] === 0 ? "now" : `revision ${query[ChangesQueryAt.from]}`} on`;
+    case QueryKind.sizes:
+      return `sizes of ${query[ListQueryAt.prefix]}*`;
+    case QueryKind.leases:
+      return `leases of ${query[ListQueryAt.prefix]}*`;
     case QueryKind.readIndex:
       return "read index";
     case QueryKind.leaseTtl:

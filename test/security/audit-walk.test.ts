@@ -29,6 +29,7 @@ const ARGUMENTS: Record<string, unknown> = {
   "Node.Snapshot": ["kv"],
   "Node.Verify": [],
   "Node.Users": [],
+  "Node.Rights": [],
   "Node.ChangeMembers": { kind: "remove", add: null, remove: 9, dryRun: true },
   "Node.AdmitGroup": ["kv", { name: "north", servers: ["s4:7000"] }, true],
   "Node.ChangeUsers": removeUser("nobody"),

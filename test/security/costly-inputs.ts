@@ -104,6 +104,8 @@ export function nativeQueries(bytes: number): Table<typeof QueryKind & typeof St
     renewLease: [QueryKind.renewLease, LEASE],
     readIndex: [QueryKind.readIndex],
     leaseTtl: [QueryKind.leaseTtl, LEASE],
+    sizes: [QueryKind.sizes, FILLED, ""],
+    leases: [QueryKind.leases, FILLED, ""],
     watch: [StreamKind.watch, "stream", 1, key(bytes), 1, false],
     awaitPermit: [StreamKind.awaitPermit, "stream", 2, `${FILLED}x`, 1, 1, false],
     poll: [StreamKind.poll, "stream", 1, 0],

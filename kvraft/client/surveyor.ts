@@ -1,0 +1,66 @@
+// The client of the queries in survey.ts, for the commands that show what a store holds. It visits the shards one after another.
+
+import type { CallOptions } from "../../runtime/index.js";
+import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
+import { FIRST_EMPTY_LEASE, FIRST_KEY, type SharedLeaseRow, type SizeRow, type SurveyPage } from "../survey.js";
+import { callOf, type StoreClient } from "./calls.js";
+
+export class Surveyor {
+  readonly #client: StoreClient;
+  readonly #limits: CallOptions;
+
+  /** `limits` apply to each page. */
+  constructor(client: StoreClient, limits: CallOptions) {
+    this.#client = client;
+    this.#limits = limits;
+  }
+
+  /** Yields the sizes of the keys with a prefix, in pages. */
+  sizes(prefix: string): AsyncIterable<readonly SizeRow[]> {
+    return this.#pages("usage", FIRST_KEY, (cursor) => [QueryKind.sizes, prefix, cursor as string]);
+  }
+
+  /** Yields the leases that hold a key with the prefix, in pages. */
+  leases(prefix: string): AsyncIterable<readonly SharedLeaseRow[]> {
+    return this.#pages("leases", FIRST_KEY, (cursor) => [QueryKind.leases, prefix, cursor]);
+  }
+
+  /** Yields the caller's leases without keys, in pages. `readable` is a prefix that it may read; with "" it gets those of all users. */
+  emptyLeases(readable: string): AsyncIterable<readonly SharedLeaseRow[]> {
+    return this.#pages("leases", FIRST_EMPTY_LEASE, (cursor) => [QueryKind.leases, readable, cursor]);
+  }
+
+  /** Revokes a lease in whichever shard has it, and returns whether there was one. */
+  async revoke(id: Int64): Promise<boolean> {
+    // Only etcd's clients choose other ids, and only etcd's command can name them.
+    const op: WriteOp = typeof id === "number" && id > 0 ? [OpKind.revoke, id] : [OpKind.etcdRevoke, id];
+    for (const shard of this.#shards()) {
+      const call = callOf("leases revoke", this.#limits, undefined, undefined, shard);
+      if ((await this.#client.query([QueryKind.leaseTtl, id], call)) === null) continue;
+      const result = await this.#client.submit(op, call);
+      return typeof result === "number" && result > 0;
+    }
+    return false;
+  }
+
+  async *#pages<Row>(
+    name: string,
+    first: string | number,
+    queryOf: (cursor: string | number) => Query,
+  ): AsyncGenerator<readonly Row[]> {
+    for (const shard of this.#shards()) {
+      for (let cursor: string | number | null = first; cursor !== null;) {
+        const call = callOf(name, this.#limits, undefined, undefined, shard);
+        const [next, rows] = (await this.#client.query(queryOf(cursor), call)) as unknown as SurveyPage<Row>;
+        yield rows;
+        cursor = next;
+      }
+    }
+  }
+
+  /** A plain store counts as shard 0. The client learns the number of shards with its first call. */
+  *#shards(): Generator<number> {
+    for (let shard = 0; shard < (this.#client.router?.shardCount ?? 1); shard++) yield shard;
+  }
+}

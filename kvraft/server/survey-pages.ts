@@ -1,0 +1,95 @@
+// Answers the queries of survey.ts, one bounded page at a time.
+
+import type { Caller } from "../../labrpc/internal.js";
+import { charge, SLICE_WORK, workDone } from "../../runtime/index.js";
+import { fromByteString } from "../keys.js";
+import { costOf, Surcharge, surchargeOf, type Item } from "../store/items.js";
+import type { Granted } from "../store/leases.js";
+import { prefixEnd } from "../store/ordered-map.js";
+import { pageBytesOf, type StoreView } from "../store/reads.js";
+import type { SharedLeaseRow, SizeRow, SurveyPage } from "../survey.js";
+
+/** A page takes half a slice, which leaves the other half for encoding it. */
+const PAGE_WORK = SLICE_WORK / 2;
+/** An upper bound of the bytes that a row takes in a reply, without its key. */
+const ROW_BYTES = 128;
+
+export function sizesPage(view: StoreView, prefix: string, cursor: string): SurveyPage<SizeRow> {
+  return keysPage(view, prefix, cursor, (item) => {
+    const surcharge = surchargeOf(item.value, item.bytes) + (item.lease === 0 ? 0 : Surcharge.leasedKey);
+    return [fromByteString(item.key), item.key.length + item.bytes, costOf(item) + surcharge];
+  });
+}
+
+/** The leader's part in a page of leases. */
+export interface LeaseSurvey {
+  /** Undefined for a caller in the server's own process. */
+  readonly caller: Caller | undefined;
+  readonly remainingMs: (lease: Granted) => number;
+}
+
+/**
+ * A lease is found at its first key within the prefix, so the right to read the prefix is enough to see it. A numeric cursor walks
+ * the leases without keys instead. Those are shown to their owner, and to a caller that may read every key.
+ */
+export function leasesPage(
+  view: StoreView,
+  prefix: string,
+  cursor: string | number,
+  { caller, remainingMs }: LeaseSurvey,
+): SurveyPage<SharedLeaseRow> {
+  const { leases } = view;
+  if (leases.sharedCount === 0) return [null, []];
+  const isCallers = ({ owner }: Granted): boolean => owner !== undefined && owner === caller?.name;
+  const rowOf = (lease: Granted, keys: number, firstKey: string | null): SharedLeaseRow => {
+    // Only operators may learn the names of other users.
+    const owner = caller?.role !== "client" || isCallers(lease) ? lease.owner : undefined;
+    return [lease.id, lease.ttlMs, Math.ceil(remainingMs(lease)), keys, firstKey, owner ?? null];
+  };
+  if (typeof cursor === "number") {
+    const isShown = (lease: Granted): boolean => lease.keyCount === 0 && (prefix === "" || isCallers(lease));
+    return tablePage(view, cursor, (lease) => (isShown(lease) ? rowOf(lease, 0, null) : null));
+  }
+  const start = view.encodeKey(prefix);
+  const end = prefixEnd(start);
+  return keysPage(view, prefix, cursor, ({ key, lease: id }) => {
+    const lease = id === 0 ? undefined : leases.get(id);
+    if (lease === undefined || lease.isOwn || lease.keyFrom(start) !== key) return null;
+    return rowOf(lease, lease.list?.countIn(start, end) ?? 1, fromByteString(key));
+  });
+}
+
+/** Walks the keys with a prefix. The cursor is the next key in its stored form. */
+function keysPage<Row>(
+  view: StoreView,
+  prefix: string,
+  cursor: string,
+  rowOf: (item: Item) => Row | null,
+): SurveyPage<Row> {
+  const start = view.encodeKey(prefix);
+  const maxWork = workDone() + PAGE_WORK;
+  const rows: Row[] = [];
+  let bytesLeft = pageBytesOf(view.maxReplyBytes);
+  let isFirst = true;
+  for (const item of view.items.from(cursor > start ? cursor : start)) {
+    if (!item.key.startsWith(start)) break;
+    const bytes = ROW_BYTES + item.key.length;
+    if (!isFirst && (bytes > bytesLeft || workDone() >= maxWork)) return [item.key, rows];
+    isFirst = false;
+    charge(1);
+    const row = rowOf(item);
+    if (row === null) continue;
+    rows.push(row);
+    bytesLeft -= bytes;
+  }
+  return [null, rows];
+}
+
+/** Walks the lease table from its end. A removal moves the last lease into the gap, which a forward walk would then miss. */
+function tablePage<Row>(view: StoreView, cursor: number, rowOf: (lease: Granted) => Row | null): SurveyPage<Row> {
+  const end = Math.min(cursor, view.leases.size);
+  const start = Math.max(0, end - Math.ceil(pageBytesOf(view.maxReplyBytes) / ROW_BYTES));
+  charge(end - start);
+  const rows = view.leases.list(start, end).map(rowOf);
+  return [start === 0 ? null : start, rows.filter((row) => row !== null)];
+}

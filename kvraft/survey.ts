@@ -1,0 +1,25 @@
+// The results of the queries that survey a store: `sizes` and `leases`. Each page shows the latest revision, so no compaction can
+// interrupt a survey. A key or lease that stays unchanged meanwhile appears exactly once, except that an empty lease may repeat.
+
+import type { Int64 } from "./etcd-commands.js";
+
+/** `next` is the cursor of the following page, or null after the last one. Only the server knows what a cursor means. */
+export type SurveyPage<Row> = readonly [next: string | number | null, rows: readonly Row[]];
+
+/** `bytes` counts the key and its value. `memoryBytes` adds the overhead, as the limit of the store does. */
+export type SizeRow = readonly [key: string, bytes: number, memoryBytes: number];
+
+/** A lease that is not dedicated to one key. `keys` and `firstKey` cover only the query's prefix. */
+export type SharedLeaseRow = readonly [
+  id: Int64,
+  ttlMs: number,
+  remainingMs: number,
+  keys: number,
+  firstKey: string | null,
+  owner: string | null,
+];
+
+/** The first cursor of a walk over the keys. */
+export const FIRST_KEY = "";
+/** The first cursor of a walk over the leases without keys. */
+export const FIRST_EMPTY_LEASE = Number.MAX_SAFE_INTEGER;
