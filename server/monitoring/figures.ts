@@ -5,10 +5,10 @@ export const count = (value: number): string => Math.round(value).toLocaleString
 /** Rounds down, so that only a store at its limit shows 100 %. */
 export const percent = (fraction: number): string => `${Math.floor(fraction * 100)} %`;
 
-export function bytes(count: number): string {
-  if (count < 1024) return `${count} B`;
+export function bytes(size: number): string {
+  if (size < 1024) return `${size} B`;
   const units = ["KiB", "MiB", "GiB"];
-  let value = count / 1024;
+  let value = size / 1024;
   let unit = 0;
   while (value >= 1024 && unit < units.length - 1) {
     value /= 1024;

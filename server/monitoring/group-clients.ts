@@ -7,13 +7,18 @@ interface StatusClient {
   close(): Promise<void>;
 }
 
+interface OpenClient {
+  readonly client: StatusClient;
+  timer?: TimerHandle;
+}
+
 const IDLE_MS = 30_000;
 
 /** Keeps a client for each shard group that is being polled, because every new connection is a login in that group's audit log. */
 export class GroupClients {
   readonly #connectTo: (group: ShardGroup) => StatusClient;
   readonly #clock: Clock;
-  readonly #open = new Map<string, { readonly client: StatusClient; timer?: TimerHandle }>();
+  readonly #open = new Map<string, OpenClient>();
 
   constructor(connectTo: (group: ShardGroup) => StatusClient, clock: Clock) {
     this.#connectTo = connectTo;
@@ -23,7 +28,7 @@ export class GroupClients {
   /** Returns the status of each node of a group. @throws KvraftError if it reaches none. */
   async samplesOf(group: ShardGroup, timeoutMs: number): Promise<Sample[]> {
     const key = JSON.stringify(group);
-    const open = getOrMake(this.#open, key, () => ({ client: this.#connectTo(group) }));
+    const open = getOrMake(this.#open, key, (): OpenClient => ({ client: this.#connectTo(group) }));
     if (open.timer !== undefined) this.#clock.clearTimeout(open.timer);
     open.timer = this.#clock.setTimeout(() => void this.#close(key), timeoutMs + IDLE_MS);
     return await open.client.statusOfAll(timeoutMs);

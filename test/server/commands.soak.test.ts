@@ -96,11 +96,11 @@ describe("commands against a cluster", () => {
     const status = await kvraft(["status"], environment);
     expect(status).toMatchObject({ code: 0, err: "" });
     expect(status.out.split("\n")[0]).toMatch(
-      /^node +address +engine +group +role +term +leader +commit +applied +log +snapshot +disk +queue +release +version$/,
+      /^node +address +engine +group +role +term +leader +commit +applied +log +snapshot +disk +queue +release +version +keys +full +free disk$/,
     );
     expect(status.out.match(/^\d/gm)).toHaveLength(6);
     expect(status.out).toMatch(/ kv +leader /);
-    expect(status.out).toMatch(new RegExp(` ${RELEASE} +${CLUSTER_VERSION}$`, "m"));
+    expect(status.out).toMatch(new RegExp(` ${RELEASE} +${CLUSTER_VERSION} `, "m"));
     const canStop = (id: number, ...flags: string[]) =>
       kvraft(["status", "--can-stop", String(id), ...flags], environment);
     expect(await canStop(target)).toMatchObject({ code: 0, out: expect.stringContaining("can be stopped") });

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { GroupStatus, NodeStatus } from "../../server/index.js";
 import { LATENCY_STEPS_MS, loadBetween, transferCommand, viewOf, type Sample } from "../../server/monitoring/rates.js";
 import { plots } from "../../tools/cli/cluster/live-status.js";
-import { describe as tableOf } from "../../tools/cli/cluster/operate.js";
+import { describe as tableOf } from "../../tools/cli/cluster/status-table.js";
 
 /** Builds a sample of node `id` whose write latency histogram is `counts`. */
 function sample(id: number, group: Partial<GroupStatus>, counts: Record<number, number> = {}, pid = 1): Sample {
@@ -59,8 +59,10 @@ test("the plots fit into the terminal, the newest value at the right", () => {
 test("the table omits columns if the terminal is too narrow", () => {
   const group = { leader: 1, firstIndex: 1, lastIndex: 9, logBytes: 8, snapshotIndex: 0, disk: null, store: null };
   const samples = [sample(1, group), sample(2, group)];
-  expect(tableOf(samples)).toMatch(/^node +address .* snapshot +disk +queue +release +version$/m);
+  expect(tableOf(samples)).toMatch(
+    /^node +address .* snapshot +disk +queue +release +version +keys +full +free disk$/m,
+  );
   const narrow = tableOf(samples, 80).split("\n");
-  expect(narrow[0]).toMatch(/^node +group +role +term +commit +applied +log$/);
+  expect(narrow[0]).toMatch(/^node +group +role .*release +version +keys +full +free disk$/);
   expect(Math.max(...narrow.map(({ length }) => length))).toBeLessThanOrEqual(80);
 });

@@ -7,7 +7,7 @@ import type { Sample } from "../../../server/monitoring/rates.js";
 import { checkReadiness } from "../../../server/monitoring/readiness.js";
 import { allGroups, notReady } from "../../../server/protocol/status.js";
 import { describeMembers } from "../../../tools/cli/cluster/member.js";
-import { reportOn } from "../../../tools/cli/cluster/status-report.js";
+import { Diagnoser } from "../../../tools/cli/cluster/status-report.js";
 import { withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 
@@ -214,10 +214,10 @@ export async function expectAgreement(situation: Situation, { net }: Pool, clien
     metric: Math.max(...gauge("kvraft_failures_tolerated")),
   }).toEqual({ list: spare, dashboard: spare, metric: spare });
   expect(ids.filter((_, i) => verdicts[i]!.canStop)).toEqual(stoppable);
-  const report = reportOn(health);
-  expect(report.isWell).toBe(isWell);
+  const diagnosis = await new Diagnoser({ client, group: "kv", limits: { timeoutMs: 1000 } }, clock).diagnose(health);
+  expect(diagnosis.findings.every(({ severity }) => severity !== "error")).toBe(isWell);
   const text = describeMembers(overview);
-  expect(report.lines.at(-1)).toBe(`health: ${text.split("\n").at(-1)}`);
+  expect(diagnosis.verdict).toBe(text.split("\n").at(-1));
   if (!overview.hasLeader) expect(text).not.toMatch(/ up |may fail/);
   // That release has neither learners nor an unlisted group.
   if (situation.hasSecret === false || ids.length > situation.nodes) return;

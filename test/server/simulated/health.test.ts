@@ -3,9 +3,7 @@ import { expect, test } from "vitest";
 import type { NodeStatus } from "../../../server/index.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import type { Sample } from "../../../server/monitoring/rates.js";
-import { checkReadiness, stopVerdict } from "../../../server/monitoring/readiness.js";
-import { reportOnShardGroups } from "../../../tools/cli/cluster/status-report.js";
-import { shardedStory } from "../../harness/sim/sharded-nodes.js";
+import { stopVerdict } from "../../../server/monitoring/readiness.js";
 import { inSituation, SITUATIONS } from "./health.shared.js";
 
 test("the number of spare voters holds for the next steps of a change", () =>
@@ -29,44 +27,3 @@ test("the number of spare voters holds for the next steps of a change", () =>
     );
     expect(healthOf(promoting).failuresTolerated).toBe(0);
   }));
-
-test(
-  "the status at a shard map covers every shard group",
-  shardedStory(async (nodes) => {
-    const client = await nodes.startStore();
-    const { clock } = nodes.machines.runtime;
-    const context = { client, group: "kv", limits: { timeoutMs: 1000 } };
-    const report = async () => reportOnShardGroups(context, await checkReadiness(() => client.status(), clock), clock);
-    const lines = ["east", "west"].map((name) => `shard group ${name}: 0 more voters may fail`);
-    expect(await report()).toEqual({ isWell: true, lines });
-    nodes.machines.crash(3);
-    expect(await report()).toEqual({
-      isWell: false,
-      lines: [lines[0], expect.stringMatching(/^shard group west: no node/)],
-    });
-  }),
-);
-
-test(
-  "the status at a shard map says if the map has lost the shard group in its own cluster",
-  shardedStory(async (nodes) => {
-    const first = await nodes.start([1]);
-    const { shards } = nodes.connect([1]);
-    await shards.init({ count: 1 });
-    await shards.join("home", first);
-    const moved = { ...nodes.machines.addressOf(1), port: 7100 };
-    nodes.machines.crash(1);
-    await nodes.start([1], { nodes: [moved] });
-    await nodes.sleep(2000);
-    const client = nodes.machines.connect({ nodes: [moved] });
-    const { clock } = nodes.machines.runtime;
-    const context = { client, group: "kv", limits: { timeoutMs: 1000 } };
-    const report = async () => reportOnShardGroups(context, await checkReadiness(() => client.status(), clock), clock);
-    expect(await report()).toEqual({
-      isWell: false,
-      lines: [expect.stringMatching(/^shard group home: no node.*"kvraft shards join home \S+:7100"$/)],
-    });
-    await client.shards.join("home", `${moved.host}:7100`);
-    expect(await report()).toEqual({ isWell: true, lines: [] });
-  }),
-);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { MemberProgress } from "../../../server/index.js";
-import { describe as describeStatus } from "../../../tools/cli/cluster/operate.js";
+import { describe as describeStatus } from "../../../tools/cli/cluster/status-table.js";
 import { kvOf } from "../../harness/sim/node-story.js";
 import { ENGINES, rolesOf, story } from "./member-changes.shared.js";
 

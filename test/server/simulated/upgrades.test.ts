@@ -13,7 +13,8 @@ import {
   Sessions,
   type StateMachine,
 } from "../../../service/internal.js";
-import { describe as tableOf } from "../../../tools/cli/cluster/operate.js";
+import { findingsOf } from "../../../server/monitoring/findings.js";
+import { healthOf } from "../../../server/monitoring/health.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
 import { withNodes } from "../../harness/sim/node-story.js";
@@ -99,7 +100,8 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
       for (const id of cluster.ids) await restart(cluster, id, HELD);
       await clerk.put("k", "v", A_YEAR);
       await untilNewest(cluster);
-      expect(tableOf(await cluster.connect().status())).toContain("node 3: maxClusterVersion 1 has no effect");
+      const notes = findingsOf(healthOf(await cluster.connect().status())).map(({ text }) => text);
+      expect(notes).toContainEqual(expect.stringContaining("node 3: maxClusterVersion 1 has no effect"));
       expect(cluster.failures).toEqual([]);
     }),
   );
