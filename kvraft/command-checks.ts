@@ -10,6 +10,8 @@ import {
   GrantAt,
   IncrementAt,
   isRange,
+  KEEP_LEASE,
+  ListFlag,
   MAX_TRANSACTION_OPS,
   MAX_TRANSACTION_RANGES,
   OpAt,
@@ -20,6 +22,7 @@ import {
   QueryKind,
   RANGE,
   RevokeAt,
+  TouchAt,
   TransactionAt,
   type RangeCondition,
   type Relation,
@@ -46,7 +49,13 @@ export function isWriteOp(op: unknown): boolean {
     case OpKind.revoke:
       return op.length === 2 && isPositive(op[RevokeAt.lease]);
     case OpKind.increment:
-      return op.length === 3 && isText(op[IncrementAt.key]) && Number.isSafeInteger(op[IncrementAt.by]);
+      return (
+        (op.length === 3 || endsWithNewLease(op, IncrementAt.lease)) &&
+        isText(op[IncrementAt.key]) &&
+        Number.isSafeInteger(op[IncrementAt.by])
+      );
+    case OpKind.touch:
+      return isText(op[TouchAt.key]) && endsWithNewLease(op, TouchAt.lease);
     case OpKind.putFor:
       return (
         (op.length === 5 || (op.length === 6 && isText(op[PutForAt.queue]))) &&
@@ -80,9 +89,12 @@ function isSimpleOp(op: readonly unknown[]): boolean {
 
 /** Whether a write ends at index `at`, or has only a lease and an optional TTL from there on. */
 function endsWithLease(op: readonly unknown[], at: number): boolean {
-  return (
-    op.length === at || (isPositive(op[at]) && (op.length === at + 1 || (op.length === at + 2 && isTtl(op[at + 1]))))
-  );
+  if (op.length === at + 1) return op[at] === KEEP_LEASE || isPositive(op[at]);
+  return op.length === at || endsWithNewLease(op, at);
+}
+
+function endsWithNewLease(op: readonly unknown[], at: number): boolean {
+  return op.length === at + 2 && isPositive(op[at]) && isTtl(op[at + 1]);
 }
 
 function isTransactionOp(op: unknown): boolean {
@@ -121,9 +133,12 @@ export function isQuery(query: unknown): boolean {
     case QueryKind.leases:
       return rest.length === 1 && (typeof rest[0] === "string" || (kind === QueryKind.leases && isCount(rest[0])));
     case QueryKind.list: {
-      const [from, to, limit, keysOnly, at] = rest;
+      const [from, to, limit, keysOnly, at, flags] = rest;
       const isSpan = typeof from === "string" && typeof to === "string";
-      return rest.length === 5 && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
+      const hasFlags = rest.length === 6 && isCount(flags) && flags <= (ListFlag.reverse | ListFlag.withTtl);
+      return (
+        (rest.length === 5 || hasFlags) && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at)
+      );
     }
     default:
       return false;

@@ -37,11 +37,13 @@ export const OpKind = {
   /** Adds an integer to the one that a key holds as text, from cluster version 2 on. */
   increment: 13,
   ...EtcdKind,
+  /** Gives an existing key a new TTL and keeps its value, from cluster version 3 on. */
+  touch: 18,
 } as const;
 
 /**
  * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is the id of a
- * new lease that is dedicated to the key. That form, and a putIf with any lease, need cluster version 2.
+ * new lease that is dedicated to the key. That form, and a putIf with any lease, need cluster version 2. `KEEP_LEASE` needs version 3.
  */
 export type SimpleOp =
   | readonly [kind: typeof OpKind.put, key: string, value: Value, lease?: number, ttlMs?: number]
@@ -49,6 +51,9 @@ export type SimpleOp =
   | readonly [kind: typeof OpKind.delete, key: string]
   | readonly [kind: typeof OpKind.putIf, key: string, value: Value, version: number, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.deleteRange, ...Span];
+
+/** In place of a lease's id, this says that the key keeps the TTL or lease that it has. */
+export const KEEP_LEASE = 0;
 
 export const PutAt = { key: 1, value: 2, lease: 3, ttlMs: 4 } as const;
 export const DeleteAt = { key: 1 } as const;
@@ -106,7 +111,9 @@ export type WriteOp =
    */
   | readonly [kind: typeof OpKind.grant, lease: number, ttlMs: number, owner?: string]
   | readonly [kind: typeof OpKind.revoke, lease: number]
-  | readonly [kind: typeof OpKind.increment, key: string, by: number]
+  /** With `ttlMs`, which needs cluster version 3, a key that the increment creates gets the new dedicated lease `lease`. */
+  | readonly [kind: typeof OpKind.increment, key: string, by: number, lease?: number, ttlMs?: number]
+  | readonly [kind: typeof OpKind.touch, key: string, lease: number, ttlMs: number]
   /** If `queue` is given, the result also counts the other keys in the wait queue with that prefix. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, queue?: string];
 
@@ -115,7 +122,8 @@ export const OpAt = { key: 1 } as const;
 export const RevokeAt = { lease: 1 } as const;
 export const TransactionAt = { conditions: 1, thenOps: 2, otherwiseOps: 3 } as const;
 export const GrantAt = { lease: 1, ttlMs: 2, owner: 3 } as const;
-export const IncrementAt = { key: 1, by: 2 } as const;
+export const IncrementAt = { key: 1, by: 2, lease: 3, ttlMs: 4 } as const;
+export const TouchAt = { key: 1, lease: 2, ttlMs: 3 } as const;
 export const PutForAt = { key: 1, value: 2, lease: 3, ttlMs: 4, queue: 5 } as const;
 
 /** Writes that the leader proposes without a client request. `term` is that leader's term. */
@@ -173,7 +181,7 @@ export type Effect = number;
  * The result of a write. It names the revision that the write created, or the current revision if it changed nothing. Plain
  * writes return nothing else, which keeps the results cached in sessions small.
  * - put, append, putFor: the revision.
- * - delete: the revision, negated if the key was absent.
+ * - delete, touch: the revision, negated if the key was absent.
  * - putIf, deleteRange, putFor with a queue: the revision and the effect.
  * - increment: the revision and the new number.
  * - grant, revoke: 1, or 0 if the lease was already granted or revoked.
@@ -188,6 +196,11 @@ export type WriteResult =
 
 /** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
+/**
+ * A row with the time that its key has left, from cluster version 3 on. `ttlMs` is missing if the key's lease has ended since the
+ * revision that was read, and `lease` if the lease is dedicated to the key.
+ */
+export type TimedKeyValue = readonly [...KeyValue, remainingMs?: number, ttlMs?: number, lease?: number];
 export const KeyValueAt = { key: 0, value: 1, version: 2, created: 3, modified: 4 } as const;
 
 // ---- queries ----------------------------------------------------------------------------------------------------------------
@@ -213,7 +226,7 @@ export const QueryKind = {
 export type Query =
   | string
   | readonly [kind: typeof QueryKind.entry, key: string, at: number]
-  | readonly [kind: typeof QueryKind.list, ...span: Span, limit: number, keysOnly: boolean, at: number]
+  | readonly [kind: typeof QueryKind.list, ...span: Span, limit: number, keysOnly: boolean, at: number, flags?: number]
   /** If `from` is 0, the query returns the next revision immediately, which is where a new watch starts. */
   | readonly [kind: typeof QueryKind.changes, prefix: string, from: number]
   /**
@@ -231,7 +244,10 @@ export type Query =
 
 /** Every query of keys begins with its key, or with the prefix of its keys. */
 export const QueryAt = { key: 1 } as const;
-export const ListQueryAt = { prefix: 1, from: 2, to: 3, limit: 4, keysOnly: 5, at: 6 } as const;
+export const ListQueryAt = { prefix: 1, from: 2, to: 3, limit: 4, keysOnly: 5, at: 6, flags: 7 } as const;
+/** The bits in the flags of a list, which need cluster version 3. */
+export const ListFlag = { reverse: 1, withTtl: 2 } as const;
+export type ListQuery = Extract<Query, readonly [typeof QueryKind.list, ...unknown[]]>;
 export const RenewLeaseQueryAt = { lease: 1 } as const;
 export const LeaseTtlQueryAt = { lease: 1 } as const;
 export const ChangesQueryAt = { prefix: 1, from: 2 } as const;
@@ -247,7 +263,7 @@ export function revisionOf(query: Query): number {
 export type ReadResult = readonly [value: Value, version: number] | null;
 export const ReadResultAt = { value: 0, version: 1 } as const;
 /** From cluster version 2 on, a key with a lease also has that lease's TTL, and its id unless it is dedicated to the key. */
-export type EntryResult = readonly [revision: number, row: KeyValue | null, ttlMs?: number, lease?: number];
+export type EntryResult = readonly [revision: number, row: TimedKeyValue | null, ttlMs?: number, lease?: number];
 /**
  * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest revision also has
  * the number of keys in the whole span (0 means unknown). A server of that version sets `isByteOrder` if a bound or the page's last
@@ -255,7 +271,7 @@ export type EntryResult = readonly [revision: number, row: KeyValue | null, ttlM
  */
 export type ListResult = readonly [
   revision: number,
-  rows: readonly KeyValue[],
+  rows: readonly TimedKeyValue[],
   hasMore: boolean,
   total?: number,
   isByteOrder?: true,
@@ -282,27 +298,6 @@ export const MAX_TRANSACTION_RANGES = 128;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
 /** Maximum bytes that the operations of one transaction may read, because every server caches the result in the session. */
 export const MAX_READ_BYTES = 1 << 20;
-/** The longest TTL of cluster version 1: about 24 days. */
-const MAX_V1_TTL_MS = 2 ** 31 - 1;
-
-/** Returns the lowest cluster version in which every node accepts this write. */
-export function minClusterVersion(op: WriteOp | LeaderOp): number {
-  if (op[0] === OpKind.expire) return op[ExpireAt.ifEmpty] === true ? 3 : 2;
-  if (op[0] === OpKind.checkpoint) return 2;
-  if (op[0] >= OpKind.increment || hasNewLeaseForm(op)) return 2;
-  if (op[0] === OpKind.transaction)
-    return op[TransactionAt.conditions].some(isRange) ||
-      op[TransactionAt.thenOps].some(hasNewLeaseForm) ||
-      op[TransactionAt.otherwiseOps].some(hasNewLeaseForm)
-      ? 2
-      : 1;
-  const ttlMs = op[0] === OpKind.grant ? op[GrantAt.ttlMs] : op[0] === OpKind.putFor ? op[PutForAt.ttlMs] : 0;
-  return ttlMs > MAX_V1_TTL_MS ? 2 : 1;
-}
-
-function hasNewLeaseForm(op: WriteOp | TransactionOp): boolean {
-  return (op[0] === OpKind.put || op[0] === OpKind.putIf) && op.length > 4;
-}
 
 export function isRange(condition: Condition | RangeCondition): condition is RangeCondition {
   return condition[ConditionAt.field] === RANGE;
@@ -310,7 +305,7 @@ export function isRange(condition: Condition | RangeCondition): condition is Ran
 
 /** Returns the id of the lease that a put or putIf names, whether it exists or is new. */
 export function leaseOfPut(op: WriteOp | TransactionOp): number | undefined {
-  return op[0] === OpKind.put ? op[PutAt.lease] : op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
+  return keepsLease(op) ? undefined : leaseFieldOf(op);
 }
 
 /** Returns the TTL of a put or putIf that grants a dedicated lease. */
@@ -318,8 +313,14 @@ export function ttlOfPut(op: TransactionOp): number | undefined {
   return op[0] === OpKind.put ? op[PutAt.ttlMs] : op[0] === OpKind.putIf ? op[PutIfAt.ttlMs] : undefined;
 }
 
-/** Lets a client hold back the writes that the cluster version does not allow yet. */
-export const VERSION_GATE = { minRules: minClusterVersion, followsClusterVersion: true } as const;
+/** Whether a put or putIf leaves the key's TTL or lease as it is. */
+export function keepsLease(op: WriteOp | TransactionOp): boolean {
+  return leaseFieldOf(op) === KEEP_LEASE;
+}
+
+function leaseFieldOf(op: WriteOp | TransactionOp): number | undefined {
+  return op[0] === OpKind.put ? op[PutAt.lease] : op[0] === OpKind.putIf ? op[PutIfAt.lease] : undefined;
+}
 
 /**
  * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease operations list

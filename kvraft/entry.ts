@@ -1,4 +1,4 @@
-import type { ChangeRow, EntryResult, RevisionRow, KeyValue, Value } from "./commands.js";
+import type { ChangeRow, EntryResult, RevisionRow, TimedKeyValue, Value } from "./commands.js";
 
 /** A key with its value and metadata. */
 export interface Entry {
@@ -12,11 +12,16 @@ export interface Entry {
   readonly modified: number;
   /**
    * The lease that the key was put with. Pass it to `put` to keep the key attached. Only `entry()` reports it, from cluster version
-   * 2 on.
+   * 2 on, and a list with `withTtl`.
    */
   readonly lease?: { readonly id: number };
-  /** The full TTL of the key or of its lease, not the time that is left. Only `entry()` reports it, from cluster version 2 on. */
+  /** The full TTL of the key or of its lease. It is reported like `lease`. */
   readonly ttlMs?: number;
+  /**
+   * The milliseconds until the key expires, unless its lease is renewed first. It is 0 if the expiry is under way, and missing for a
+   * permanent key. Only `entry()` and a list with `withTtl` report it, from cluster version 3 on.
+   */
+  readonly remainingMs?: number;
 }
 
 /** A put or a delete of one key, as reported by a watch. */
@@ -30,17 +35,22 @@ export interface Changes {
   readonly changes: Change[];
 }
 
-export function entryOf(row: KeyValue): Entry;
-export function entryOf(row: KeyValue | null): Entry | null;
-export function entryOf(row: KeyValue | null): Entry | null {
+export function entryOf(row: TimedKeyValue): Entry;
+export function entryOf(row: TimedKeyValue | null): Entry | null;
+export function entryOf(row: TimedKeyValue | null): Entry | null {
   if (row === null) return null;
-  const [key, value, version, created, modified] = row;
-  return { key, value: value ?? "", version, created, modified };
+  const [key, value, version, created, modified, remainingMs, ttlMs, id] = row;
+  const entry = { key, value: value ?? "", version, created, modified };
+  return remainingMs === undefined ? entry : withLease({ ...entry, remainingMs }, ttlMs, id);
 }
 
 export function entryWithLease([, row, ttlMs, id]: EntryResult): Entry | null {
-  if (row === null || ttlMs === undefined) return entryOf(row);
-  return id === undefined ? { ...entryOf(row), ttlMs } : { ...entryOf(row), ttlMs, lease: { id } };
+  return row && withLease(entryOf(row), ttlMs, id);
+}
+
+function withLease(entry: Entry, ttlMs: number | undefined, id: number | undefined): Entry {
+  if (ttlMs === undefined) return entry;
+  return id === undefined ? { ...entry, ttlMs } : { ...entry, ttlMs, lease: { id } };
 }
 
 export function changesOf([revision, ...rows]: RevisionRow): Changes {

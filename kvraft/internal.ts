@@ -2,7 +2,7 @@
 
 export * from "./index.js";
 export { Clerks } from "./client/clerks.js";
-export { type LeaderOp, type Touched, minClusterVersion, touchedByQuery, touchedByWrite } from "./commands.js";
+export { type LeaderOp, type Touched, touchedByQuery, touchedByWrite } from "./commands.js";
 export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
@@ -11,7 +11,8 @@ export { closeOptionsOf } from "./client/arguments.js";
 export { JOBS } from "./commands.js";
 export { oldFormat } from "./store/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";
-export { OpKind, QueryKind, VERSION_GATE, type LeaseTtlResult } from "./commands.js";
+export { OpKind, QueryKind, type LeaseTtlResult } from "./commands.js";
+export { minClusterVersion, minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
 export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
 export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
@@ -30,7 +31,7 @@ export { KV_SERVICE } from "./service-name.js";
 export { KVClerk } from "./client/clerk.js";
 export { Surveyor } from "./client/surveyor.js";
 export { isQuery, isWriteOp } from "./command-checks.js";
-export { leaseOfPut, LOCKS, RANGE, ttlOfPut } from "./commands.js";
+export { KEEP_LEASE, leaseOfPut, ListFlag, LOCKS, RANGE, ttlOfPut } from "./commands.js";
 export { show as showKey } from "./errors.js";
 export { withLeases, withOwners } from "./server/lease-guard.js";
 export { KVServer as KVServerBase, maxReplyBytesOf, OPTION_NAMES as KV_SERVER_OPTIONS } from "./server/server.js";
@@ -78,6 +79,7 @@ export {
   ReadResultAt,
   RenewLeaseQueryAt,
   RevokeAt,
+  TouchAt,
   TransactionAt,
   TransactionResultAt,
 } from "./commands.js";

@@ -5,8 +5,9 @@
 // `OpKind` and `QueryKind`, and are part of the log format.
 
 import { isCount } from "../runtime/index.js";
-import { isQuery, isStreamQuery, isWriteOp, OpKind, QueryKind } from "../kvraft/internal.js";
+import { isQuery, isStreamQuery, isWriteOp, minClusterVersion, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
+import { CLUSTER_VERSION_3 } from "../service/internal.js";
 import { MAX_SHARDS } from "./config.js";
 
 export const ShardKind = {
@@ -182,6 +183,7 @@ export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
 
 /** Returns whether a validated command of this file needs cluster version 3. */
 export function needsVersion3(command: ShardCommand): boolean {
+  if (command[0] === ShardKind.routed) return minClusterVersion(command[RoutedAt.inner]) >= CLUSTER_VERSION_3;
   if (command[0] === ShardKind.install) return command[InstallAt.checksum] !== undefined;
   return command[0] === ShardKind.activate || command[0] === ShardKind.resume;
 }
@@ -195,7 +197,8 @@ const isMember = (value: unknown): boolean => Array.isArray(value) && value.leng
 const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
 const isFlag = (value: unknown): boolean => typeof value === "boolean";
 /** A shard takes neither etcd's commands nor its ReadIndex, because etcd's API has one revision for all keys. */
-const isInnerCommand = (op: unknown): boolean => isWriteOp(op) && (op as WriteOp)[0] <= OpKind.increment;
+const isInnerCommand = (op: unknown): boolean =>
+  isWriteOp(op) && ((op as WriteOp)[0] <= OpKind.increment || (op as WriteOp)[0] === OpKind.touch);
 const isInnerQuery = (query: unknown): boolean =>
   isQuery(query) ? (query as Query)[0] !== QueryKind.readIndex : isStreamQuery(query);
 

@@ -25,6 +25,10 @@ export function checkCount(name: string, count: unknown): void {
   if (!isCount(count)) throw new InvalidArgumentError(`${name} must be a non-negative integer, not ${String(count)}`);
 }
 
+export function checkFlag(name: string, flag: unknown): void {
+  if (typeof flag !== "boolean") throw mustBe(name, "true or false", flag);
+}
+
 export function checkKey(key: unknown, what = "key", wanted = "a string"): void {
   if (isText(key)) return;
   const found = typeof key === "string" ? "one with a lone surrogate, which UTF-8 cannot encode" : typeof key;
@@ -36,15 +40,17 @@ export function checkValue(value: unknown): void {
 }
 
 const KEY = [...CALL_OPTIONS, "onRevision"];
+const LIFETIME = ["ttlMs", "lease", "keepTtl"];
 const RANGE = ["limit", "after", "before", "keysOnly"];
 
 /** The names of the options that each kind of call takes. */
 export const Known = {
   call: CALL_OPTIONS,
   key: KEY,
-  put: [...KEY, "ttlMs", "lease"],
-  putStep: ["ttlMs", "lease"],
-  list: [...KEY, ...RANGE, "at"],
+  put: [...KEY, ...LIFETIME],
+  putStep: LIFETIME,
+  increment: [...KEY, "ttlMs"],
+  list: [...KEY, ...RANGE, "at", "reverse", "withTtl"],
   listStep: RANGE,
   deleteRange: [...KEY, "from", "before"],
   deleteRangeStep: ["from", "before"],

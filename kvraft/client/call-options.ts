@@ -26,6 +26,19 @@ export interface RangeOptions {
 export interface ListOptions extends KvCallOptions, RangeOptions {
   /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
   readonly at?: number;
+  /**
+   * Returns the keys in descending order. `after` and `before` follow that order: `after` is then the upper bound, so the last key
+   * of a page still leads to the next page. It needs cluster version 3.
+   */
+  readonly reverse?: boolean;
+  /** Gives each key that expires its `remainingMs`, `ttlMs` and `lease`, as `Clerk.entry` does. It needs cluster version 3. */
+  readonly withTtl?: boolean;
+}
+
+/** Options of `Clerk.increment`. */
+export interface IncrementOptions extends KvCallOptions {
+  /** The TTL of the counter, if this call creates it. An existing key keeps its own TTL, or none. It needs cluster version 3. */
+  readonly ttlMs?: number | undefined;
 }
 
 /** Options of `Clerk.put`, `Clerk.putJSON` and `Clerk.putIf`. */

@@ -5,8 +5,8 @@
 // files. Each method collects the arguments after its last parameter in `surplus`, in order to refuse them.
 
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe, randomBytes } from "../../runtime/index.js";
-import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
+import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe } from "../../runtime/index.js";
+import type { CallOptions, Runtime } from "../../runtime/index.js";
 import {
   Client,
   VersionError,
@@ -14,7 +14,8 @@ import {
   type ClientOptions,
   type ServiceCallOptions,
 } from "../../service/internal.js";
-import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt, VERSION_GATE } from "../commands.js";
+import { VERSION_GATE } from "../command-versions.js";
+import { JOBS, LOCKS, OpKind, PutAt, QueryKind, ReadResultAt } from "../commands.js";
 import type { EntryResult, ReadResult, Refusal, Value, WriteOp } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
 import { CompactedError, errorOfRefusal } from "../errors.js";
@@ -22,9 +23,9 @@ import { KV_SERVICE } from "../service-name.js";
 import { sumOf } from "../store/refusals.js";
 import { PROBE_VERSION_AT } from "../stream-protocol.js";
 import { checkSurplus } from "../surplus-arguments.js";
-import { checkArguments, checkCount, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
+import { checkArguments, checkCount, checkFlag, checkKey, checkValue, closeOptionsOf } from "./arguments.js";
 import { Known, optionsAfter, refuseListener, refuseWork, sizeOf } from "./arguments.js";
-import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
 import { claimSuffix } from "./claims.js";
 import { ClientStreams } from "./client-streams.js";
@@ -32,8 +33,9 @@ import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
 import { follow, type Followed } from "./follow.js";
+import { newLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
-import { openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
+import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { list } from "./ranges.js";
@@ -44,9 +46,6 @@ import type { Transaction } from "./transaction.js";
 import { runTransaction, type Transactor } from "./transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
 import { Watches, type WatchOptions } from "./watch.js";
-
-/** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */
-const LEASE_BYTES = 7;
 
 /** The options of a `Clerk`, the client of the key/value store. */
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
@@ -119,17 +118,18 @@ export class KVClerk implements Clerk {
     await this.#write("append", [OpKind.append, key, value], options);
   }
 
-  async increment(key: string, by = 1, options: KvCallOptions = {}, ...surplus: unknown[]): Promise<number> {
+  async increment(key: string, by = 1, options: IncrementOptions = {}, ...surplus: unknown[]): Promise<number> {
     const name = "increment";
     if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
-    checkArguments(name, options, Known.key, surplus);
+    checkArguments(name, options, Known.increment, surplus);
+    const lifetime = lifetimeOf(name, { ttlMs: options.ttlMs }, this.#newLease);
     const { clock } = this.#runtime;
     const beganAt = clock.now();
     try {
-      const [, sum] = await this.#write(name, [OpKind.increment, key, by], options);
+      const [, sum] = await this.#write(name, [OpKind.increment, key, by, ...lifetime], options);
       return sum;
     } catch (error) {
-      if (!(error instanceof VersionError) || error.maybeApplied) throw error;
+      if (!(error instanceof VersionError) || error.maybeApplied || lifetime.length > 0) throw error;
     }
     // Cluster version 1 has no such write. A transaction's contention lock keeps a hot key fair.
     const add = async (tx: Transaction): Promise<number> => {
@@ -139,6 +139,13 @@ export class KVClerk implements Clerk {
       return sum;
     };
     return this.#transact(name, add, { ...remainingOf(clock, beganAt, options), onRevision: options.onRevision });
+  }
+
+  async touch(key: string, ttlMs: number, options?: KvCallOptions, ...surplus: unknown[]): Promise<boolean> {
+    checkTtl(ttlMs);
+    checkArguments("touch", options ?? undefined, Known.key, surplus);
+    const [, result] = await this.#write("touch", [OpKind.touch, key, this.#newLease(), ttlMs], options);
+    return result > 0;
   }
 
   async read(
@@ -359,20 +366,14 @@ export class KVClerk implements Clerk {
     }
   }
 
-  /** Generates an unguessable lease id, because a client that knows the id can attach keys to the lease. */
-  readonly #newLease = (): number => {
-    const bytes = randomBytes(this.#runtime, LEASE_BYTES);
-    let number = (bytes[0] as number) % 16;
-    for (let i = 1; i < LEASE_BYTES; i++) number = number * 256 + (bytes[i] as number);
-    return number + 1;
-  };
+  readonly #newLease = (): number => newLeaseId(this.#runtime);
 
   watch(prefix: string, passed?: WatchOptions, ...surplus: unknown[]): AsyncIterable<Changes> {
     checkKey(prefix);
     refuseListener("watch", passed, "changes");
     const options = optionsAfter("watch", prefix, passed, Known.watch, surplus) ?? {};
     checkCount("from", options.from ?? 0);
-    if (typeof (options.progress ?? false) !== "boolean") throw mustBe("progress", "true or false", options.progress);
+    checkFlag("progress", options.progress ?? false);
     return this.#watches.watch(prefix, options);
   }
 
@@ -414,7 +415,7 @@ export class KVClerk implements Clerk {
     const [kind, key, value] = op;
     checkKey(key);
     if (kind === OpKind.append) checkKey(value, "value");
-    else if (op.length > 2 && kind !== OpKind.increment) checkValue(value);
+    else if (op.length > 2 && kind !== OpKind.increment && kind !== OpKind.touch) checkValue(value);
     const span = kind === OpKind.deleteRange ? { keys: [], prefixes: [key] } : undefined;
     const result = (await this.#client.submit(op, callOf(name, options, key, span))) as number | readonly number[];
     if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
@@ -426,12 +427,6 @@ export class KVClerk implements Clerk {
 
 function leaseCall(options: CallOptions, route: string | undefined): ServiceCallOptions {
   return callOf("lease", options, undefined, undefined, route);
-}
-
-/** Generates ten random letters and digits. Two small numbers convert to a string faster than one large number. */
-function randomName(random: Random): string {
-  const half = (): string => random.int(36 ** 4, 36 ** 5 - 1).toString(36);
-  return half() + half();
 }
 
 /** Creates a client of the cluster. `servers` may be in any order. The clerk sends nothing before its first call. */

@@ -11,7 +11,7 @@ import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOption
 import { KVClerk, type ClerkOptions } from "./clerk.js";
 import { Known, sizeOf } from "./arguments.js";
 import { ClientStreams } from "./client-streams.js";
-import { VERSION_GATE } from "../commands.js";
+import { VERSION_GATE } from "../command-versions.js";
 import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "../service-name.js";
 import type { StreamQuery } from "../stream-protocol.js";

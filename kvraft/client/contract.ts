@@ -1,7 +1,7 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
-import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import type { IncrementOptions, KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import type { Comparison, TxnOp, TxnResult } from "./compare.js";
 import type { Followed } from "./follow.js";
 import type { EveryOptions, Job, JobRun } from "./jobs/every.js";
@@ -77,16 +77,27 @@ export interface Clerk {
   /**
    * Atomically adds the integer `by` (default: 1) to the decimal integer that the key holds, and returns the sum. An absent key
    * counts as 0, and a key keeps its TTL or lease. In cluster version 1 it runs as a transaction, which is slower and, like a put,
-   * makes the key permanent.
+   * makes the key permanent. With `ttlMs`, a counter that this call creates expires after that time.
    * @throws NotIntegerError if the key holds anything else.
    * @throws OverflowError if the sum is not a safe integer.
    *
    * @example
    * ```ts
    * console.log("visit number", await clerk.increment("visits"));
+   * if ((await clerk.increment("rate/ada", 1, { ttlMs: 60_000 })) > 100) console.log("too many requests this minute");
    * ```
    */
-  increment(key: string, by?: number, options?: KvCallOptions): Promise<number>;
+  increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
+  /**
+   * Makes the key expire `ttlMs` from now, in place of any TTL or lease that it had, and returns whether it exists. The value stays,
+   * but this is a write: it raises the key's version, and watches see a put. It needs cluster version 3.
+   *
+   * @example
+   * ```ts
+   * if (!(await clerk.touch("sessions/42", 30 * 60_000))) console.log("the session has expired");
+   * ```
+   */
+  touch(key: string, ttlMs: number, options?: KvCallOptions): Promise<boolean>;
   /**
    * Atomically appends a string to the key's value. Creates the key if it does not exist.
    * @throws NotTextError if the key holds bytes.
@@ -134,7 +145,8 @@ export interface Clerk {
    */
   delete(key: string, options?: KvCallOptions): Promise<boolean>;
   /**
-   * Returns the key's value (a string or bytes) with its version, revisions and lease, or `null` if the key does not exist.
+   * Returns the key's value (a string or bytes) with its version, revisions, lease and time left, or `null` if the key does not
+   * exist.
    *
    * @example
    * ```ts
@@ -154,7 +166,8 @@ export interface Clerk {
    * const { entries: all } = await clerk.list("users/");
    * const first = await clerk.list("users/", { limit: 100 });
    * if (first.more) await clerk.list("users/", { limit: 100, after: first.entries.at(-1)!.key, at: first.revision });
-   * console.log(all.length);
+   * const { entries: last } = await clerk.list("users/", { reverse: true, limit: 10 });
+   * console.log(all.length, last[0]?.key);
    * ```
    */
   list(prefix: string, options?: ListOptions): Promise<{ entries: Entry[]; revision: number; more: boolean }>;

@@ -7,19 +7,20 @@
 import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
 import {
+  ListFlag,
   ListResultAt,
   QueryKind,
-  SpanAt,
   type Compacted,
-  type KeyValue,
+  type ListQuery,
   type ListResult,
   type Span,
+  type TimedKeyValue,
 } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CompactedError } from "../errors.js";
 import { dependsOnOrder } from "../keys.js";
-import { checkCount, checkKey } from "./arguments.js";
-import type { ListOptions, RangeOptions } from "./call-options.js";
+import { checkCount, checkFlag, checkKey } from "./arguments.js";
+import type { ListOptions } from "./call-options.js";
 import { callOf, remainingOf, type StoreClient } from "./calls.js";
 
 /** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
@@ -30,6 +31,8 @@ export interface Range {
   readonly span: Span;
   readonly limit: number;
   readonly keysOnly: boolean;
+  /** The bits of `ListFlag`. */
+  readonly flags: number;
 }
 
 /** Returns the smallest string that is greater than `key`. */
@@ -50,11 +53,17 @@ export function hasOrderChanged(previous: ListResult | undefined, page: ListResu
 }
 
 /** @throws InvalidArgumentError */
-export function rangeOf(prefix: string, { limit = 0, after, before = "", keysOnly = false }: RangeOptions): Range {
+export function rangeOf(prefix: string, options: ListOptions): Range {
+  const { limit = 0, after, before = "", keysOnly = false, reverse = false, withTtl = false } = options;
   for (const text of [prefix, after ?? "", before]) checkKey(text);
   checkCount("limit", limit);
-  if (typeof keysOnly !== "boolean") throw new InvalidArgumentError("keysOnly must be true or false");
-  return { span: [prefix, after === undefined ? "" : keyAfter(after), before], limit, keysOnly };
+  checkFlag("keysOnly", keysOnly);
+  checkFlag("reverse", reverse);
+  checkFlag("withTtl", withTtl);
+  const span: Span = reverse
+    ? [prefix, before === "" ? "" : keyAfter(before), after ?? ""]
+    : [prefix, after === undefined ? "" : keyAfter(after), before];
+  return { span, limit, keysOnly, flags: (reverse ? ListFlag.reverse : 0) | (withTtl ? ListFlag.withTtl : 0) };
 }
 
 export class PageReader {
@@ -66,7 +75,8 @@ export class PageReader {
   readonly #name: string;
   readonly #range: Range;
   readonly #at: number | undefined;
-  #from: string;
+  /** The part of the range that has not been read. */
+  #rest: Span;
   #count = 0;
   #previous: ListResult | undefined;
   /** The number of keys in the range, if the first page had it. */
@@ -78,7 +88,7 @@ export class PageReader {
     this.#client = client;
     this.#name = name;
     this.#range = rangeOf(prefix, options);
-    this.#from = this.#range.span[SpanAt.from];
+    this.#rest = this.#range.span;
     this.#at = options.at;
     this.revision = options.at === undefined ? 0 : options.at;
     checkCount("at", this.revision);
@@ -89,11 +99,12 @@ export class PageReader {
   }
 
   /** Reads the next page. It may be empty although more follow. */
-  async next(call: ServiceCallOptions): Promise<readonly KeyValue[]> {
-    const { span, limit, keysOnly } = this.#range;
+  async next(call: ServiceCallOptions): Promise<readonly TimedKeyValue[]> {
+    const { limit, keysOnly, flags } = this.#range;
     const at = this.#compacted === undefined ? this.revision : 0;
-    const [prefix, , to] = span;
-    const query = [QueryKind.list, prefix, this.#from, to, limit && limit - this.#count, keysOnly, at] as const;
+    const [prefix, from, to] = this.#rest;
+    const plain = [QueryKind.list, prefix, from, to, limit && limit - this.#count, keysOnly, at] as const;
+    const query: ListQuery = flags === 0 ? plain : [...plain, flags];
     const result = (await this.#client.query(query, call)) as ListResult | Compacted;
     if (result.length === 1) {
       this.#compacted = new CompactedError(this.#name, at, result[0]);
@@ -106,7 +117,7 @@ export class PageReader {
       throw new InvalidArgumentError(
         `${this.#name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
-    if (hasOrderChanged(this.#previous, result, this.#from, span[SpanAt.to]))
+    if (hasOrderChanged(this.#previous, result, from, to))
       throw new CompactedError(this.#name, this.revision, this.revision + 1);
     this.#previous = result;
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
@@ -116,14 +127,17 @@ export class PageReader {
       this.revision = revision;
       this.#total = total || undefined;
     }
-    if (more) this.#from = keyAfter((page.at(-1) as KeyValue)[0]);
+    if (more) {
+      const [last] = page.at(-1) as TimedKeyValue;
+      this.#rest = (flags & ListFlag.reverse) === 0 ? [prefix, keyAfter(last), to] : [prefix, from, last];
+    }
     if (this.#compacted !== undefined) return this.#unchanged(page, this.#compacted);
     this.#count += page.length;
     return page;
   }
 
   /** Returns the rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */
-  #unchanged(page: readonly KeyValue[], error: CompactedError): readonly KeyValue[] {
+  #unchanged(page: readonly TimedKeyValue[], error: CompactedError): readonly TimedKeyValue[] {
     const rows = page.filter(([, , , created]) => created <= this.revision);
     this.#count += rows.length;
     if (rows.some(([, , , , modified]) => modified > this.revision)) throw error;

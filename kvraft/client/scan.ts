@@ -1,7 +1,7 @@
 // `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
 
 import { refusal } from "../../runtime/index.js";
-import type { KeyValue } from "../commands.js";
+import type { TimedKeyValue } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CrossFolderError } from "../errors.js";
 import { toByteString } from "../keys.js";
@@ -29,7 +29,7 @@ async function* pagesOf(
   client: StoreClient,
   prefix: string,
   options: ListOptions,
-): AsyncGenerator<readonly KeyValue[]> {
+): AsyncGenerator<readonly TimedKeyValue[]> {
   const reader = new PageReader(client, "scan", prefix, options);
   try {
     for (let isFirst = true; !reader.isDone; isFirst = false) {
@@ -51,18 +51,18 @@ async function* pagesOf(
 class Cursor {
   /** The current key in the form that sorts as the store does. */
   key = "";
-  #rows: readonly KeyValue[] = [];
+  #rows: readonly TimedKeyValue[] = [];
   #index = -1;
   readonly #reader: PageReader;
-  readonly #read: () => Promise<readonly KeyValue[]>;
+  readonly #read: () => Promise<readonly TimedKeyValue[]>;
 
   constructor(reader: PageReader, shard: number, options: ListOptions) {
     this.#reader = reader;
     this.#read = () => reader.next(callOf("scan", options, undefined, undefined, shard));
   }
 
-  get row(): KeyValue {
-    return this.#rows[this.#index] as KeyValue;
+  get row(): TimedKeyValue {
+    return this.#rows[this.#index] as TimedKeyValue;
   }
 
   /** Moves to the next row of the page. Returns false if there is none. */
@@ -83,7 +83,11 @@ class Cursor {
   }
 }
 
-async function* merge(client: StoreClient, prefix: string, options: ListOptions): AsyncGenerator<readonly KeyValue[]> {
+async function* merge(
+  client: StoreClient,
+  prefix: string,
+  options: ListOptions,
+): AsyncGenerator<readonly TimedKeyValue[]> {
   const all: Cursor[] = [];
   const hasRows: boolean[] = [];
   // A router that has not read the map yet learns the number of shards with the first page of shard 0.
@@ -93,10 +97,11 @@ async function* merge(client: StoreClient, prefix: string, options: ListOptions)
       all.push(new Cursor(new PageReader(client, "scan", prefix, options), shard, options));
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }
-  // The cursor with the lowest key is the last one.
-  const cursors = all.filter((_, shard) => hasRows[shard]).sort((a, b) => (a.key < b.key ? 1 : -1));
+  const precedes = (a: Cursor, b: Cursor): boolean => (options.reverse === true ? a.key > b.key : a.key < b.key);
+  // The cursor whose key comes next is the last one.
+  const cursors = all.filter((_, shard) => hasRows[shard]).sort((a, b) => (precedes(a, b) ? 1 : -1));
   let left = options.limit || Infinity;
-  let rows: KeyValue[] = [];
+  let rows: TimedKeyValue[] = [];
   for (let cursor = cursors.pop(); cursor !== undefined; cursor = cursors.pop()) {
     rows.push(cursor.row);
     if (--left === 0) break;
@@ -105,8 +110,8 @@ async function* merge(client: StoreClient, prefix: string, options: ListOptions)
       rows = [];
       if (!(await cursor.turnPage())) continue;
     }
-    const { key } = cursor;
-    cursors.splice(cursors.findLastIndex((other) => other.key > key) + 1, 0, cursor);
+    const moved = cursor;
+    cursors.splice(cursors.findLastIndex((other) => precedes(moved, other)) + 1, 0, cursor);
   }
   yield rows;
 }

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, KeyMap, onAbort } from "../../runtime/index.js";
 import {
   Field,
+  keepsLease,
   KeyValueAt,
   ListResultAt,
   MAX_TRANSACTION_OPS,
@@ -14,11 +15,11 @@ import type {
   Compacted,
   Condition,
   EntryResult,
-  KeyValue,
   ListResult,
   RangeCondition,
   SimpleOp,
   Span,
+  TimedKeyValue,
   Value,
 } from "../commands.js";
 import { entryOf, entryWithLease, type Entry } from "../entry.js";
@@ -49,7 +50,7 @@ export interface Transaction {
    * of any size.
    */
   list(prefix: string, options?: RangeOptions): Promise<{ entries: Entry[]; more: boolean }>;
-  /** Buffers a put. `ttlMs` needs cluster version 2. */
+  /** Buffers a put. `ttlMs` needs cluster version 2, and `keepTtl` version 3. */
   put(key: string, value: Value, options?: Lifetime): void;
   /** Buffers a delete. */
   delete(key: string): void;
@@ -187,8 +188,8 @@ class Attempt implements Transaction {
   }
 
   /** Reads up to `limit` stored keys (0 means all), and records the part of the range that this has covered. */
-  async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<KeyValue[]> {
-    const rows: KeyValue[] = [];
+  async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<TimedKeyValue[]> {
+    const rows: TimedKeyValue[] = [];
     let next = from;
     let more = true;
     let previous: ListResult | undefined;
@@ -203,7 +204,7 @@ class Attempt implements Transaction {
       for (const row of page[ListResultAt.rows]) rows.push(row);
       more = page[ListResultAt.hasMore];
       const bounds = [next, to];
-      if (more) bounds.push((next = keyAfter((rows.at(-1) as KeyValue)[KeyValueAt.key])));
+      if (more) bounds.push((next = keyAfter((rows.at(-1) as TimedKeyValue)[KeyValueAt.key])));
       if (page[ListResultAt.isByteOrder] !== true && bounds.some(dependsOnOrder)) isByteOrder = false;
     }
     const end = more ? next : to;
@@ -242,7 +243,11 @@ class Attempt implements Transaction {
     this.#check(key);
     checkValue(value);
     checkArguments("tx.put", options, Known.putStep, surplus);
-    this.#writes.set(key, putOf(key, value, options, this.#host.newLease));
+    const op = putOf(key, value, options, this.#host.newLease);
+    const earlier = keepsLease(op) ? this.#writes.get(key) : undefined;
+    // The put replaces an earlier buffered write, so it keeps the lifetime that this write has given the key.
+    const lifetime = (earlier ?? op).slice(PutAt.lease) as [lease?: number, ttlMs?: number];
+    this.#writes.set(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
     this.#host.order.write(key);
   }
 
@@ -290,7 +295,7 @@ function afterPut(key: string, value: Value, stored: Entry | null | undefined): 
  * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1 has
  * `modified` 0, like an absent key, so its version is compared instead.
  */
-function unchanged(key: string, row: KeyValue | null): Condition {
+function unchanged(key: string, row: TimedKeyValue | null): Condition {
   return row?.[KeyValueAt.modified] === 0
     ? [key, Field.version, "=", row[KeyValueAt.version]]
     : [key, Field.modified, "=", row?.[KeyValueAt.modified] ?? 0];

@@ -1,14 +1,15 @@
 // Encodes the value and the lifetime of a put, for every call that has one.
 
 import { InvalidArgumentError, isCount } from "../../runtime/index.js";
-import { OpKind, type SimpleOp, type Value } from "../commands.js";
+import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
 import { NotJsonError } from "../errors.js";
+import { checkFlag } from "./arguments.js";
 import { checkTtl, type Lease } from "./lease.js";
 
 /** Identifies a lease: a {@link Lease}, or any object with its `id`. */
 export type LeaseId = Pick<Lease, "id">;
 
-/** When a key that is put ends. `ttlMs` and `lease` are mutually exclusive. A put with neither makes the key permanent. */
+/** When a key that is put ends. The options are mutually exclusive. A put with none of them makes the key permanent. */
 export interface Lifetime {
   /** The key expires after this many milliseconds, unless it is put again first. An append or increment does not extend the TTL. */
   readonly ttlMs?: number | undefined;
@@ -17,17 +18,25 @@ export interface Lifetime {
    * detaches it. If the lease has already ended, the call writes nothing and rejects with `LeaseEndedError` (`LEASE_ENDED`).
    */
   readonly lease?: LeaseId | undefined;
+  /** The key keeps its lease, or the time that its TTL has left. A new key is permanent. It needs cluster version 3. */
+  readonly keepTtl?: boolean | undefined;
 }
 
 /**
- * Returns the last elements of a put or putIf: none, a lease's id, or the id and TTL of a new lease.
+ * Returns the last elements of a put or putIf: none, `KEEP_LEASE`, a lease's id, or the id and TTL of a new lease.
  * @throws InvalidArgumentError
  */
 export function lifetimeOf(
   call: string,
-  { ttlMs, lease }: Lifetime,
+  { ttlMs, lease, keepTtl = false }: Lifetime,
   newLease: () => number,
 ): [lease?: number, ttlMs?: number] {
+  checkFlag("keepTtl", keepTtl);
+  if (keepTtl) {
+    if (ttlMs === undefined && lease === undefined) return [KEEP_LEASE];
+    const other = ttlMs === undefined ? "a lease" : "ttlMs";
+    throw new InvalidArgumentError(`${call} takes either keepTtl or ${other}, not both; leave one of them out`);
+  }
   if (ttlMs !== undefined) {
     checkTtl(ttlMs);
     if (lease === undefined) return [newLease(), ttlMs];

@@ -5,6 +5,7 @@
 // lease clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
 
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { Deadlines } from "./deadlines.js";
@@ -112,6 +113,11 @@ export class LeaseExpiry implements LeaseListener {
     if (this.isEnding(lease.id)) return 0;
     const deadline = this.#expiry?.deadlines.get(lease);
     return Math.max(0, deadline === undefined ? leases().remainingMs(lease, leases().clockMs) : deadline - clock.now());
+  }
+
+  timeLeft(lease: Granted): number | undefined {
+    if (this.#options.clusterVersion() < CLUSTER_VERSION_3) return undefined;
+    return Math.min(lease.ttlMs, Math.ceil(this.remainingMs(lease)));
   }
 
   close(): void {

@@ -13,7 +13,15 @@ import {
   RenewLeaseQueryAt,
   revisionOf,
 } from "../commands.js";
-import type { ChangesResult, Compacted, LeaseTtlResult, ListResult, Query, QueryResult } from "../commands.js";
+import type {
+  ChangesResult,
+  Compacted,
+  LeaseTtlResult,
+  ListQuery,
+  ListResult,
+  Query,
+  QueryResult,
+} from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -28,7 +36,6 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
 /** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
 const IDLE_POLL_MS = 2000;
 
-type ListQuery = Extract<Query, readonly [typeof QueryKind.list, ...unknown[]]>;
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
 /** The replicated log, as the host of a store needs it. */
@@ -44,8 +51,8 @@ export class StoreHost {
   /** The store counts its own work, so each job here is a whole slice. */
   readonly #slicer: TimeSlicer;
   #indexing: Promise<void> | undefined;
-  /** The lists at earlier revisions that `prepare` has seen: the key at which each goes on, and whether that is near its first row. */
-  readonly #skipped = new WeakMap<ListQuery, { readonly from: string; readonly isReady: boolean }>();
+  /** The lists at earlier revisions that `prepare` has seen: what remains of each, and whether that is near its first row. */
+  readonly #skipped = new WeakMap<ListQuery, { readonly rest: ListQuery; readonly isReady: boolean }>();
 
   constructor(streams: StreamHub, log: HostLog) {
     const { store } = streams;
@@ -112,9 +119,8 @@ export class StoreHost {
 
   /** Answers a list with a page of about `maxPageBytes` at most. */
   listPage(query: ListQuery, maxPageBytes: number): QueryResult {
-    const [, prefix, from, to, limit, keysOnly, at] = this.#shortened(query);
-    const page = list(this.store.view, [prefix, from, to], limit, keysOnly, at, maxPageBytes);
-    return withOrder(page as ListResult | Compacted, query[ListQueryAt.from], to);
+    const page = list(this.store.view, this.#shortened(query), maxPageBytes);
+    return withOrder(page as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
   }
 
   isHistorical(query: Query | StreamQuery): boolean {
@@ -146,9 +152,9 @@ export class StoreHost {
     for (const query of queries) {
       if (typeof query === "string" || query[0] !== QueryKind.list || this.#skipped.get(query)?.isReady) continue;
       if (workDone() >= maxWork) return false;
-      const [, prefix, from, to, , , at] = this.#shortened(query);
-      const next = skipNewerKeys(this.store.view, [prefix, from, to], at);
-      this.#skipped.set(query, { from: next ?? from, isReady: next === null });
+      const rest = this.#shortened(query);
+      const next = skipNewerKeys(this.store.view, rest);
+      this.#skipped.set(query, { rest: next ?? rest, isReady: next === null });
       if (next !== null) return false;
     }
     return true;
@@ -156,8 +162,7 @@ export class StoreHost {
 
   /** Returns a list without the keys that it has skipped. */
   #shortened(query: ListQuery): ListQuery {
-    const from = this.#skipped.get(query)?.from;
-    return from === undefined ? query : (query.with(ListQueryAt.from, from) as unknown as ListQuery);
+    return this.#skipped.get(query)?.rest ?? query;
   }
 
   #survey([kind, prefix, cursor]: SurveyQuery, caller: Caller | undefined): SurveyPage<unknown> {

@@ -273,17 +273,22 @@ export class History {
     return this.#itemBefore(key, this.#positionOf(revision + 1), now);
   }
 
-  /** Yields, in order, at least those keys from `from` on that have changed after `revision`. */
-  *keysChangedAfter(revision: number, from: string): Generator<string> {
+  /**
+   * Yields, in order, at least those keys from `bound` on that have changed after `revision`. With `isReverse` it yields those below
+   * `bound`, in descending order.
+   */
+  *keysChangedAfter(revision: number, bound: string, isReverse = false): Generator<string> {
     const position = this.#positionOf(revision + 1);
     if (this.#isRecent(position)) {
       this.#fillFrom(position);
       const keys = (this.#changes.slice(position, this.#changes.last) as Past[]).map(({ key }) => key);
       this.steps += keys.length;
-      return yield* [...new KeySet(keys).values()].filter((key) => key >= from).sort();
+      const sorted = [...new KeySet(keys).values()].sort();
+      if (!isReverse) return yield* sorted.filter((key) => key >= bound);
+      return yield* sorted.filter((key) => bound === "" || key < bound).reverse();
     }
     this.index();
-    for (const { key } of this.#index.from(from)) {
+    for (const { key } of isReverse ? this.#index.below(bound) : this.#index.from(bound)) {
       this.steps++;
       yield key;
     }

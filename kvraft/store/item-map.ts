@@ -59,6 +59,20 @@ export class VisibleItems {
       : (this.#visibleFrom(key, false) as Generator<Item, void, undefined>);
   }
 
+  /** Like `from`, for the visible items with keys < `to`, in descending order. An empty `to` means unbounded. */
+  *below(to: string): Generator<Item, void, undefined> {
+    let items = this.all.below(to);
+    for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
+      run = this.isHidden(item) ? run + 1 : 0;
+      if (run === 0) yield item;
+      if (run < MAX_RUN) continue;
+      const next = this.#skipHiddenBlocksBelow(item.key);
+      if (next === "") return;
+      items = this.all.below(next);
+      run = 0;
+    }
+  }
+
   /** Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must not use it. */
   scanFrom(key: string): Generator<Item | null, void, undefined> {
     return this.#hidden.size === 0 ? this.all.from(key) : this.#visibleFrom(key, true);
@@ -102,6 +116,20 @@ export class VisibleItems {
         blocks = 2 * blocks;
       }
     }
+  }
+
+  /** The same search downwards: returns a bound that has a visible item within two blocks below it, or "" if there is none. */
+  #skipHiddenBlocksBelow(start: string): string {
+    let to = start;
+    for (let blocks = 1; to !== "";) {
+      const from = this.all.boundBefore(to, blocks);
+      if (this.countIn(from, to) === 0) {
+        to = from;
+        blocks = 2 * blocks;
+      } else if (blocks === 1) break;
+      else blocks = 1;
+    }
+    return to;
   }
 }
 

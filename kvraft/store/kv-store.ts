@@ -5,11 +5,11 @@
 
 import { mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
+import { minClusterVersion } from "../command-versions.js";
 import {
   ChangesQueryAt,
   ChangesResultAt,
   EntryQueryAt,
-  minClusterVersion,
   QueryKind,
   RenewLeaseQueryAt,
   revisionOf,
@@ -177,10 +177,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     switch (query[0]) {
       case QueryKind.entry:
         return entryAt(this.view, query[EntryQueryAt.key], query[EntryQueryAt.at]);
-      case QueryKind.list: {
-        const [, prefix, from, to, limit, keysOnly, at] = query;
-        return list(this.view, [prefix, from, to], limit, keysOnly, at);
-      }
+      case QueryKind.list:
+        return list(this.view, query);
       case QueryKind.changes:
         return this.#changes(query[ChangesQueryAt.prefix], query[ChangesQueryAt.from]);
       case QueryKind.readIndex:

@@ -33,6 +33,8 @@ export interface LeaseListener {
   onEnded(id: Int64, lease?: Granted): void;
   /** Whether the lease's expiry is already in the log. It may commit at any time, so the lease must not be renewed. */
   isEnding(id: Int64): boolean;
+  /** Returns the milliseconds until a lease expires, or undefined if replies may not include them yet. */
+  timeLeft?(lease: Granted): number | undefined;
   /** A snapshot has replaced all leases. */
   onReplaced(): void;
 }

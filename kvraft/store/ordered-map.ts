@@ -73,6 +73,19 @@ export class SortedItems<T extends MapItem> {
     }
   }
 
+  /** Like `from`, for the items with keys < `to`, in descending order. An empty `to` means unbounded. */
+  *below(to: string): Generator<T, void, undefined> {
+    const { blocks } = this;
+    const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
+    for (let at = last; at >= 0; at--) {
+      const items = sorted(blocks[at] as Block<T>);
+      for (let i = (at === last ? end : items.length) - 1; i >= 0; i--) {
+        charge(1);
+        yield items[i] as T;
+      }
+    }
+  }
+
   /** Counts the keys in [from, to) in O(blocks). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
     if (to !== "" && to <= from) return 0;
@@ -125,6 +138,12 @@ export class SortedItems<T extends MapItem> {
   /** Returns the lower bound of the block that lies `count` blocks after that of `key`, or "" if there is none. */
   boundAfter(key: string, count: number): string {
     return this.blocks[this.blockOf(key) + count]?.first ?? "";
+  }
+
+  /** Returns the lower bound of the block that lies `count` blocks before that of `key`, or "" from the first block on. */
+  boundBefore(key: string, count: number): string {
+    const at = this.blockOf(key) - count;
+    return at > 0 ? (this.blocks[at] as Block<T>).first : "";
   }
 
   /** Returns the items block by block. Those of one block are in any order. */

@@ -1,11 +1,11 @@
 import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
-import { KeyValueAt } from "../commands.js";
-import type { QueryResult, ChangesResult, Compacted, KeyValue, Span } from "../commands.js";
+import { KeyValueAt, ListFlag, ListQueryAt } from "../commands.js";
+import type { QueryResult, ChangesResult, Compacted, KeyValue, ListQuery, Span, TimedKeyValue } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { History, Lookup } from "./history.js";
 import type { ItemMap } from "./item-map.js";
 import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
-import type { Leases } from "./leases.js";
+import type { Granted, Leases } from "./leases.js";
 import { prefixEnd } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import { decodedRevision, storedRowOf, type StoredRevision, type StoredRow } from "./stored-rows.js";
@@ -65,9 +65,24 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
   const row = item && rowOf(item, view.unknown);
   const lease = item === null || item.lease === 0 || view.clusterVersion < 2 ? undefined : view.leases.get(item.lease);
   if (lease === undefined) return [revision, row];
-  // The id is left out if the lease is dedicated to this key, or if an etcd client has chosen one that the Clerk cannot name.
-  const { id, isOwn, ttlMs } = lease;
-  return isOwn || typeof id !== "number" || id < 0 ? [revision, row, ttlMs] : [revision, row, ttlMs, id];
+  const remainingMs = view.leases.listener?.timeLeft?.(lease);
+  return [revision, remainingMs === undefined ? row : [...(row as KeyValue), remainingMs], ...termsOf(lease)];
+}
+
+/** The id is left out if the lease is dedicated to one key, or if an etcd client has chosen one that the Clerk cannot name. */
+function termsOf({ id, isOwn, ttlMs }: Granted): [ttlMs: number, lease?: number] {
+  return isOwn || typeof id !== "number" || id < 0 ? [ttlMs] : [ttlMs, id];
+}
+
+/**
+ * Adds the time that a key has left now. At an earlier revision its lease may have ended since. The key must not look permanent
+ * then, so it has the time of the lease that has replaced that one, or none.
+ */
+function withTtl({ items, leases }: StoreView, item: Item, row: KeyValue): TimedKeyValue {
+  if (item.lease === 0) return row;
+  const lease = leases.get(item.lease) ?? leases.get(items.get(item.key)?.lease ?? 0);
+  if (lease === undefined) return [...row, 0];
+  return [...row, leases.listener?.timeLeft?.(lease) ?? lease.ttlMs, ...termsOf(lease)];
 }
 
 function itemAt(view: StoreView, key: string, now: Item | undefined, revision: number): Item | null {
@@ -77,41 +92,44 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 
 /**
  * A page must have a row, or the client could not continue behind it. But a list at an earlier revision may first have to skip any
- * number of newer keys. This skips them for one slice, and returns the key from which to go on, or null if it has reached the
+ * number of newer keys. This skips them for one slice, and returns the list that remains, or null if it has reached the
  * first row.
  */
-export function skipNewerKeys(view: StoreView, span: Span, at: number): string | null {
+export function skipNewerKeys(view: StoreView, query: ListQuery): ListQuery | null {
+  const at = query[ListQueryAt.at];
+  const isReverse = hasFlag(query, ListFlag.reverse);
   if (at === 0 || at >= view.revision || at < view.history.oldest - 1) return null;
   const before = workDone();
   let skipped = 0;
-  for (const item of itemsAt(view, at, ...storedBounds(view, span))) {
+  for (const item of itemsAt(view, at, ...storedBounds(view, query), isReverse)) {
     if (typeof item !== "string") break;
-    if (++skipped > 1 && workDone() - before >= SLICE_WORK) return fromByteString(item);
+    // The empty key is the last of a reverse list, and as a bound it would mean "unbounded".
+    if (++skipped > 1 && workDone() - before >= SLICE_WORK && item !== "")
+      return query.with(isReverse ? ListQueryAt.to : ListQueryAt.from, fromByteString(item)) as unknown as ListQuery;
   }
   return null;
 }
 
-function storedBounds({ encodeKey }: StoreView, [prefix, from, to]: Span): [from: string, to: string] {
+function hasFlag(query: ListQuery, flag: number): boolean {
+  return ((query[ListQueryAt.flags] ?? 0) & flag) !== 0;
+}
+
+function storedBounds({ encodeKey }: StoreView, [, prefix, from, to]: ListQuery): [from: string, to: string] {
   return boundsOf([encodeKey(prefix), encodeKey(from), encodeKey(to)]);
 }
 
 /** Reads one page of the keys in a span. `maxPageBytes` makes the page smaller than usual. */
-export function list(
-  view: StoreView,
-  span: Span,
-  limit: number,
-  keysOnly: boolean,
-  at: number,
-  maxPageBytes = Infinity,
-): QueryResult {
+export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity): QueryResult {
+  const [, , , , limit, keysOnly, at] = query;
+  const hasTtl = hasFlag(query, ListFlag.withTtl);
   const revision = Math.min(at || view.revision, view.revision);
   if (revision < view.history.oldest - 1) return [view.history.oldest];
   const pageBytes = Math.min(maxPageBytes, pageBytesOf(view.maxReplyBytes));
-  const rows: KeyValue[] = [];
+  const rows: TimedKeyValue[] = [];
   let bytes = 0;
-  const bounds = storedBounds(view, span);
+  const bounds = storedBounds(view, query);
   const maxWork = workDone() + SLICE_WORK;
-  for (const item of itemsAt(view, revision, ...bounds)) {
+  for (const item of itemsAt(view, revision, ...bounds, hasFlag(query, ListFlag.reverse))) {
     // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then be exact.
     const isLate = rows.length > 0 && rows.length !== limit && workDone() >= maxWork;
     if (typeof item === "string") {
@@ -124,7 +142,7 @@ export function list(
     if (isFull && revision === view.revision && view.clusterVersion >= 2)
       return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
-    rows.push(row);
+    rows.push(hasTtl ? withTtl(view, item, row) : row);
     bytes += rowBytes;
   }
   return [revision, rows, false];
@@ -134,14 +152,22 @@ export function list(
  * Yields the items of a range as they were at `revision`, by merging the present keys with those that have changed since. For one
  * that did not exist then, it yields the key.
  */
-function* itemsAt(view: StoreView, revision: number, from: string, to: string): Generator<Item | string> {
-  const present = view.items.from(from);
-  const changed = revision < view.revision ? view.history.keysChangedAfter(revision, from) : undefined;
+function* itemsAt(
+  view: StoreView,
+  revision: number,
+  from: string,
+  to: string,
+  isReverse: boolean,
+): Generator<Item | string> {
+  const present = isReverse ? view.items.below(to) : view.items.from(from);
+  const start = isReverse ? to : from;
+  const changed = revision < view.revision ? view.history.keysChangedAfter(revision, start, isReverse) : undefined;
   let item = present.next().value ?? undefined;
   let other = changed?.next().value as string | undefined;
   for (;;) {
-    const key = item !== undefined && (other === undefined || item.key <= other) ? item.key : other;
-    if (key === undefined || (to !== "" && key >= to)) return;
+    const isNext = item !== undefined && (other === undefined || (isReverse ? item.key >= other : item.key <= other));
+    const key = isNext ? item?.key : other;
+    if (key === undefined || (isReverse ? key < from : to !== "" && key >= to)) return;
     const now = item?.key === key ? item : undefined;
     yield itemAt(view, key, now, revision) ?? key;
     if (now !== undefined) item = present.next().value ?? undefined;

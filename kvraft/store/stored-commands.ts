@@ -24,6 +24,7 @@ export function storedCommand(op: WriteOp | LeaderOp, encode: KeyEncoder): Write
     case OpKind.deleteRange:
       return storedStep(op, encode);
     case OpKind.increment:
+    case OpKind.touch:
       return encodeAt(op, 1, encode);
     case OpKind.putFor:
       return encodeAt(op[PutForAt.queue] === undefined ? op : encodeAt(op, 5, encode), 1, encode);

@@ -12,7 +12,7 @@ import {
   CheckpointAt,
   ExpireAt,
   GrantAt,
-  IncrementAt,
+  keepsLease,
   leaseOfPut,
   OpAt,
   OpKind,
@@ -22,7 +22,7 @@ import {
   RevokeAt,
   ttlOfPut,
 } from "../commands.js";
-import type { LeaderOp, Refusal, SimpleOp, Span, Value, WriteOp, WriteResult } from "../commands.js";
+import type { LeaderOp, Refusal, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { removalOf, type Step } from "./changeset.js";
 import { applyEtcd, applyEtcdPut, isEtcdPut, type EtcdPut, type EtcdTarget } from "./etcd/writes.js";
@@ -40,7 +40,9 @@ import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
 /** A write of one key, whose work its own size bounds if the store has no garbage. */
-type KeyWrite = Exclude<SimpleOp, DeleteRange> | Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
+type KeyWrite = Exclude<SimpleOp, DeleteRange> | Increment | Touch;
+type Increment = Extract<WriteOp, { readonly 0: typeof OpKind.increment }>;
+type Touch = Extract<WriteOp, { readonly 0: typeof OpKind.touch }>;
 export type QuickWrite = KeyWrite | EtcdPut;
 type DeleteRange = Extract<SimpleOp, { readonly 0: typeof OpKind.deleteRange }>;
 type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
@@ -91,7 +93,8 @@ export class Writer {
       kind === OpKind.putIf ||
       kind === OpKind.append ||
       kind === OpKind.delete ||
-      kind === OpKind.increment;
+      kind === OpKind.increment ||
+      kind === OpKind.touch;
     return (isOfKey || (op[0] === OpKind.etcdTxn && isEtcdPut(op))) && !this.#keys.hasGarbage;
   }
 
@@ -165,22 +168,35 @@ export class Writer {
   }
 
   #applyToKey(op: KeyWrite, context: WriteContext): WriteResult {
-    if (op[0] !== OpKind.increment) {
-      const result = this.#writeKey(op, context);
-      return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
-    }
-    const item = this.#keys.items.get(op[IncrementAt.key]);
-    const sum = sumOf(item?.value, op[IncrementAt.by]);
+    if (op[0] === OpKind.increment) return this.#increment(op, context);
+    if (op[0] === OpKind.touch) return this.#touch(op, context);
+    const result = this.#writeKey(op, context);
+    return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
+  }
+
+  #increment([, key, by, lease, ttlMs]: Increment, context: WriteContext): WriteResult {
+    const item = this.#keys.items.get(key);
+    const sum = sumOf(item?.value, by);
     if (typeof sum !== "number") return sum;
-    const result = this.#put(op[IncrementAt.key], item, String(sum), context, item?.lease);
+    const result =
+      item === undefined && ttlMs !== undefined
+        ? this.#putFor(key, String(sum), { lease: lease as number, ttlMs, isRenewed: false }, context)
+        : this.#put(key, item, String(sum), context, item?.lease);
     return typeof result === "number" ? [this.#revision, sum] : result;
+  }
+
+  #touch([, key, lease, ttlMs]: Touch, context: WriteContext): WriteResult {
+    const item = this.#keys.items.get(key);
+    if (item === undefined) return 0 - this.#revision;
+    const result = this.#putFor(key, item.value, { lease, ttlMs, isRenewed: false }, context);
+    return typeof result === "number" ? this.#revision : result;
   }
 
   *#makeRoom(op: KeyWrite, context: WriteContext): Steps {
     const keys = this.#keys;
     if (op[0] === OpKind.delete || !keys.hasGarbage) return;
     const oldBytes = op[0] === OpKind.append ? keys.items.get(op[AppendAt.key])?.bytes : 0;
-    const value = op[0] === OpKind.increment ? "" : op[PutAt.value];
+    const value = op[0] === OpKind.increment || op[0] === OpKind.touch ? "" : op[PutAt.value];
     yield* keys.makeRoom(maxGrowthOf(op[OpAt.key], value, oldBytes), context);
   }
 
@@ -305,9 +321,9 @@ export class Writer {
 
   #putWithLease(op: Put, item: Item | undefined, context: WriteContext): number | Refusal {
     const lease = leaseOfPut(op);
-    if (lease === undefined) return this.#put(op[OpAt.key], item, op[PutAt.value], context);
     const key = op[OpAt.key];
     const value = op[PutAt.value];
+    if (lease === undefined) return this.#put(key, item, value, context, keepsLease(op) ? item?.lease : 0);
     const ttlMs = ttlOfPut(op);
     if (ttlMs !== undefined) return this.#putFor(key, value, { lease, ttlMs, isRenewed: false }, context);
     if (this.#keys.leaseOf(lease) === undefined) return [Refused.lease, 0, 0];
@@ -315,7 +331,12 @@ export class Writer {
   }
 
   /** Grants a lease that is dedicated to one key, and puts that key. */
-  #putFor(key: string, value: Value, { lease, ttlMs, isRenewed }: NewLease, context: WriteContext): number | Refusal {
+  #putFor(
+    key: string,
+    value: StoredValue,
+    { lease, ttlMs, isRenewed }: NewLease,
+    context: WriteContext,
+  ): number | Refusal {
     const keys = this.#keys;
     const { leases } = keys;
     if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
@@ -339,7 +360,8 @@ export class Writer {
     const bytes = sizeOf(value);
     const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    const own = toStored(value, bytes);
+    // A touch writes the value that is stored already, which needs no copy.
+    const own = value === item?.value ? item.value : toStored(value, bytes);
     const revision = this.#next();
     this.#steps.push(pastOf(revision, key, item === undefined ? null : copyOf(item)));
     if (item !== undefined) return this.#change(item, own, bytes, context, lease);

@@ -21,6 +21,7 @@ export function addsNoKeys(command: WriteOp | ShardCommand, shards: Shards): boo
     case OpKind.putFor:
     case OpKind.append:
     case OpKind.increment:
+    case OpKind.touch:
     case OpKind.grant:
     case OpKind.etcdGrant:
     case ShardKind.install:

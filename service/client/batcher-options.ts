@@ -30,6 +30,8 @@ export interface BatcherOptions {
 
 /** The part of a state machine that tells which version a command needs. */
 export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
+  /** @internal Like `minRules`, for a query. */
+  minQueryRules?(query: never): number;
   /** The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own. */
   localRules?(): number;
 }

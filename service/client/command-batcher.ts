@@ -1,4 +1,4 @@
-import { EncodeError, InvalidArgumentError, KvraftError, type Runtime } from "../../runtime/index.js";
+import { EncodeError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
 import { decodeResult, type Result } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
@@ -15,7 +15,7 @@ import {
   type Denial,
   type Reply,
 } from "../messages.js";
-import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
+import { VersionCheck } from "./version-check.js";
 
 /**
  * An idle session may have been evicted, and a command sent in it could only fail. So after this fraction of the session's idle
@@ -27,6 +27,7 @@ const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 /** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
 export class CommandBatcher extends Batcher {
   readonly #runtime: Runtime;
+  readonly #versions = new VersionCheck(this, this.options);
   /** The session id, or 0 if there is no session. */
   #session = 0;
   #token = "";
@@ -61,7 +62,7 @@ export class CommandBatcher extends Batcher {
   /** Makes one attempt to send commands. `hasMore` means that the rest of a split request follows in the same session. */
   async #request(request: Request, hasMore = false): Promise<boolean> {
     if (request.firstSeq === 0) {
-      if (request.calls.some(this.#isTooNew) && !(await this.#checkVersions(request))) return false;
+      if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
       if (hasEnded(request)) return true;
       const now = this.options.clock.now();
       if (now - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_FRACTION && !(await this.#abandon())) return false;
@@ -119,33 +120,6 @@ export class CommandBatcher extends Batcher {
     this.#shouldRelease ||= reply[OkReplyAt.open]?.[0] === LEAVE[0];
     if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + results.length }, hasMore);
     if (this.#shouldRelease && !hasMore) await this.leave();
-    return true;
-  }
-
-  /** Returns the state machine version that a command needs. If `minRules` throws, only that call fails, not its whole batch. */
-  #minVersion(call: Call): number {
-    try {
-      return call.isOver ? 0 : (this.options.gate?.minRules?.(call.what as never) ?? 0);
-    } catch (cause) {
-      fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
-      return 0;
-    }
-  }
-
-  readonly #isTooNew = (call: Call): boolean => this.#minVersion(call) > this.options.servers.rules;
-
-  /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
-  async #checkVersions({ calls }: Request): Promise<boolean> {
-    const reply = await this.send(this.options.methods.rules, [true]);
-    if (reply?.[0] !== Status.ok) return false;
-    // Member discovery may have replaced the list of servers during the request.
-    const { gate, servers } = this.options;
-    const [, , , rules = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
-    servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
-    for (const call of calls.filter(this.#isTooNew)) {
-      const why = versionTooLow(this.#minVersion(call), servers.rules, gate?.followsClusterVersion === true);
-      fail(call, new VersionError(why));
-    }
     return true;
   }
 

@@ -4,10 +4,14 @@ import { fail, settle, type Call } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import { DeniedReplyAt, OkReplyAt, Status, type Reply } from "../messages.js";
+import { VersionCheck } from "./version-check.js";
 
 /** Batches queries, which change nothing and need no session. */
 export class QueryBatcher extends Batcher {
+  readonly #versions = new VersionCheck(this, this.options);
+
   protected async attempt(request: Request): Promise<boolean> {
+    if (request.calls.some(this.#versions.isTooNew) && !(await this.#versions.check(request.calls))) return false;
     // Skip the queries that have ended or are being resent separately as long polls.
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
     if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);

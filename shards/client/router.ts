@@ -19,7 +19,7 @@ import { LEAVE_GRACE_MS, type ShardOptions } from "../options.js";
 import { MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
 import { CallFolders } from "./call-folder.js";
 import { Directory, type DirectoryOptions } from "./directory.js";
-import { GroupLink } from "./group-link.js";
+import { GroupLink, ROUTED_GATE } from "./group-link.js";
 import { Relay, ShardQueue, Target } from "./relay.js";
 
 export interface RouterOptions extends Omit<ShardOptions, "map"> {
@@ -314,7 +314,7 @@ export class Router implements CallRouter {
   }
 
   #openTarget(group: ShardGroup): Target {
-    const target = new Target(new GroupLink(group, this.#options));
+    const target = new Target(new GroupLink(group, this.#options, ROUTED_GATE));
     const ownerOf = (key: string) => this.#directory.view?.placements[this.shardOf(key) as number]?.owner;
     target.link.onRestored = () => {
       this.#options.onRestored?.((key) => (ownerOf(key)?.name ?? group.name) === group.name);

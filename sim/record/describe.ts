@@ -27,6 +27,7 @@ import {
   RangeStepAt,
   RenewLeaseQueryAt,
   RevokeAt,
+  TouchAt,
   StepKind,
   touchedByWrite,
   type Branches,
@@ -107,6 +108,8 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
       return `put ${slot[PutForAt.key]} ${quote(textOf(slot[PutForAt.value]), LONGEST_VALUE)} for ${slot[PutForAt.ttlMs]} ms`;
     case OpKind.increment:
       return `increment ${slot[IncrementAt.key]} by ${slot[IncrementAt.by]}`;
+    case OpKind.touch:
+      return `touch ${slot[TouchAt.key]} for ${slot[TouchAt.ttlMs]} ms`;
     case OpKind.deleteRange:
       return `delete all of ${slot[DeleteRangeAt.prefix]}*`;
     case OpKind.transaction:

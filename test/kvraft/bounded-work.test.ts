@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type TransactionOp, type WriteOp } from "../../kvraft/index.js";
-import { RANGE } from "../../kvraft/commands.js";
+import { KEEP_LEASE, ListFlag, RANGE } from "../../kvraft/commands.js";
 import { StepKind } from "../../kvraft/internal.js";
 import { runSlice, SeededRandom, WorkBudget, workDone, type Steps } from "../../runtime/index.js";
 import { NO_LIMITS, type StateLimits } from "../../service/index.js";
@@ -39,10 +39,17 @@ const afterGarbage = (op: unknown): Case => ({ before: [...puts(), ALL], op, lim
 
 /** The costly cases of each kind of command. A kind without one does a constant amount of work. */
 const CASES: Record<Exclude<keyof typeof OpKind, "read" | "get">, Record<string, Case>> = {
-  put: { "into a store that is full of garbage": afterGarbage([OpKind.put, "a", ""]) },
+  put: {
+    "into a store that is full of garbage": afterGarbage([OpKind.put, "a", ""]),
+    "that keeps the TTL, into such a store": afterGarbage([OpKind.put, "a", "", KEEP_LEASE]),
+  },
+  touch: { "in a store that is full of garbage": afterGarbage([OpKind.touch, "a", 9, 1000]) },
   putIf: { "into a store that is full of garbage": afterGarbage([OpKind.putIf, "a", "", 0]) },
   append: { "to a store that is full of garbage": afterGarbage([OpKind.append, "a", ""]) },
-  increment: { "in a store that is full of garbage": afterGarbage([OpKind.increment, "a", 1]) },
+  increment: {
+    "in a store that is full of garbage": afterGarbage([OpKind.increment, "a", 1]),
+    "with a TTL, in such a store": afterGarbage([OpKind.increment, "a", 1, 9, 1000]),
+  },
   grant: { "in a store that is full of garbage": afterGarbage([OpKind.grant, 1, 1000]) },
   etcdGrant: { "in a store that is full of garbage": afterGarbage([OpKind.etcdGrant, 1, 1000, ""]) },
   delete: {},
@@ -153,6 +160,14 @@ test("the change of the key order pauses", () => {
   for (const store of [paused, whole]) store.onRules(2);
   const past = [QueryKind.list, "\uffee", "", "", 5, false, 3] as const;
   expect([stateOf(paused) === stateOf(whole), paused.query(past)]).toEqual([true, whole.query(past)]);
+});
+
+test("a reverse list skips the keys of a lease that is being purged by blocks", () => {
+  const store = storeAfter([...leased(1), [OpKind.put, "a", ""], [OpKind.put, "z", ""], [OpKind.revoke, 1]], 3);
+  const start = workDone();
+  const page = store.query([QueryKind.list, "", "", "", 0, true, 0, ListFlag.reverse | ListFlag.withTtl]);
+  expect(workDone() - start).toBeLessThan(KEYS);
+  expect(page[1].map(([key]) => key)).toEqual(["z", "a"]);
 });
 
 test("a write to a full group pauses while it collects the garbage of other shards", () => {

@@ -121,6 +121,7 @@ export const TABLE: Record<string, Row> = {
     putIf: ["k", "v", 0],
     append: ["k", "v"],
     increment: ["k", 1],
+    touch: ["k", 1000],
     delete: ["k"],
     deleteRange: ["k"],
     transaction: [nothing],

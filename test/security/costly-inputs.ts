@@ -2,7 +2,7 @@
 
 import type { Method, MethodName } from "../../etcd/wire/methods.js";
 import { Kind, type Type } from "../../etcd/wire/schema.js";
-import { OpKind, QueryKind, SortOrder, SortTarget, StepKind } from "../../kvraft/internal.js";
+import { KEEP_LEASE, ListFlag, OpKind, QueryKind, SortOrder, SortTarget, StepKind } from "../../kvraft/internal.js";
 import { StreamKind } from "../../kvraft/stream-protocol.js";
 import { MAX_SHARDS } from "../../shards/config.js";
 import { MAP_EPOCH, MAP_SHARD, ShardKind, type Member } from "../../shards/protocol.js";
@@ -64,7 +64,9 @@ export function jsonInputs(bytes: number): string[] {
   return ["[]", "1".repeat(19)].map((value) => `{"x":[${times(valuesIn(bytes), () => value).join()}]}`);
 }
 
-type Table<Kinds> = Record<Exclude<keyof Kinds, "read" | "keepLease">, readonly unknown[]>;
+/** An input for each kind, and any further ones for its other forms. */
+type Table<Kinds> = Record<Exclude<keyof Kinds, "read" | "keepLease">, readonly unknown[]> &
+  Record<string, readonly unknown[]>;
 
 /** Returns a command of each kind. Those that only a leader may write are refused, which must be cheap too. */
 export function nativeCommands(bytes: number): Table<typeof OpKind> {
@@ -75,6 +77,7 @@ export function nativeCommands(bytes: number): Table<typeof OpKind> {
   const gets = times(1024, () => [OpKind.get, LARGE]);
   return {
     put: [OpKind.put, key(10), value],
+    keepTtl: [OpKind.put, key(10), value, KEEP_LEASE],
     append: [OpKind.append, key(10), value],
     delete: [OpKind.delete, key(bytes)],
     putIf: [OpKind.putIf, key(bytes / 2), value.slice(bytes / 2), 1],
@@ -87,7 +90,8 @@ export function nativeCommands(bytes: number): Table<typeof OpKind> {
     get: [OpKind.transaction, [[key(bytes / 32), 0, "=", 0]], gets.slice(0, 1), []],
     expire: [OpKind.expire, 1, leases],
     checkpoint: [OpKind.checkpoint, 1, 1, leases],
-    increment: [OpKind.increment, key(bytes), 1],
+    increment: [OpKind.increment, key(bytes), 1, LEASE + 5, 60_000],
+    touch: [OpKind.touch, LARGE, LEASE + 6, 600_000],
     etcdTxn: [OpKind.etcdTxn, [], times(4096, () => range), []],
     compact: [OpKind.compact, 1],
     etcdGrant: [OpKind.etcdGrant, LEASE + 4, 60_000, key(bytes)],
@@ -100,6 +104,7 @@ export function nativeQueries(bytes: number): Table<typeof QueryKind & typeof St
   return {
     entry: [QueryKind.entry, LARGE, 0],
     list: [QueryKind.list, FILLED, "", "", 0, false, 0],
+    reverseList: [QueryKind.list, FILLED, "", "", 0, false, 0, ListFlag.reverse | ListFlag.withTtl],
     changes: [QueryKind.changes, PREFIX, 1],
     renewLease: [QueryKind.renewLease, LEASE],
     readIndex: [QueryKind.readIndex],

@@ -11,7 +11,10 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["sweep", async () => (await import("./sweep/sweep.js")).sweepCommand],
   ["cluster", async () => (await import("./cluster/cluster.js")).clusterCommand],
   ["serve", loadServe],
-  ["get put set append del delete rm cas", async () => (await import("./keys/store.js")).storeCommands],
+  [
+    "get put set append del delete rm cas increment incr touch ttl",
+    async () => (await import("./keys/store.js")).storeCommands,
+  ],
   ["list watch txn", async () => (await import("./keys/keys.js")).keyCommands],
   ["lock elect", async () => (await import("./keys/lock.js")).lockCommands],
   ["status transfer snapshot", async () => (await import("./cluster/operate.js")).operateCommands],

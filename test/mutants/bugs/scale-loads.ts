@@ -85,7 +85,7 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [
     HISTORY,
-    "for (const { key } of this.#index.from(from)) {",
+    "for (const { key } of isReverse ? this.#index.below(bound) : this.#index.from(bound)) {",
     "for (const { key } of [] as KeyChanges[]) {",
   ]),
   watched("next-page-skips-a-revision", "a watch that catches up in pages loses a revision between them", 100, [

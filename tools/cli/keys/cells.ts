@@ -1,7 +1,7 @@
 // The text form of keys and values in the output of list, watch and txn. Different keys or values never look the same:
 // \n, \t, \u00XX, \U0010feXX and \\ are escapes, any other backslash stands for itself, and a cell that begins with \x is bytes in hex.
 
-import type { Value } from "../../../kvraft/internal.js";
+import type { Entry, Value } from "../../../kvraft/internal.js";
 import { table } from "../table.js";
 
 /** The cell of a key that a transaction did not find. */
@@ -36,6 +36,10 @@ export function rowsOf(rows: readonly (readonly (Value | null)[])[], isTable: bo
   const cells = rows.map((row) => row.map((value) => (value === null ? ABSENT : cellOf(value, isTable))));
   return isTable ? table(cells) : cells.map((row) => row.join("\t")).join("\n");
 }
+
+/** Formats the time until a key expires as a duration that `--ttl` and `touch` accept. */
+export const timeLeftOf = ({ remainingMs }: Entry): string =>
+  remainingMs === undefined ? "permanent" : `${remainingMs / 1000}s`;
 
 /** Returns a value's field in JSON output: `value` for text, and `base64` for bytes. */
 export const fieldOf = (value: Value): { value: string } | { base64: string } =>

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { CrossFolderError, type Change, type Entry } from "../../../kvraft/internal.js";
+import { CrossFolderError, type Change, type Entry, type ListOptions } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, TimeoutError, setting, integer, boolean } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { addCommand, readFlags, type Texts } from "../command.js";
@@ -9,7 +9,7 @@ import { Exit, type Outside } from "../outside.js";
 import { onLeave } from "../signals.js";
 import { checkArguments } from "../value.js";
 import { visible } from "../visible.js";
-import { cellOf, fieldOf, rowsOf } from "./cells.js";
+import { cellOf, fieldOf, rowsOf, timeLeftOf } from "./cells.js";
 import { parseTransaction, type Parsed } from "./txn.js";
 
 /** The keys that `list` reads with one call. --timeout applies to each call, so that it does not limit the size of a list. */
@@ -18,6 +18,8 @@ const PAGE_KEYS = 10_000;
 const listFlags = {
   limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print (default: all)"),
   keysOnly: setting(boolean, false, "", "omit the values"),
+  reverse: setting(boolean, false, "", "print the keys in descending order"),
+  withTtl: setting(boolean, false, "", "print the time until each key expires, after the key"),
 };
 
 const watchFlags = {
@@ -27,7 +29,7 @@ const watchFlags = {
 const TXN_FOOTER = `
 Each line is a comparison or an operation. Put strings with spaces in double quotes, as in JSON.
   if      value KEY =|!= VALUE, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
-  then    put KEY VALUE [ttl DURATION], append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
+  then    put KEY VALUE [ttl DURATION|keep], append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
   else    the same operations as "then"; they run if any comparison fails
 A VALUE is TEXT, or bytes: hex ff0001, base64 /wAB. A line that begins with # is a comment.
 
@@ -49,14 +51,20 @@ export function keyCommands(program: Command, outside: Outside): void {
     [prefix = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
-    const { limit = Infinity, keysOnly } = readFlags(listFlags, texts);
-    const { entries, revision, more } = await listPages(context, prefix, limit, keysOnly).catch((error: unknown) => {
+    const { limit = Infinity, ...form } = readFlags(listFlags, texts);
+    const { keysOnly, withTtl } = form;
+    const { entries, revision, more } = await listPages(context, prefix, limit, form).catch((error: unknown) => {
       if (!(error instanceof CrossFolderError)) throw error;
-      return scanShards(context, prefix, limit, keysOnly).catch(blame("list"));
+      return scanShards(context, prefix, limit, form).catch(blame("list"));
     });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
     if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
-    const rows = texts["json"] ? [] : entries.map(({ key, value }) => (keysOnly ? [key] : [key, value]));
+    const rowOf = (entry: Entry): Entry["value"][] => [
+      entry.key,
+      ...(withTtl ? [timeLeftOf(entry)] : []),
+      ...(keysOnly ? [] : [entry.value]),
+    ];
+    const rows = texts["json"] ? [] : entries.map(rowOf);
     return { json, text: rowsOf(rows, outside.isTerminal) };
   };
   add("list|ls [prefix]", "print the keys with this prefix, and their values", list, listFlags, checked);
@@ -127,7 +135,7 @@ async function listPages(
   { client, limits }: ClientContext,
   prefix: string,
   limit: number,
-  keysOnly: boolean,
+  form: ListOptions,
 ): Promise<Listing> {
   const entries: Entry[] = [];
   let revision = 0;
@@ -135,7 +143,7 @@ async function listPages(
   while (more && entries.length < limit) {
     const page = await client.clerk.list(prefix, {
       ...limits,
-      keysOnly,
+      ...form,
       limit: Math.min(limit - entries.length, PAGE_KEYS),
       ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
     });
@@ -150,10 +158,10 @@ async function scanShards(
   { client, limits }: ClientContext,
   prefix: string,
   limit: number,
-  keysOnly: boolean,
+  form: ListOptions,
 ): Promise<Listing> {
   const entries: Entry[] = [];
-  const options = { ...limits, keysOnly, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
+  const options = { ...limits, ...form, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
   for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
   return { entries: entries.slice(0, limit), revision: null, more: entries.length > limit };
 }

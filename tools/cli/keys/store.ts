@@ -1,28 +1,38 @@
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
-import type { Value } from "../../../kvraft/internal.js";
+import { VersionError, type Value } from "../../../kvraft/internal.js";
 import { InvalidArgumentError, readText, setting, integer, boolean, TimeoutError } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
-import { addActions, blame, type CommandResult, type ClientContext } from "../options.js";
+import { addActions, blame, duration, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments, readValue, textFlags, valueFlags, valueOf } from "../value.js";
-import { cellOf, fieldOf } from "./cells.js";
+import { cellOf, fieldOf, timeLeftOf } from "./cells.js";
+
+const ttlFlag = (help: string) => setting(integer(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", help);
+const keepTtlFlag = setting(boolean, false, "", "keep the key's TTL or lease, instead of making it permanent");
 
 const casFlags = {
+  keepTtl: keepTtlFlag,
   byVersion: setting(boolean, false, "", "treat <expected> as the key's version; 0 means that the key is absent"),
 };
 
 const putFlags = {
-  ttl: setting(integer(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
+  ttl: ttlFlag("delete the key after this time"),
+  keepTtl: keepTtlFlag,
   ...valueFlags,
+};
+
+const incrementFlags = {
+  by: setting(integer(Number.MIN_SAFE_INTEGER), 1, "<n>", "the amount to add, which may be negative"),
+  ttl: ttlFlag("if this creates the counter, delete it after this time"),
 };
 
 const deleteFlags = {
   prefix: setting(boolean, false, "", "delete all keys with the prefix <key>"),
 };
 
-/** Adds the commands that work on one key: get, put, append, del and cas. */
+/** Adds the commands that work on one key: get, put, append, increment, touch, ttl, del and cas. */
 export function storeCommands(program: Command, outside: Outside): void {
   const add = addActions(program, outside, outside.err);
   const checked = async (args: readonly string[]): Promise<readonly string[]> => {
@@ -44,13 +54,20 @@ export function storeCommands(program: Command, outside: Outside): void {
     const expected = byVersion ? readText(integer(), given, "<expected>") : valueOf(given, texts, "<expected>");
     return [key, expected, await readValue(value, texts, outside)];
   };
+  const withTtl = async (args: readonly string[]): Promise<[key: string, ttlMs: number]> => {
+    const [key = "", ttl = ""] = await checked(args);
+    // A bare number would be milliseconds, and users of other stores would mean seconds.
+    if (/^[\d.]+$/.test(ttl)) throw new InvalidArgumentError(`give <ttl> a unit, as in ${ttl}s or ${ttl}ms`);
+    return [key, duration(1, MAX_TTL_MS)(ttl, "<ttl>")];
+  };
   const put = async (
     { client, limits }: ClientContext,
     [key, value]: [string, Value],
     texts: Texts,
   ): Promise<CommandResult> => {
-    const { ttl } = readFlags(putFlags, texts);
-    await client.clerk.put(key, value, { ...limits, ...(ttl !== undefined && { ttlMs: ttl }) });
+    const { ttl: ttlMs, keepTtl } = readFlags(putFlags, texts);
+    if (keepTtl && ttlMs !== undefined) throw new InvalidArgumentError("give either --ttl or --keep-ttl, not both");
+    await client.clerk.put(key, value, { ...limits, ttlMs, keepTtl });
     return { json: { key, ok: true }, text: "ok" };
   };
   const append = async ({ client, limits }: ClientContext, [key, text]: [string, string]): Promise<CommandResult> => {
@@ -87,9 +104,38 @@ export function storeCommands(program: Command, outside: Outside): void {
   add("get <key>", "print the value of a key (byte for byte if the output is a file or pipe)", get, {}, checked);
   add("put|set <key> [value]", 'set a key; the value "-" is read from standard input', put, putFlags, withValue);
   add("append <key> [value]", "append to a value, or create the key", append, textFlags, withText);
+  add("increment|incr <key>", "add to a counter, and print the sum", increment, incrementFlags, checked);
+  add("touch <key> <ttl>", "give a key a new TTL, such as 30m, and keep its value", touch, {}, withTtl);
+  add("ttl <key>", "print the time until a key expires", timeLeft, {}, checked);
   add("del|delete|rm <key>", "delete a key", remove, deleteFlags, checked);
   const casOwn = { ...casFlags, ...valueFlags };
   add("cas <key> <expected> [value]", "set a key if it has the expected value", compareAndSet, casOwn, withExpected);
+}
+
+async function increment(
+  { client, limits }: ClientContext,
+  [key = ""]: readonly string[],
+  texts: Texts,
+): Promise<CommandResult> {
+  const { by, ttl: ttlMs } = readFlags(incrementFlags, texts);
+  const value = await client.clerk.increment(key, by, { ...limits, ttlMs });
+  return { json: { key, value }, text: String(value) };
+}
+
+async function touch({ client, limits }: ClientContext, [key, ttlMs]: [string, number]): Promise<CommandResult> {
+  const existed = await client.clerk.touch(key, ttlMs, limits);
+  return { json: { key, existed }, text: existed ? "ok" : `no key "${key}"`, isNo: !existed };
+}
+
+async function timeLeft({ client, limits }: ClientContext, [key = ""]: readonly string[]): Promise<CommandResult> {
+  const found = await client.clerk.entry(key, limits).catch(blame("ttl"));
+  if (found === null) return { json: { key, exists: false }, text: `no key "${key}"`, isNo: true };
+  const { remainingMs = null, ttlMs = null, lease } = found;
+  if (ttlMs !== null && remainingMs === null)
+    throw new VersionError(
+      `"${key}" has a TTL of ${ttlMs} ms, but its time left needs cluster version 3; see "kvraft status"`,
+    );
+  return { json: { key, exists: true, remainingMs, ttlMs, lease: lease?.id ?? null }, text: timeLeftOf(found) };
 }
 
 /** The arguments of `cas`. A number is the expected version. */
@@ -101,9 +147,11 @@ const isSame = (a: Value, b: Value): boolean =>
 async function compareAndSet(
   { client: { clerk }, limits }: ClientContext,
   [key, expected, value]: Swap,
+  texts: Texts,
 ): Promise<CommandResult> {
+  const options = { ...limits, keepTtl: readFlags(casFlags, texts).keepTtl };
   if (typeof expected === "number") {
-    const { ok, version } = await clerk.putIf(key, value, expected, limits);
+    const { ok, version } = await clerk.putIf(key, value, expected, options);
     return {
       json: { key, ok, version },
       text: ok ? `ok, version ${version}` : `no: its version is ${version}`,
@@ -121,7 +169,7 @@ async function compareAndSet(
       const json = { key, ok: false, ...fieldOf(found.value), version: found.version };
       return { json, text: `no: the value is ${shown}`, isNo: true };
     }
-    const { ok, version } = await clerk.putIf(key, value, found.version, limits);
+    const { ok, version } = await clerk.putIf(key, value, found.version, options);
     // If the put failed, another client wrote the key in between, perhaps with the same value, so read it again.
     if (ok) return { json: { key, ok, version }, text: `ok, version ${version}` };
   } while (performance.now() < deadline);

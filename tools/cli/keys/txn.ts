@@ -69,8 +69,9 @@ function putOf([, key = "", ...rest]: readonly string[], line: string): TxnOp {
   const value = valueIn(hasTtl ? rest.slice(0, -2) : rest, line);
   if (value === undefined) throw new InvalidArgumentError(`${line}: write put KEY TEXT; ${QUOTES}`);
   if (!hasTtl) return ["put", key, value];
-  // No script depends on a bare number here, so it is refused and cannot be mistaken for seconds.
   const ttl = rest.at(-1) as string;
+  if (ttl.toLowerCase() === "keep") return ["put", key, value, { keepTtl: true }];
+  // No script depends on a bare number here, so it is refused and cannot be mistaken for seconds.
   if (/^[\d.]+$/.test(ttl)) throw new InvalidArgumentError(`${line}: give the ttl a unit, as in ${ttl}s or ${ttl}ms`);
   return ["put", key, value, { ttlMs: duration(1, MAX_TTL_MS)(ttl, `${line}: ttl`) }];
 }

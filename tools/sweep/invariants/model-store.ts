@@ -13,6 +13,7 @@ import {
   GrantAt,
   IncrementAt,
   isFailed,
+  KEEP_LEASE,
   OpAt,
   OpKind,
   PutAt,
@@ -20,6 +21,7 @@ import {
   PutIfAt,
   Refused,
   RevokeAt,
+  TouchAt,
   TransactionAt,
 } from "../../../kvraft/internal.js";
 import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
@@ -158,6 +160,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.deleteRange:
         return [this.revision, effect];
       case OpKind.delete:
+      case OpKind.touch:
         return effect === 0 ? 0 - this.revision : this.revision;
       case OpKind.putFor: {
         const queue = op[PutForAt.queue];
@@ -211,12 +214,19 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
           ? this.#put(op[PutForAt.key], op[PutForAt.value], op[PutForAt.lease])
           : [Refused.lease, 0, 0];
       case OpKind.increment: {
-        const { value = "0", lease = 0 } = this.items.get(op[IncrementAt.key]) ?? {};
+        const [, key, , lease, ttlMs] = op;
+        const { value = "0" } = this.items.get(key) ?? {};
         if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, 0, 0];
         const sum = BigInt(value) + BigInt(op[IncrementAt.by]);
         if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, 0, 0];
-        this.#put(op[IncrementAt.key], String(sum), lease);
-        return Number(sum);
+        const result = this.items.has(key)
+          ? this.#putLeased(key, String(sum), KEEP_LEASE)
+          : this.#putLeased(key, String(sum), lease, ttlMs);
+        return typeof result === "number" ? Number(sum) : result;
+      }
+      case OpKind.touch: {
+        const item = this.items.get(op[TouchAt.key]);
+        return item === undefined ? 0 : this.#putLeased(item.key, item.value, op[TouchAt.lease], op[TouchAt.ttlMs]);
       }
       default:
         return this.#write(op);
@@ -301,6 +311,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 
   #putLeased(key: string, value: Value, lease?: number, ttlMs?: number): number | Refusal {
     if (lease === undefined) return this.#put(key, value);
+    if (lease === KEEP_LEASE) return this.#put(key, value, this.items.get(key)?.lease);
     const isValid = ttlMs === undefined ? this.leases.has(lease) : this.#grant(lease, ttlMs, true);
     return isValid ? this.#put(key, value, lease) : [Refused.lease, 0, 0];
   }

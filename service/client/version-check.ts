@@ -1,0 +1,47 @@
+import { InvalidArgumentError } from "../../runtime/index.js";
+import { VersionError } from "../errors.js";
+import { OkReplyAt, Status } from "../messages.js";
+import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
+import type { Batcher, BatcherOptions } from "./batcher.js";
+import { fail, type Call } from "./call.js";
+
+/** Keeps a batcher from sending a call that the version in force does not allow. An older server would refuse its whole batch. */
+export class VersionCheck {
+  readonly #batcher: Pick<Batcher, "send">;
+  readonly #options: BatcherOptions;
+
+  constructor(batcher: Pick<Batcher, "send">, options: BatcherOptions) {
+    this.#batcher = batcher;
+    this.#options = options;
+  }
+
+  /** Whether a call needs a higher version than the last one that the servers have reported. */
+  readonly isTooNew = (call: Call): boolean => this.#minVersion(call) > this.#options.servers.rules;
+
+  /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
+  async check(calls: readonly Call[]): Promise<boolean> {
+    const reply = await this.#batcher.send(this.#options.methods.rules, [true]);
+    if (reply?.[0] !== Status.ok) return false;
+    // Member discovery may have replaced the list of servers during the request.
+    const { gate, servers } = this.#options;
+    const [, , , rules = FIRST_RULES] = reply[OkReplyAt.answers] as VersionReport;
+    servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
+    for (const call of calls.filter(this.isTooNew)) {
+      const why = versionTooLow(this.#minVersion(call), servers.rules, gate?.followsClusterVersion === true);
+      fail(call, new VersionError(why));
+    }
+    return true;
+  }
+
+  /** Returns the state machine version that a call needs. If `minRules` throws, only that call fails, not its whole batch. */
+  #minVersion(call: Call): number {
+    const { gate } = this.#options;
+    if (call.isOver) return 0;
+    try {
+      return (call.isCommand ? gate?.minRules?.(call.what as never) : gate?.minQueryRules?.(call.what as never)) ?? 0;
+    } catch (cause) {
+      fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
+      return 0;
+    }
+  }
+}
