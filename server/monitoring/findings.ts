@@ -3,8 +3,8 @@
 import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { loneFounderWarnings } from "../membership/lone-founders.js";
 import { overviewOf } from "../membership/member-overview.js";
-import { DISK_IS_FULL, fullness, NEARLY_FULL, notHealthy } from "../protocol/status.js";
-import type { NodeStatus, StoreStatus } from "../protocol/status.js";
+import { DISK_IS_FULL, notHealthy, type NodeStatus } from "../protocol/status.js";
+import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store-status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
@@ -20,9 +20,6 @@ export interface Finding {
   /** The node that the finding concerns, if it is a single one. */
   readonly node?: number;
 }
-
-/** A store refuses a write before it reaches its limit of bytes, so it counts as full from this fraction on. */
-const FULL = 0.99;
 
 /** Returns the findings, causes before their effects. */
 export function findingsOf(health: Health): Finding[] {
@@ -53,6 +50,8 @@ export function newestStores(samples: readonly Sample[]): Map<string, StoreStatu
 }
 
 function outageOf(health: Health): Finding[] {
+  if (health.samples.every(({ status }) => status === null))
+    return [{ severity: "error", text: "no node answers", advice: "start the nodes, or check their addresses" }];
   if (!isWhole(health)) return [];
   const { hasMajority, hasLeader, members } = overviewOf(health);
   if (hasMajority && hasLeader) return [];

@@ -22,3 +22,6 @@ export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): numbe
 
 /** The fraction of a store's byte or key limit at which the status and the metrics warn that it is nearly full. */
 export const NEARLY_FULL = 0.8;
+
+/** A store refuses a write before it reaches its limit of bytes, so it counts as full from this fraction of them on. */
+export const FULL = 0.99;

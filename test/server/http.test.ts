@@ -71,4 +71,6 @@ test("the dashboard's data has every node and its operation counts, but no keys 
   await nodes.stop(3);
   const without = JSON.parse((await get(first, "/cluster")).text) as Sample[];
   expect(without[2]).toMatchObject({ id: 3, status: null, error: expect.any(String) as string });
+  const { findings } = JSON.parse((await get(first, "/report")).text) as { findings: unknown[] };
+  expect(findings).toContainEqual(expect.objectContaining({ severity: "error", node: 3 }));
 });

@@ -12,5 +12,6 @@ export function showFindings(findings: readonly Finding[]): void {
     return el("li", { class: severity }, el("b", {}, `${severity}: `), text, ...remedy);
   });
   fill(byId("findings"), ...items);
+  byId("alarm").hidden = findings.every(({ severity }) => severity !== "error");
   byId("findings").hidden = items.length === 0;
 }

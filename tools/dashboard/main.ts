@@ -9,7 +9,7 @@ import {
   type NodeView,
   type Sample,
 } from "../../server/monitoring/rates.js";
-import { fullness, NEARLY_FULL } from "../../server/protocol/store-status.js";
+import { FULL, fullness, NEARLY_FULL } from "../../server/protocol/store-status.js";
 import { byId, el, fill } from "../inspector/page/dom.js";
 import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
 import { showFindings } from "./findings.js";
@@ -50,7 +50,8 @@ function show(report: Report, atMs: number): void {
   last = { report, atMs };
 
   const alive = samples.filter(({ status }) => status !== null).length;
-  const nodes = alive === samples.length ? `all ${alive} nodes answer` : `${alive} of ${samples.length} nodes answer`;
+  const all = alive === 1 ? "the only node answers" : `all ${alive} nodes answer`;
+  const nodes = alive === samples.length ? all : `${alive} of ${samples.length} nodes answer`;
   const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
   const change = view.nodes.some((node) => node.group?.isChangingMembers) ? "; the members are changing" : "";
   showSummary(`${leads}; ${nodes}${change}${verdict === null ? "" : `; ${verdict}`}.`);
@@ -99,7 +100,8 @@ const COLUMNS: readonly (readonly [heading: string, className: string, cell: Cel
 function gauge(fraction: number): HTMLElement {
   const meter = el("meter", {
     value: String(fraction),
-    high: String(NEARLY_FULL),
+    low: String(NEARLY_FULL),
+    high: String(FULL),
     optimum: "0",
     "aria-hidden": "true",
   });
