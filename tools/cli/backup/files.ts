@@ -26,16 +26,20 @@ export async function* fileBytes(file: string, { input, inputStream }: Outside):
   }
 }
 
-function outputFailed(name: string, cause: unknown): KvraftError {
-  const what = `${name} cannot be written (${codeOf(cause)}), so the backup has failed`;
+function outputFailed(name: string, cause: unknown, product: string): KvraftError {
+  const what = `${name} cannot be written (${codeOf(cause)}), so the ${product} has failed`;
   return new KvraftError("OUTPUT_FAILED", `${what}; take it again to a place with enough space`, { cause });
 }
 
 /**
  * Writes a private file that appears by rename, once it is durable. After any failure an earlier file of that name is unchanged,
- * and no temporary file is left.
+ * and no temporary file is left. `product` names the contents in an error.
  */
-export async function writeBackupFile(file: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+export async function writeBackupFile(
+  file: string,
+  chunks: AsyncIterable<Uint8Array>,
+  product = "backup",
+): Promise<void> {
   // A rename would replace a link, a device or a pipe, instead of writing to it.
   if ((await stat(file).catch(() => null))?.isFile() === false) {
     throw new InvalidArgumentError(`${file} is not a regular file; name a file, or - for standard output`);
@@ -47,7 +51,7 @@ export async function writeBackupFile(file: string, chunks: AsyncIterable<Uint8A
     throw new InvalidArgumentError(`${file} cannot be created (${codeOf(error)}); choose a writable directory`);
   });
   const fail = (error: unknown): never => {
-    throw outputFailed(file, error);
+    throw outputFailed(file, error, product);
   };
   try {
     for await (const chunk of chunks) await handle.appendFile(chunk).catch(fail);
@@ -66,6 +70,7 @@ export async function writeBackupOut(
   { outBytes }: Pick<Outside, "outBytes">,
   chunks: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
+  product = "backup",
 ): Promise<void> {
   let failure: unknown = null;
   let wake = (): void => {};
@@ -74,7 +79,7 @@ export async function writeBackupOut(
     wake();
   };
   process.stdout.on("error", onError);
-  signal.addEventListener("abort", () => onError(new KvraftError("ABORTED", "backup was aborted")), { once: true });
+  signal.addEventListener("abort", () => onError(new KvraftError("ABORTED", `${product} was aborted`)), { once: true });
   try {
     for await (const chunk of chunks) {
       outBytes(chunk);
@@ -83,7 +88,8 @@ export async function writeBackupOut(
         // The callback of an empty write runs once everything before it has been written.
         process.stdout.write("", onError);
       });
-      if (failure !== null) throw failure instanceof KvraftError ? failure : outputFailed("standard output", failure);
+      if (failure !== null)
+        throw failure instanceof KvraftError ? failure : outputFailed("standard output", failure, product);
     }
   } finally {
     process.stdout.off("error", onError);

@@ -44,3 +44,6 @@ export const timeLeftOf = ({ remainingMs }: Entry): string =>
 /** Returns a value's field in JSON output: `value` for text, and `base64` for bytes. */
 export const fieldOf = (value: Value): { value: string } | { base64: string } =>
   typeof value === "string" ? { value } : { base64: Buffer.from(value).toString("base64") };
+
+export const isSame = (a: Value, b: Value): boolean =>
+  typeof a === "string" || typeof b === "string" ? a === b : Buffer.compare(a, b) === 0;

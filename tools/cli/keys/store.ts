@@ -7,7 +7,7 @@ import { readFlags, type Texts } from "../command.js";
 import { addActions, blame, duration, type CommandResult, type ClientContext } from "../options.js";
 import type { Outside } from "../outside.js";
 import { checkArguments, readValue, textFlags, valueFlags, valueOf } from "../value.js";
-import { cellOf, fieldOf, timeLeftOf } from "./cells.js";
+import { cellOf, fieldOf, timeLeftOf, isSame } from "./cells.js";
 
 const ttlFlag = (help: string) => setting(integer(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", help);
 const keepTtlFlag = setting(boolean, false, "", "keep the key's TTL or lease, instead of making it permanent");
@@ -140,9 +140,6 @@ async function timeLeft({ client, limits }: ClientContext, [key = ""]: readonly 
 
 /** The arguments of `cas`. A number is the expected version. */
 type Swap = readonly [key: string, expected: Value | number, value: Value];
-
-const isSame = (a: Value, b: Value): boolean =>
-  typeof a === "string" || typeof b === "string" ? a === b : Buffer.compare(a, b) === 0;
 
 async function compareAndSet(
   { client: { clerk }, limits }: ClientContext,

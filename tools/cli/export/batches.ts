@@ -1,0 +1,19 @@
+import type { Value } from "../../../kvraft/internal.js";
+
+const MAX_KEYS = 2000;
+const MAX_LENGTH = 2 << 20;
+
+/** Groups keys into batches whose calls may be in flight together. */
+export async function* batchesOf<T extends { readonly key: string; readonly value: Value }>(
+  keys: AsyncIterable<T>,
+): AsyncGenerator<T[]> {
+  const batch: T[] = [];
+  let length = 0;
+  for await (const each of keys) {
+    length += each.key.length + each.value.length;
+    if (batch.push(each) < MAX_KEYS && length < MAX_LENGTH) continue;
+    yield batch.splice(0);
+    length = 0;
+  }
+  if (batch.length > 0) yield batch;
+}

@@ -1,0 +1,177 @@
+import type { Command } from "commander";
+
+import { isInQueue, JOBS, LOCKS } from "../../../kvraft/commands.js";
+import type { Entry } from "../../../kvraft/internal.js";
+import {
+  boolean,
+  InvalidArgumentError,
+  KvraftError,
+  nonEmpty,
+  realRuntime,
+  setting,
+  timeOfDay,
+} from "../../../runtime/index.js";
+import { bytes, count } from "../../../server/monitoring/figures.js";
+import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
+import { addCommand, readFlags, warn } from "../command.js";
+import { interruptible } from "../interruption.js";
+import { blame, clientFlags, withClient, type ClientContext } from "../options.js";
+import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
+import type { ProgressBar } from "../progress.js";
+import { isUnknownRequest, readableParts, resumingScan, withProgress } from "../survey/reading.js";
+import { checkArguments } from "../value.js";
+import { visible } from "../visible.js";
+import { batchesOf } from "./batches.js";
+import { endLine, headerLine, recordLine } from "./format.js";
+
+const exportFlags = {
+  prefix: setting(nonEmpty, undefined, "<prefix>", "export only the keys with this prefix"),
+  leased: setting(boolean, false, "", "also export the keys of leases, each with the time that its lease has left"),
+};
+
+const FOOTER = `
+Each key is a line such as {"key":"a","value":"1","expiresAt":"2030-01-31T12:00:00.000Z"}. Bytes are in "base64" and "keyBase64".
+Locks are left out, and without --leased so are the keys of leases, because their holders would not renew them in another store.
+`;
+
+/** Adds `kvraft export`. */
+export function exportCommand(program: Command, outside: Outside): void {
+  const description = "write keys, values and TTLs as JSON lines to a file, or to standard output";
+  const flags = { ...exportFlags, ...clientFlags };
+  const spec = { usage: "export [file]", description, flags, footer: FOOTER + EXIT_CODES_HELP };
+  addCommand(program, outside, spec, async (texts, [file = "-"]) => {
+    const { prefix = "", leased } = readFlags(exportFlags, texts);
+    checkArguments([prefix]);
+    nonEmpty(file, "[file]");
+    if (file === "-" && texts["json"])
+      throw new InvalidArgumentError("the export is JSON already; leave out --json, or name a file to get a summary");
+    return withClient(texts, outside, async (context) => {
+      const readable = await readableParts(context, [prefix], outside);
+      const exporter = new Exporter(context, leased, outside);
+      await withProgress(outside, (bar) =>
+        interruptible((signal) => {
+          // A bar would garble the lines on the same terminal.
+          const shownBar = file === "-" && outside.isTerminal ? null : bar;
+          // A user that may read nothing gets the node's refusal, and no empty export.
+          const chunks = exporter.chunks(readable.length > 0 ? readable : [prefix], signal, shownBar);
+          return file === "-"
+            ? writeBackupOut(outside, chunks, signal, "export")
+            : writeBackupFile(file, chunks, "export");
+        }),
+      ).catch(blame("export"));
+      const { summary } = exporter;
+      for (const warning of warningsOf(summary)) warn(outside, warning);
+      const text = texts["json"] ? JSON.stringify({ file, readable, ...summary }) : describe(summary, file);
+      (file === "-" ? outside.err : outside.out)(visible(`${text}\n`));
+      return Exit.ok;
+    });
+  });
+}
+
+interface Summary {
+  keys: number;
+  bytes: number;
+  /** The numbers of keys that were left out. */
+  lockKeys: number;
+  leasedKeys: number;
+  /** Whether a compaction has made the export go on at a later revision. */
+  wasResumed: boolean;
+  /** Whether the cluster version is too low to tell how much of a TTL is left. */
+  hasFullTtls: boolean;
+}
+
+class Exporter {
+  readonly summary: Summary = { keys: 0, bytes: 0, lockKeys: 0, leasedKeys: 0, wasResumed: false, hasFullTtls: false };
+  readonly #context: ClientContext;
+  readonly #includesLeased: boolean;
+  readonly #now: () => number;
+
+  constructor(context: ClientContext, includesLeased: boolean, { runtime = realRuntime() }: Outside) {
+    this.#context = context;
+    this.#includesLeased = includesLeased;
+    this.#now = () => timeOfDay(runtime);
+  }
+
+  async *chunks(prefixes: readonly string[], signal: AbortSignal, bar: ProgressBar | null): AsyncGenerator<Uint8Array> {
+    const { summary } = this;
+    const encoded = (text: string): Uint8Array => {
+      const chunk = Buffer.from(text);
+      summary.bytes += chunk.length;
+      return chunk;
+    };
+    const withTtl = await this.#listsTtls(prefixes[0] as string, signal);
+    yield encoded(headerLine());
+    for (const prefix of prefixes) {
+      const entries = resumingScan(this.#context, prefix, { withTtl, signal }, () => (summary.wasResumed = true));
+      for await (const batch of batchesOf(entries)) {
+        const mayExpire = (entry: Entry): boolean => !withTtl || entry.remainingMs !== undefined;
+        const lines = batch.map((entry) => (mayExpire(entry) ? this.#expiringLine(entry, signal) : this.#line(entry)));
+        yield encoded((await Promise.all(lines)).join(""));
+        bar?.update(null, `${count(summary.keys)} keys, ${bytes(summary.bytes)}`);
+      }
+    }
+    yield encoded(endLine(summary.keys));
+  }
+
+  /** Whether a list tells which keys expire. In cluster version 2, only a read of each key does. */
+  async #listsTtls(prefix: string, signal: AbortSignal): Promise<boolean> {
+    const { client, limits } = this.#context;
+    try {
+      const probe = client.clerk.scan(prefix, { ...limits, signal, limit: 1, keysOnly: true, withTtl: true });
+      await probe[Symbol.asyncIterator]().next();
+      return true;
+    } catch (error) {
+      if (!isUnknownRequest(error) && (error as KvraftError).code !== "VERSION_TOO_LOW") throw error;
+    }
+    const statuses = (await client.status(limits)).flatMap(({ status }) => status ?? []);
+    if (statuses.some(({ clusterVersion = 1 }) => clusterVersion >= 2)) return false;
+    throw new KvraftError(
+      "VERSION_TOO_LOW",
+      "export: cluster version 1 does not tell which keys expire; finish the upgrade",
+    );
+  }
+
+  /** Reads the key's TTL anew, because its page may have waited for a slow reader or for the other shards. */
+  async #expiringLine({ key, value }: Entry, signal: AbortSignal): Promise<string> {
+    const { client, limits } = this.#context;
+    const entry = await client.clerk.entry(key, { ...limits, signal });
+    if (entry === null) return "";
+    const { ttlMs, remainingMs = ttlMs, lease } = entry;
+    if (remainingMs === undefined) return this.#line({ key, value });
+    if (isLockKey(key)) this.summary.lockKeys++;
+    else if (lease !== undefined && !this.#includesLeased) this.summary.leasedKeys++;
+    else {
+      this.summary.hasFullTtls ||= entry.remainingMs === undefined;
+      return this.#line({ key, value }, this.#now() + Math.ceil(remainingMs));
+    }
+    return "";
+  }
+
+  #line({ key, value }: Pick<Entry, "key" | "value">, expiresAtMs?: number): string {
+    this.summary.keys++;
+    return recordLine({ key, value, ...(expiresAtMs !== undefined && { expiresAtMs }) });
+  }
+}
+
+function isLockKey(key: string): boolean {
+  return (key.startsWith(LOCKS) || key.startsWith(JOBS)) && isInQueue(key.slice(0, key.lastIndexOf("/") + 1), key);
+}
+
+function warningsOf({ wasResumed, hasFullTtls }: Summary): string[] {
+  const warnings: string[] = [];
+  if (wasResumed)
+    warnings.push(
+      "the store changed faster than it was read, so the export mixes several revisions; for a single one, stop the writers or raise maxHistoryBytes",
+    );
+  if (hasFullTtls)
+    warnings.push("cluster version 2 does not tell the time left, so each key has its full TTL from now");
+  return warnings;
+}
+
+function describe({ keys, bytes: size, lockKeys, leasedKeys }: Summary, file: string): string {
+  return [
+    `exported ${counted(keys, "key")}, ${bytes(size)}, to ${file === "-" ? "standard output" : file}`,
+    ...(lockKeys > 0 ? [`left out ${counted(lockKeys, "key")} of locks`] : []),
+    ...(leasedKeys > 0 ? [`left out ${counted(leasedKeys, "key")} of leases, which --leased includes`] : []),
+  ].join("; ");
+}

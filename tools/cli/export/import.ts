@@ -1,0 +1,125 @@
+import { stat } from "node:fs/promises";
+
+import type { Command } from "commander";
+
+import { MAX_TTL_MS } from "../../../kvraft/commands.js";
+import { boolean, KvraftError, nonEmpty, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
+import { count } from "../../../server/monitoring/figures.js";
+import { counted, fileBytes } from "../backup/files.js";
+import { addCommand, readFlags } from "../command.js";
+import { isSame } from "../keys/cells.js";
+import { clientFlags, withClient, type ClientContext } from "../options.js";
+import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
+import { withProgress } from "../survey/reading.js";
+import { visible } from "../visible.js";
+import { batchesOf } from "./batches.js";
+import type { KeyRecord } from "./format.js";
+import { atLine, recordsOf, type NumberedRecord } from "./records.js";
+
+const importFlags = { overwrite: setting(boolean, false, "", "replace the keys that differ from the input") };
+
+const FOOTER = `
+Each line is an object with "key" or "keyBase64", "value" or "base64", and optionally "expiresAt" or "ttlMs".
+A key that is already as in the input is not written, so you can repeat an import. A key that differs is kept, and the exit code is 1.
+`;
+
+type Outcome = "imported" | "unchanged" | "expired" | "kept";
+
+interface Summary extends Record<Outcome, number> {
+  /** The line of the first key that was kept. */
+  firstKeptLine: number | null;
+}
+
+/** Adds `kvraft import`. */
+export function importCommand(program: Command, outside: Outside): void {
+  const description = "add the keys of an export from a file, or from standard input";
+  const flags = { ...importFlags, ...clientFlags };
+  const spec = { usage: "import [file]", description, flags, footer: FOOTER + EXIT_CODES_HELP };
+  addCommand(program, outside, spec, async (texts, [file = "-"]) => {
+    const { overwrite } = readFlags(importFlags, texts);
+    nonEmpty(file, "[file]");
+    const name = file === "-" ? "standard input" : file;
+    const read = (): AsyncIterable<NumberedRecord> => recordsOf(fileBytes(file, outside), name);
+    const summary: Summary = { imported: 0, unchanged: 0, expired: 0, kept: 0, firstKeptLine: null };
+    const runtime = outside.runtime ?? realRuntime();
+    return withClient(texts, outside, async (context) => {
+      await withProgress(outside, async (bar) => {
+        let total = 0;
+        // A file can be read twice, so a bad line in it is found before the first write.
+        if (file !== "-" && (await stat(file).catch(() => null))?.isFile() === true)
+          for await (const { length } of batchesOf(read()))
+            bar.update(null, `checked ${count((total += length))} keys`);
+        let done = 0;
+        for await (const batch of batchesOf(read())) {
+          const nowMs = timeOfDay(runtime);
+          const results = await Promise.allSettled(batch.map((record) => put(context, record, overwrite, nowMs)));
+          tally(summary, batch, results, name);
+          done += batch.length;
+          if (total === 0) bar.update(null, `${count(done)} keys`);
+          else bar.update(done / total, `${count(done)} of ${count(total)} keys`);
+        }
+      }).catch((error: unknown) => {
+        if (error instanceof KvraftError) error.message += progressNote(summary, error);
+        throw error;
+      });
+      outside.out(visible(`${texts["json"] ? JSON.stringify({ file, ...summary }) : describe(summary)}\n`));
+      return summary.kept > 0 ? Exit.no : Exit.ok;
+    });
+  });
+}
+
+/** A `putIf` that finds its key changes nothing, so it wakes no watcher and restarts no TTL. */
+async function put(
+  { client: { clerk }, limits }: ClientContext,
+  { key, value, expiresAtMs, ttlMs: given }: KeyRecord,
+  overwrites: boolean,
+  nowMs: number,
+): Promise<Outcome> {
+  const ttlMs = expiresAtMs === undefined ? given : Math.min(expiresAtMs - nowMs, MAX_TTL_MS);
+  if (ttlMs !== undefined && ttlMs <= 0) return "expired";
+  const options = { ...limits, ttlMs };
+  for (;;) {
+    if ((await clerk.putIf(key, value, 0, options)).ok) return "imported";
+    const entry = await clerk.entry(key, limits);
+    // The key has expired or was deleted between the two calls.
+    if (entry === null) continue;
+    if (isSame(entry.value, value) && (entry.ttlMs === undefined) === (ttlMs === undefined)) return "unchanged";
+    if (!overwrites) return "kept";
+    await clerk.put(key, value, options);
+    return "imported";
+  }
+}
+
+/** Counts the outcomes of a batch, and then throws its first failure. */
+function tally(
+  summary: Summary,
+  batch: readonly NumberedRecord[],
+  results: readonly PromiseSettledResult<Outcome>[],
+  name: string,
+): void {
+  let failure: unknown;
+  for (const [i, result] of results.entries()) {
+    const { line } = batch[i] as NumberedRecord;
+    if (result.status === "rejected") failure ??= atLine(result.reason, name, line);
+    else summary[result.value]++;
+    if (summary.kept > 0) summary.firstKeptLine ??= line;
+  }
+  if (failure instanceof KvraftError) failure.message = failure.message.replace(/: (putIf|put|entry)\b/, ": import");
+  if (failure !== undefined) throw failure;
+}
+
+function progressNote({ imported }: Summary, error: KvraftError): string {
+  if (imported === 0 && (error as { maybeApplied?: boolean }).maybeApplied !== true) return ". No key was imported";
+  return `. The import has stopped after ${counted(imported, "key")}, and is safe to repeat`;
+}
+
+function describe({ imported, unchanged, expired, kept, firstKeptLine }: Summary): string {
+  return [
+    `imported ${counted(imported, "key")}`,
+    ...(unchanged > 0 ? [`${unchanged} already there`] : []),
+    ...(expired > 0 ? [`${expired} expired`] : []),
+    ...(kept > 0
+      ? [`kept ${kept} with other contents (first: line ${firstKeptLine}), which --overwrite replaces`]
+      : []),
+  ].join("; ");
+}

@@ -1,0 +1,75 @@
+// What the commands that read a whole store have in common: the caller's permissions, long scans and progress.
+
+import { CompactedError, KVClerk, Surveyor, type Entry, type ListOptions } from "../../../kvraft/internal.js";
+import { RemoteError } from "../../../labrpc/internal.js";
+import { warn } from "../command.js";
+import type { ClientContext } from "../options.js";
+import type { Outside } from "../outside.js";
+import { ProgressBar } from "../progress.js";
+
+/** Whether a node has refused a request as unknown, as release 0.2.0 does with those of a survey. */
+export const isUnknownRequest = (error: unknown): boolean =>
+  error instanceof RemoteError && (error.code === "HANDLER_FAILED" || error.code === "UNKNOWN_METHOD");
+
+export function surveyorOf({ client, limits }: ClientContext): Surveyor {
+  return new Surveyor(KVClerk.clientOf(client.clerk as KVClerk), limits);
+}
+
+/**
+ * Returns the disjoint parts of the `wanted` prefixes that the caller may read, and warns if that is not all. Release 0.2.0 does not
+ * tell a caller its rights, so it gets the wanted prefixes, and may refuse them.
+ */
+export async function readableParts(
+  { client, limits }: ClientContext,
+  wanted: readonly string[],
+  outside: Outside,
+): Promise<string[]> {
+  const rights = await client.users.readable(limits.timeoutMs).catch((error: unknown) => {
+    if (isUnknownRequest(error)) return [""];
+    throw error;
+  });
+  const overlaps = wanted.flatMap((prefix) =>
+    rights.flatMap((right) => (prefix.startsWith(right) ? prefix : right.startsWith(prefix) ? right : [])),
+  );
+  const parts: string[] = [];
+  // After sorting, the prefixes that another one covers follow it directly.
+  for (const part of overlaps.sort()) if (!parts.slice(-1).some((last) => part.startsWith(last))) parts.push(part);
+  if (wanted.some((prefix) => !parts.includes(prefix))) {
+    const shown = parts.map((part) => JSON.stringify(part)).join(", ");
+    warn(outside, `this user may read ${parts.length === 0 ? "none of these keys" : `only the keys below ${shown}`}`);
+  }
+  return parts;
+}
+
+/**
+ * Scans a prefix. If writes compact the scan's revision, it calls `onResumed`, and goes on behind the last key at the latest
+ * revision. The first page of a scan cannot be compacted, so each attempt makes progress.
+ */
+export async function* resumingScan(
+  { client, limits }: ClientContext,
+  prefix: string,
+  options: Pick<ListOptions, "keysOnly" | "withTtl" | "signal">,
+  onResumed?: () => void,
+): AsyncGenerator<Entry> {
+  let after: string | undefined;
+  for (;;) {
+    try {
+      const rest = { ...limits, ...options, ...(after !== undefined && { after }) };
+      for await (const entry of client.clerk.scan(prefix, rest)) {
+        after = entry.key;
+        yield entry;
+      }
+      return;
+    } catch (error) {
+      if (!(error instanceof CompactedError)) throw error;
+      onResumed?.();
+    }
+  }
+}
+
+/** Runs `work` with a progress bar on standard error, and erases the bar afterwards. */
+export function withProgress<T>({ err }: Outside, work: (bar: ProgressBar) => Promise<T>): Promise<T> {
+  const { isTTY, columns } = process.stderr;
+  const bar = new ProgressBar({ write: err, isTerminal: isTTY, columns });
+  return work(bar).finally(() => bar.clear());
+}

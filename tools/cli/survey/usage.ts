@@ -1,0 +1,103 @@
+import type { Command } from "commander";
+
+import { ITEM_BYTES, toByteString } from "../../../kvraft/internal.js";
+import type { SizeRow } from "../../../kvraft/survey.js";
+import { integer, setting } from "../../../runtime/index.js";
+import { bytes, count, percent } from "../../../server/monitoring/figures.js";
+import { readFlags, warn, type Texts } from "../command.js";
+import { addActions, blame, type ClientContext, type CommandResult } from "../options.js";
+import type { Outside } from "../outside.js";
+import { table } from "../table.js";
+import { checkArguments } from "../value.js";
+import { nameCell } from "./cells.js";
+import { isUnknownRequest, readableParts, resumingScan, surveyorOf, withProgress } from "./reading.js";
+import { Tally, type Size } from "./tally.js";
+
+const usageFlags = {
+  depth: setting(integer(1), 1, "<n>", 'segments of a prefix; each ends with "/" or ":"'),
+  limit: setting(integer(1), 10, "<n>", "number of prefixes, and of largest keys, to print"),
+};
+
+const FOOTER = `
+"bytes" counts keys and values. "memory" adds the overhead of each key, and is what maxStateBytes limits.
+`;
+
+/** Adds `kvraft usage`. */
+export function usageCommand(program: Command, outside: Outside): void {
+  const usage = async (context: ClientContext, args: readonly string[], texts: Texts): Promise<CommandResult> => {
+    checkArguments(args);
+    const [prefix = ""] = args;
+    const { depth, limit } = readFlags(usageFlags, texts);
+    const readable = await readableParts(context, [prefix], outside);
+    const tally = await tallyOf(context, readable, () => new Tally(prefix, depth, limit), outside).catch(
+      blame("usage"),
+    );
+    const largest = tally.largestKeys().map(([key, size]) => ({ key, bytes: size }));
+    return {
+      json: { prefix, readable, ...tally.total, prefixes: tally.largestPrefixes(), largest },
+      text: describe(tally, prefix),
+    };
+  };
+  const add = addActions(program, outside, outside.err);
+  add("usage [prefix]", "show keys and bytes by prefix, and the largest keys", usage, usageFlags, undefined, FOOTER);
+}
+
+async function tallyOf(
+  context: ClientContext,
+  prefixes: readonly string[],
+  makeTally: () => Tally,
+  outside: Outside,
+): Promise<Tally> {
+  const sum = (pagesOf: (prefix: string) => AsyncIterable<readonly SizeRow[]>): Promise<Tally> =>
+    withProgress(outside, async (bar) => {
+      const tally = makeTally();
+      for (const prefix of prefixes) {
+        for await (const rows of pagesOf(prefix)) {
+          for (const row of rows) tally.add(row);
+          bar.update(null, `${count(tally.total.keys)} keys, ${bytes(tally.total.bytes)}`);
+        }
+      }
+      return tally;
+    });
+  try {
+    return await sum((prefix) => surveyorOf(context).sizes(prefix));
+  } catch (error) {
+    if (!isUnknownRequest(error)) throw error;
+    warn(outside, "the leader runs an older release, so this reads every value, and underestimates the memory");
+    return await sum((prefix) => sizesOfValues(context, prefix));
+  }
+}
+
+const PAGE_KEYS = 1000;
+
+async function* sizesOfValues(context: ClientContext, prefix: string): AsyncGenerator<readonly SizeRow[]> {
+  const rows: SizeRow[] = [];
+  for await (const { key, value } of resumingScan(context, prefix, {})) {
+    const size = toByteString(key).length + Buffer.byteLength(value);
+    if (rows.push([key, size, ITEM_BYTES + size]) === PAGE_KEYS) yield rows.splice(0);
+  }
+  yield rows;
+}
+
+function describe(tally: Tally, root: string): string {
+  const { total } = tally;
+  if (total.keys === 0) return root === "" ? "no keys" : `no key begins with "${root}"`;
+  const prefixes = tally.largestPrefixes();
+  const rest = (field: keyof Size): number => prefixes.reduce((left, size) => left - size[field], total[field]);
+  const others = { keys: rest("keys"), bytes: rest("bytes"), memoryBytes: rest("memoryBytes") };
+  const rowOf = (name: string, size: Size): string[] => [
+    name,
+    count(size.keys),
+    bytes(size.bytes),
+    bytes(size.memoryBytes),
+    percent(size.memoryBytes / total.memoryBytes),
+  ];
+  const byPrefix = table([
+    ["prefix", "keys", "bytes", "memory", "share"],
+    ...prefixes.map((size) => rowOf(size.prefix === root ? "(no further prefix)" : nameCell(size.prefix), size)),
+    ...(others.keys === 0 ? [] : [rowOf("(other prefixes)", others)]),
+    rowOf("(total)", total),
+  ]);
+  const largest = tally.largestKeys().map(([key, size]) => [nameCell(key), bytes(size)]);
+  return `${byPrefix}\n\n${table([["largest keys", "bytes"], ...largest])}`;
+}
