@@ -22,7 +22,15 @@ install_packed() {
 
 install_examples() {
   cp "$top"/examples/*.mjs "$scratch/app/" || return
-  in_app npm install --no-save --ignore-scripts --no-audit --no-fund express@5.3.0
+  in_app npm install --no-save --ignore-scripts --no-audit --no-fund express@5.3.0 \
+    @opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.2
+}
+
+in_adapters() { (cd "$scratch/adapters" && "$@"); }
+
+install_adapters() {
+  cp -R "$top/.ci/adapters" "$scratch/" || return
+  in_adapters npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
 
 # Creates a project with a copy of the installed package, deletes that copy, and installs the project in another folder.

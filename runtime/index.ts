@@ -40,7 +40,7 @@ export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
 export { ChunkedArray } from "./chunked-array.js";
 export { MICROTASK } from "./microtask.js";
-export { formatTimeOfDay, realRuntime, sleepOn, timeOfDay } from "./real.js";
+export { emitWarning, formatTimeOfDay, realRuntime, sleepOn, timeOfDay } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";
 export {

@@ -12,6 +12,10 @@ const promised = {
   "kvraft/shards": ["startShardServer", "makeShardClerk", "ShardController", "rebalance"],
   "kvraft/labs": ["makeService", "Channel", "encode", "decode"],
   "kvraft/server": ["openStore", "startNode", "connect", "openStorage", "PaxosNode", "PaxosClient"],
+  "kvraft/keyv": ["KeyvKvraft"],
+  "kvraft/unstorage": ["kvraftDriver"],
+  "kvraft/express-session": ["sessionStore"],
+  "kvraft/express-rate-limit": ["RateLimitStore"],
   "kvraft/sim": [
     "simulate",
     "SimulationDeadlock",

@@ -23,7 +23,7 @@ describe("exports", () => {
   });
 
   test("every name in a deprecated.ts is marked @deprecated", () => {
-    const symbols = ENTRY_POINTS.flatMap(({ file }) => exportsOf(file.replace("index.ts", "deprecated.ts")));
+    const symbols = ENTRY_POINTS.flatMap(({ file }) => exportsOf(file.replace(/[^/]+$/, "deprecated.ts")));
     expect(symbols).not.toEqual([]);
     expect(symbols.filter((symbol) => !isDeprecated(symbol)).map(({ name }) => name)).toEqual([]);
   });

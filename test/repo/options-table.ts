@@ -1,5 +1,11 @@
 // How to make each public call that takes options. A row prepares the receiver and valid arguments, and leaves the options open.
 
+import { EventEmitter } from "node:events";
+
+import { RateLimitStore } from "../../adapters/express-rate-limit.js";
+import { sessionStore } from "../../adapters/express-session.js";
+import { KeyvKvraft } from "../../adapters/keyv.js";
+import { kvraftDriver } from "../../adapters/unstorage.js";
 import * as kv from "../../kvraft/index.js";
 import { Network, Server } from "../../labrpc/index.js";
 import * as paxos from "../../paxos/index.js";
@@ -45,6 +51,7 @@ const nothing = (): void => {};
 const nodes = [{ id: 1, host: "s0", port: 7001 }];
 const secret = "a secret that is long enough for a test";
 const ends = (runtime: Runtime) => [new Network(runtime).makeEnd("end")];
+const idleClerk = (runtime: Runtime) => kv.makeClerk(ends(runtime), { runtime });
 const disk = (runtime: Runtime) => new sim.SimDisk(runtime).mount();
 const sockets = (runtime: Runtime) => sim.socketsOf(new sim.LinkNetwork(runtime).host("s0"));
 const machine = () => ({ apply: () => null, snapshot: () => new Uint8Array(), restore: nothing });
@@ -264,6 +271,11 @@ export const TABLE: Record<string, Row> = {
   listen: withRequired(ofListen, server.listen),
   ...methods("TransportServer", (runtime) => server.listen(ofListen(runtime)), { close: [] }),
 
+  "new KeyvKvraft": (runtime) => (options) => new KeyvKvraft(idleClerk(runtime), options),
+  kvraftDriver: (runtime) => (options) => kvraftDriver(idleClerk(runtime), options),
+  sessionStore: (runtime) => (options) => sessionStore({ Store: EventEmitter }, idleClerk(runtime), options),
+  "new RateLimitStore": (runtime) => (options) => new RateLimitStore(idleClerk(runtime), options),
+
   "new PaxosClient": withRequired(onlyRuntime, (options) => new server.PaxosClient(options)),
   ...methods("PaxosClient", (runtime) => new server.PaxosClient({ runtime }), {
     submit: ["v", 1],
@@ -290,6 +302,9 @@ export const EXEMPT: readonly string[] = [
   "CallOwner.moveTo",
   // The user implements this method, and kvraft calls it.
   "Listener.listen",
+  // unstorage passes the options of all drivers to each.
+  "KvraftDriver.setItem",
+  "KvraftDriver.setItemRaw",
   // Only the router calls this method, with calls that their own client has checked.
   "Client.relay",
   // These are base classes and parts, which receive all options of the object that owns and has checked them.

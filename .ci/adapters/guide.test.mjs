@@ -1,0 +1,40 @@
+// Runs the guide's examples of sessions, rate limits, caches and live settings as they are printed, in one program.
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+
+import { expect, test } from "vitest";
+
+const guide = readFileSync("node_modules/kvraft/docs/use-in-node.md", "utf8");
+
+function blockUnder(heading) {
+  const section = guide.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`));
+  return /^```js\n([^]*?)^```$/m.exec(section)[1];
+}
+
+test("the guide's web application works", async () => {
+  const program = [
+    'import express from "express";',
+    'import { openStore } from "kvraft/server";',
+    "export const app = express();",
+    "export const clerk = await openStore();",
+    ...["Sessions", "Rate limits", "Caches", "Live settings"].map(blockUnder),
+    "export { cache, storage, settings };",
+  ];
+  writeFileSync("guide.mjs", program.join("\n"));
+  process.env.COOKIE_SECRET = "for cookies";
+  const guided = await import("./guide.mjs");
+  const { app, clerk, cache, storage } = guided;
+  app.get("/login", (request, response) => response.json((request.session.user = "ada")));
+  const server = app.listen(0, "127.0.0.1");
+  await once(server, "listening");
+
+  const statuses = [];
+  for (let i = 0; i < 6; i++) statuses.push((await fetch(`http://127.0.0.1:${server.address().port}/login`)).status);
+  expect(statuses).toEqual([200, 200, 200, 200, 200, 429]);
+  await expect.poll(async () => (await clerk.list("sessions/")).entries).toHaveLength(5);
+  expect([await cache.get("rates"), await storage.getItem("users:1")]).toEqual([{ eur: 1.08 }, { name: "Ada" }]);
+  await clerk.put("settings/checkout", "on");
+  await expect.poll(() => guided.settings.get("settings/checkout")).toBe("on");
+  server.close();
+  await clerk.close();
+});

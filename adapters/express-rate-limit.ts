@@ -1,0 +1,81 @@
+/**
+ * A store for express-rate-limit.
+ * @module
+ */
+
+import type { Clerk, Entry } from "../kvraft/internal.js";
+import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+
+export type { AdapterOptions };
+
+/** A caller's requests in the current window, and the end of that window. */
+export interface Hits {
+  totalHits: number;
+  resetTime: Date;
+}
+
+/**
+ * Counts each caller's requests across all processes, in a fixed window that begins with the first. The counters are under
+ * "rate-limit/" by default. Give each limiter its own store and prefix.
+ *
+ * @example
+ * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore(clerk, { prefix: "rate/api/" }) }));
+ */
+export class RateLimitStore {
+  /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
+  readonly prefix: string;
+  readonly #keys: PrefixedKeys;
+  #windowMs = 60_000;
+  /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
+  readonly #reads = new Map<string, Promise<Entry | null>>();
+
+  /** @throws InvalidArgumentError */
+  constructor(clerk: Clerk, options: AdapterOptions = {}) {
+    this.#keys = prefixedKeys("RateLimitStore", clerk, options, { defaultPrefix: "rate-limit/" });
+    this.prefix = this.#keys.prefix;
+  }
+
+  init({ windowMs }: { readonly windowMs: number }): void {
+    this.#windowMs = Math.ceil(windowMs);
+  }
+
+  async get(caller: string | number): Promise<Hits | undefined> {
+    const entry = await this.#keys.entry(String(caller));
+    return entry === null ? undefined : hitsOf(Math.max(0, Number(entry.value)), entry.remainingMs ?? this.#windowMs);
+  }
+
+  async increment(caller: string | number): Promise<Hits> {
+    const count = await this.#add(caller, 1);
+    if (count <= 1) return hitsOf(1, this.#windowMs);
+    return hitsOf(count, (await this.#read(String(caller)))?.remainingMs ?? 0);
+  }
+
+  async decrement(caller: string | number): Promise<void> {
+    // If the request's window has ended, this has begun a new one, which must not start with a credit.
+    if ((await this.#add(caller, -1)) < 0) await this.#add(caller, 1);
+  }
+
+  async resetKey(caller: string | number): Promise<void> {
+    await this.#keys.delete(String(caller));
+  }
+
+  async resetAll(): Promise<void> {
+    await this.#keys.clear();
+  }
+
+  /** A `keyGenerator` often returns a user's number, so each method converts its caller to text. */
+  #add(caller: string | number, by: number): Promise<number> {
+    const { clerk, limits } = this.#keys;
+    return clerk.increment(this.#keys.keyOf(String(caller)), by, { ...limits, ttlMs: this.#windowMs });
+  }
+
+  #read(caller: string): Promise<Entry | null> {
+    const read = this.#reads.get(caller) ?? this.#keys.entry(caller).finally(() => this.#reads.delete(caller));
+    this.#reads.set(caller, read);
+    return read;
+  }
+}
+
+function hitsOf(totalHits: number, remainingMs: number): Hits {
+  return { totalHits, resetTime: new Date(wallClock.now() + remainingMs) };
+}

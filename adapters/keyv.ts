@@ -1,0 +1,82 @@
+/**
+ * A storage adapter for Keyv 5 and 6.
+ * @module
+ */
+
+import { EventEmitter } from "node:events";
+
+import type { Clerk } from "../kvraft/internal.js";
+import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
+
+export type { AdapterOptions };
+
+/**
+ * Keeps the entries of one Keyv in a kvraft store, by default under "keyv/". It leaves the clerk open when Keyv disconnects.
+ *
+ * @example
+ * const cache = new Keyv({ store: new KeyvKvraft(clerk, { prefix: "cache/" }) });
+ * await cache.set("greeting", "hello", 60_000);
+ */
+export class KeyvKvraft extends EventEmitter {
+  /** Keyv sets this to its own namespace. */
+  namespace: string | undefined = undefined;
+  /** Keyv 5 offers `iterator()` only for the dialects that it knows. */
+  readonly opts: Record<string, unknown> = { dialect: "etcd" };
+  readonly #root: PrefixedKeys;
+
+  /** @throws InvalidArgumentError */
+  constructor(clerk: Clerk, options: AdapterOptions = {}) {
+    super();
+    this.#root = prefixedKeys("KeyvKvraft", clerk, options, { defaultPrefix: "keyv/" });
+  }
+
+  get #keys(): PrefixedKeys {
+    return this.namespace ? this.#root.within(this.namespace) : this.#root;
+  }
+
+  async get(key: string): Promise<string | undefined> {
+    const entry = await this.#keys.entry(key);
+    return entry === null ? undefined : textOf(entry.value);
+  }
+
+  async getMany(keys: readonly string[]): Promise<(string | undefined)[]> {
+    return await Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await this.#keys.entry(key)) !== null;
+  }
+
+  async hasMany(keys: readonly string[]): Promise<boolean[]> {
+    return await Promise.all(keys.map((key) => this.has(key)));
+  }
+
+  /** `ttl` is in milliseconds, and 0 means none. */
+  async set(key: string, value: string, ttl?: number): Promise<boolean> {
+    await this.#keys.put(key, value, ttl === 0 ? undefined : (ttl ?? undefined));
+    return true;
+  }
+
+  async setMany(entries: readonly { key: string; value: string; ttl?: number }[]): Promise<boolean[]> {
+    return await Promise.all(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+  }
+
+  async delete(key: string): Promise<boolean> {
+    return await this.#keys.delete(key);
+  }
+
+  /** Resolves to whether the keys existed. If they differ in that, it has a result for each, which Keyv 6 passes on. */
+  async deleteMany(keys: readonly string[]): Promise<boolean | boolean[]> {
+    const existed = await Promise.all(keys.map((key) => this.delete(key)));
+    return existed.includes(true) && existed.includes(false) ? existed : existed.includes(true);
+  }
+
+  /** Deletes the entries of this namespace. */
+  async clear(): Promise<void> {
+    await this.#keys.clear();
+  }
+
+  async *iterator(): AsyncGenerator<[key: string, value: string], void> {
+    for await (const [key, { value }] of this.#keys.scan()) yield [key, textOf(value)];
+  }
+}

@@ -1,0 +1,127 @@
+// The part of a store that one adapter owns.
+//
+// A name is stored as the prefix followed by the name, in which "/" and the prefix's last character are percent-encoded. So the
+// keys under "rate/" never mix with those under "rate/login/", whatever names the callers choose. And under a prefix without "/",
+// each name is a folder of its own, which spreads the names over the shards of a sharded store.
+
+import { JOBS, LOCKS, MAX_TTL_MS, type Clerk, type Entry, type Value } from "../kvraft/internal.js";
+import { checkOptions, InvalidArgumentError, KvraftError, mustBe, type CallOptions } from "../runtime/index.js";
+
+/** The options that all adapters take. */
+export interface AdapterOptions {
+  /** The start of the adapter's keys, which ends with "/" or ":". In a sharded store, a prefix without "/" spreads the keys. */
+  readonly prefix?: string;
+  /** Limits each call. Default: the clerk's own limit. */
+  readonly timeoutMs?: number;
+}
+
+export const ADAPTER_OPTIONS = ["prefix", "timeoutMs"];
+
+/** The libraries take and give dates by the program's own wall clock. A simulation, which forbids `Date.now`, replaces this. */
+export const wallClock = { now: (): number => Date.now() };
+
+const CONCURRENT_DELETES = 512;
+const ESCAPES: Readonly<Record<string, string>> = { "%": "%25", "/": "%2F", ":": "%3A" };
+
+export class PrefixedKeys {
+  readonly clerk: Clerk;
+  readonly prefix: string;
+  readonly limits: CallOptions;
+  readonly #separator: string;
+
+  constructor(clerk: Clerk, prefix: string, limits: CallOptions) {
+    this.clerk = clerk;
+    this.prefix = prefix;
+    this.limits = limits;
+    this.#separator = prefix.slice(-1);
+  }
+
+  /** Returns the keys of a namespace, which are separate from these. */
+  within(namespace: string): PrefixedKeys {
+    return new PrefixedKeys(this.clerk, this.keyOf(namespace) + this.#separator, this.limits);
+  }
+
+  keyOf(name: string): string {
+    if (typeof name !== "string") throw mustBe("a key", "a string", name);
+    const reserved = this.#separator === ":" ? /[%/:]/g : /[%/]/g;
+    return this.prefix + name.replace(reserved, (character) => ESCAPES[character] as string);
+  }
+
+  /** Returns the name that a key under the prefix stands for, or null if the key belongs to a longer prefix. */
+  nameOf(key: string): string | null {
+    const name = key.slice(this.prefix.length).replace(/%(?:25|2F|3A)/g, decodeURIComponent);
+    return this.keyOf(name) === key ? name : null;
+  }
+
+  async entry(name: string): Promise<Entry | null> {
+    return await this.clerk.entry(this.keyOf(name), this.limits);
+  }
+
+  /** Sets a value. A TTL that has run out deletes it instead, and one beyond the store's longest never runs out. */
+  async put(name: string, value: Value, ttlMs = Infinity): Promise<void> {
+    if (ttlMs <= 0) await this.delete(name);
+    else if (ttlMs > MAX_TTL_MS) await this.clerk.put(this.keyOf(name), value, this.limits);
+    else await this.clerk.put(this.keyOf(name), value, { ...this.limits, ttlMs: Math.ceil(ttlMs) });
+  }
+
+  async delete(name: string): Promise<boolean> {
+    return await this.clerk.delete(this.keyOf(name), this.limits);
+  }
+
+  /** Yields the names that begin with `start`, and their entries. If the history ends during a long scan, it goes on at a later revision. */
+  async *scan({ start = "", keysOnly = false } = {}): AsyncGenerator<readonly [name: string, entry: Entry], void> {
+    let position: { after?: string } = {};
+    for (;;) {
+      try {
+        for await (const entry of this.clerk.scan(this.keyOf(start), { ...this.limits, ...position, keysOnly })) {
+          position = { after: entry.key };
+          const name = this.nameOf(entry.key);
+          if (name !== null) yield [name, entry];
+        }
+        return;
+      } catch (error) {
+        if (!isCompacted(error)) throw error;
+      }
+    }
+  }
+
+  /** Deletes the names that begin with `start`. It deletes them one by one, because a range would include longer prefixes. */
+  async clear(start = ""): Promise<void> {
+    const names: string[] = [];
+    const flush = (): Promise<unknown> => Promise.all(names.splice(0).map((name) => this.delete(name)));
+    for await (const [name] of this.scan({ start, keysOnly: true })) {
+      if (names.push(name) === CONCURRENT_DELETES) await flush();
+    }
+    await flush();
+  }
+}
+
+export const isCompacted = (error: unknown): boolean => error instanceof KvraftError && error.code === "COMPACTED";
+
+export const textOf = (value: Value): string => (typeof value === "string" ? value : new TextDecoder().decode(value));
+
+/** Checks the arguments of the adapter `name`, and returns its keys. @throws InvalidArgumentError */
+export function prefixedKeys(
+  name: string,
+  clerk: Clerk,
+  options: AdapterOptions,
+  { defaultPrefix, known = ADAPTER_OPTIONS }: { readonly defaultPrefix: string; readonly known?: readonly string[] },
+): PrefixedKeys {
+  if (typeof (clerk as Partial<Clerk> | null | undefined)?.scan !== "function") {
+    throw new InvalidArgumentError(
+      `${name} needs a Clerk; pass the result of "await openStore()", or "connect().clerk"`,
+    );
+  }
+  checkOptions(name, options, known);
+  const { prefix = defaultPrefix, timeoutMs } = options;
+  if (typeof prefix !== "string" || !/[/:]$/.test(prefix)) {
+    throw mustBe(`the prefix of ${name}`, `text that ends with "/" or ":", such as "${defaultPrefix}"`, prefix);
+  }
+  if (prefix.startsWith(LOCKS) || prefix.startsWith(JOBS)) {
+    throw new InvalidArgumentError(
+      `${name}: the keys under ${LOCKS} and ${JOBS} are locks and jobs; choose another prefix`,
+    );
+  }
+  if (timeoutMs !== undefined && !(timeoutMs >= 0)) throw mustBe("timeoutMs", "a number of milliseconds", timeoutMs);
+  return new PrefixedKeys(clerk, prefix, timeoutMs === undefined ? {} : { timeoutMs });
+}

@@ -1,0 +1,243 @@
+// The adapters against simulated stores. CI also runs them under their real libraries; see .ci/adapters/.
+
+import { EventEmitter } from "node:events";
+import { promisify } from "node:util";
+
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+
+import { RateLimitStore } from "../../adapters/express-rate-limit.js";
+import { sessionStore } from "../../adapters/express-session.js";
+import { KeyvKvraft } from "../../adapters/keyv.js";
+import { wallClock } from "../../adapters/prefixed-keys.js";
+import { kvraftDriver } from "../../adapters/unstorage.js";
+import type { Clerk } from "../../kvraft/index.js";
+import { shardOf } from "../../shards/index.js";
+import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { withNodes } from "../harness/sim/node-story.js";
+import { shardedStory, SHARDS } from "../harness/sim/sharded-nodes.js";
+
+const SESSION = { cookie: {}, user: "ada" };
+
+function sessionsOf(clerk: Clerk, options = {}) {
+  const store = sessionStore({ Store: EventEmitter }, clerk, options);
+  const names = ["get", "set", "touch", "destroy", "all", "length", "clear"];
+  return Object.fromEntries(names.map((name) => [name, promisify(store[name])]));
+}
+
+/** Each adapter as three calls: store a name, look for it, and clear. */
+const ADAPTERS = {
+  keyv: (clerk, options) => {
+    const store = new KeyvKvraft(clerk, options);
+    return { add: (name) => store.set(name, "v"), has: (name) => store.has(name), clear: () => store.clear() };
+  },
+  unstorage: (clerk, options) => {
+    const driver = kvraftDriver(clerk, options);
+    return { add: (name) => driver.setItem(name, "v"), has: driver.hasItem, clear: () => driver.clear() };
+  },
+  sessions: (clerk, options) => {
+    const { set, get, clear } = sessionsOf(clerk, options);
+    return { add: (name) => set(name, SESSION), has: async (name) => (await get(name)) !== null, clear };
+  },
+  "rate limits": (clerk, options) => {
+    const store = new RateLimitStore(clerk, options);
+    const has = async (name) => (await store.get(name)) !== undefined;
+    return { add: (name) => store.increment(name), has, clear: () => store.resetAll() };
+  },
+};
+
+function useVirtualDate({ runtime }: NodeCluster): void {
+  const now = vi.spyOn(wallClock, "now").mockImplementation(() => Math.floor(runtime.clock.now()));
+  onTestFinished(() => now.mockRestore());
+}
+
+function story(tell: (clerk: Clerk, sleep: (ms: number) => Promise<void>) => Promise<void>, settings = {}) {
+  return () =>
+    withNodes(
+      async (cluster) => {
+        useVirtualDate(cluster);
+        await cluster.startAll();
+        await tell(cluster.connect().clerk, (ms) => cluster.runtime.clock.sleep(ms));
+      },
+      { nodes: 1, settings },
+    );
+}
+
+async function keysOf(clerk: Clerk, prefix = ""): Promise<string[]> {
+  const keys = [];
+  for await (const { key } of clerk.scan(prefix)) keys.push(key);
+  return keys;
+}
+
+describe("every adapter", () => {
+  const NAMES = ["", "a", "login/a", "login%2Fa", "login:a", "::1", "é😀"];
+
+  test(
+    "keeps apart any names under nested prefixes, and clears only its own, in a sharded store",
+    shardedStory(async (nodes) => {
+      useVirtualDate(nodes.machines);
+      const { clerk } = await nodes.startStore();
+      await clerk.put("application", "");
+      for (const [kind, make] of Object.entries(ADAPTERS)) {
+        for (const separator of ["/", ":"]) {
+          const outer = make(clerk, { prefix: `app${separator}` });
+          const inner = make(clerk, { prefix: `app${separator}login${separator}` });
+          await Promise.all(NAMES.map(outer.add));
+          expect(await inner.has("a"), kind).toBe(false);
+          const shards = new Set((await keysOf(clerk, `app${separator}`)).map((key) => shardOf(key, SHARDS)));
+          expect(shards.size > 1, kind).toBe(separator === ":");
+          await inner.add("a");
+          expect(await keysOf(clerk), kind).toHaveLength(NAMES.length + 2);
+          await outer.clear();
+          expect(await Promise.all(NAMES.map(outer.has)), kind).not.toContain(true);
+          expect(await inner.has("a"), kind).toBe(true);
+          await inner.clear();
+          expect(await keysOf(clerk), kind).toEqual(["application"]);
+        }
+      }
+    }),
+  );
+
+  test(
+    "refuses a prefix that could match other keys, and a clerk that was not awaited",
+    story(async (clerk) => {
+      for (const make of Object.values(ADAPTERS)) {
+        for (const prefix of ["", "app", 7]) expect(() => make(clerk, { prefix })).toThrow('ends with "/" or ":"');
+        expect(() => make(clerk, { prefix: "locks/" })).toThrow("choose another prefix");
+        expect(() => make(Promise.resolve(clerk), {})).toThrow("await openStore()");
+      }
+      expect(() => sessionStore(clerk as never, clerk)).toThrow("write sessionStore(session, clerk)");
+    }),
+  );
+
+  test("fails after its timeoutMs while the cluster is down", () =>
+    withNodes(async (cluster) => {
+      for (const make of Object.values(ADAPTERS)) {
+        const { add, has, clear } = make(cluster.connect().clerk, { timeoutMs: 500 });
+        for (const call of [add("a"), has("a"), clear()].map((each) => each.catch(({ code }) => code))) {
+          expect(await call).toBe("TIMEOUT");
+        }
+      }
+    }));
+});
+
+describe("the rate limit", () => {
+  test(
+    "counts concurrent requests exactly, and begins a new window when the first has ended",
+    story(async (clerk, sleep) => {
+      const store = new RateLimitStore(clerk);
+      store.init({ windowMs: 10_000 });
+      const hits = await Promise.all([1, 2, 3].map(() => store.increment(42)));
+      expect(hits.map(({ totalHits }) => totalHits)).toEqual([1, 2, 3]);
+      await sleep(6000);
+      const { totalHits, resetTime } = await store.increment("42");
+      expect([totalHits, Math.round((resetTime.getTime() - wallClock.now()) / 1000)]).toEqual([4, 4]);
+      await sleep(5000);
+      expect(await store.increment("42")).toMatchObject({ totalHits: 1 });
+    }),
+  );
+
+  test(
+    "gives no credit, and leaves no key, for a request that is taken back after its window",
+    story(async (clerk, sleep) => {
+      const store = new RateLimitStore(clerk);
+      await store.decrement("a");
+      await store.increment("a");
+      await store.increment("a");
+      await store.decrement("a");
+      expect(await store.get("a")).toMatchObject({ totalHits: 1 });
+      await sleep(61_000);
+      expect(await keysOf(clerk)).toEqual([]);
+    }),
+  );
+});
+
+describe("a session", () => {
+  const lasting = (ms: number) => ({ cookie: { expires: new Date(wallClock.now() + ms) } });
+
+  test(
+    "lasts as long as its cookie, or for ttlMs if that has no end",
+    story(async (clerk, sleep) => {
+      const { set, touch, all, length } = sessionsOf(clerk, { ttlMs: 20_000 });
+      await Promise.all([
+        set("open", SESSION),
+        set("past", lasting(-1)),
+        set("used", lasting(5000)),
+        set("idle", lasting(5000)),
+      ]);
+      await touch("used", lasting(60_000));
+      await sleep(10_000);
+      expect(Object.keys(await all())).toEqual(["open", "used"]);
+      await sleep(20_000);
+      expect(await length()).toBe(1);
+    }),
+  );
+
+  test(
+    "is neither rewritten nor brought back by a slow request that only touches it",
+    story(async (clerk) => {
+      const { get, set, touch, destroy } = sessionsOf(clerk);
+      await set("s", SESSION);
+      await touch("s", { ...SESSION, user: "outdated" });
+      expect(await get("s")).toEqual(SESSION);
+      await destroy("s");
+      await touch("s", SESSION);
+      expect(await get("s")).toBeNull();
+    }),
+  );
+});
+
+describe("the driver of unstorage", () => {
+  test(
+    "stores bytes, lists by base, and takes TTLs in seconds",
+    story(async (clerk, sleep) => {
+      const driver = kvraftDriver(clerk);
+      await driver.setItemRaw("a:bytes", Uint8Array.of(0, 255).buffer, { ttl: 30 });
+      await driver.setItem("b:text", "");
+      expect(await driver.getItemRaw("a:bytes")).toEqual(Buffer.of(0, 255));
+      expect([await driver.getKeys("a:"), await driver.getMeta("a:bytes")]).toEqual([["a:bytes"], { ttl: 30 }]);
+      await sleep(31_000);
+      expect([await driver.getKeys(), await driver.getItem("b:text")]).toEqual([["b:text"], ""]);
+      await expect(driver.setItemRaw("c", {})).rejects.toThrow("a string or bytes");
+    }),
+  );
+
+  test(
+    "reports writes and expiries until it is disposed of",
+    story(async (clerk, sleep) => {
+      const driver = kvraftDriver(clerk);
+      const events = [];
+      await driver.watch((event, key) => events.push(`${event} ${key}`));
+      await kvraftDriver(clerk).setItem("a", "1", { ttl: 1 });
+      await kvraftDriver(clerk, { prefix: "unstorage/other/" }).setItem("b", "1");
+      await sleep(3000);
+      driver.dispose();
+      await driver.setItem("c", "1");
+      await sleep(1000);
+      expect(events).toEqual(["update a", "remove a"]);
+    }),
+  );
+
+  test(
+    "goes on with the items that have changed if its watch falls behind compaction",
+    story(
+      async (clerk, sleep) => {
+        const writer = kvraftDriver(clerk);
+        await writer.setItem("same", "");
+        const watch = clerk.watch.bind(clerk);
+        // The watch begins late, as if it had been cut off.
+        clerk.watch = async function* (prefix, options) {
+          await sleep(10_000);
+          yield* watch(prefix, options);
+        };
+        const events = [];
+        await kvraftDriver(clerk).watch((_event, key) => events.push(key));
+        for (let i = 0; i < 100; i++) await writer.setItem("busy", String(i).repeat(1000));
+        await sleep(30_000);
+        await writer.setItem("later", "");
+        await sleep(1000);
+        expect(events).toEqual(["busy", "later"]);
+      },
+      { maxHistoryBytes: 65_536 },
+    ),
+  );
+});
