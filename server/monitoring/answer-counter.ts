@@ -24,7 +24,8 @@ export class AnswerCounter {
 
 /** Whether the arguments of `Method.ask` are a long poll. Its duration is a wait for a change or a lock, and no latency. */
 export function isLongPoll(args: unknown): boolean {
-  return Array.isArray(args) && args[1] === true;
+  const [, flag] = Array.isArray(args) ? (args as unknown[]) : [];
+  return flag === true;
 }
 
 /** Wraps a handler to report each request's latency and number of operations. The number is 0 if this node did not serve it. */

@@ -84,7 +84,11 @@ function groupFindings(group: ShardGroup, health: Health | KvraftError, home: He
   if (isHome) return [];
   // All clusters of a store have the same users, so one warning about them is enough.
   const findings = findingsOf(health).filter(({ text }) => text !== OPEN_DEFAULT_NOTICE);
-  return findings.map(({ node: _, ...finding }) => ({ ...finding, text: `${label}: ${finding.text}` }));
+  return findings.map(({ severity, text, advice }) => ({
+    severity,
+    text: `${label}: ${text}`,
+    ...(advice && { advice }),
+  }));
 }
 
 /** The map may still have the addresses from before the cluster moved. */

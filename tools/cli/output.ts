@@ -53,13 +53,17 @@ export function lossy(
   };
 }
 
+/** A reader may close the pipe once it has seen enough, as `head` does. Windows reports that as EOF. */
+export function isClosedPipe({ code }: NodeJS.ErrnoException): boolean {
+  return code === "EPIPE" || code === "EOF";
+}
+
 /** Keeps errors of both streams from ending the process. Calls `onLost` for the first error that loses wanted output. */
 export function handleStreamErrors(onLost: (error: NodeJS.ErrnoException) => void): void {
   let isLost = false;
   process.stderr.on("error", () => {});
   process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-    // A reader may close the pipe once it has seen enough, as `head` does. Windows reports that as EOF.
-    if (isLost || error.code === "EPIPE" || error.code === "EOF") return;
+    if (isLost || isClosedPipe(error)) return;
     isLost = true;
     onLost(error);
   });

@@ -16,6 +16,7 @@ import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
 import { addCommand, readFlags, warn } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { blame, clientFlags, withClient, type ClientContext } from "../options.js";
+import { isClosedPipe } from "../output.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "../outside.js";
 import type { ProgressBar } from "../progress.js";
 import { isUnknownRequest, readableParts, resumingScan, withProgress } from "../survey/reading.js";
@@ -48,7 +49,7 @@ export function exportCommand(program: Command, outside: Outside): void {
     return withClient(texts, outside, async (context) => {
       const readable = await readableParts(context, [prefix], outside);
       const exporter = new Exporter(context, leased, outside);
-      await withProgress(outside, (bar) =>
+      const writing = withProgress(outside, (bar) =>
         interruptible((signal) => {
           // A bar would garble the lines on the same terminal.
           const shownBar = file === "-" && outside.isTerminal ? null : bar;
@@ -58,7 +59,8 @@ export function exportCommand(program: Command, outside: Outside): void {
             ? writeBackupOut(outside, chunks, signal, "export")
             : writeBackupFile(file, chunks, "export");
         }),
-      ).catch(blame("export"));
+      );
+      if (!(await isCompleted(writing))) return Exit.ok;
       const { summary } = exporter;
       for (const warning of warningsOf(summary)) warn(outside, warning);
       const text = texts["json"] ? JSON.stringify({ file, readable, ...summary }) : describe(summary, file);
@@ -66,6 +68,19 @@ export function exportCommand(program: Command, outside: Outside): void {
       return Exit.ok;
     });
   });
+}
+
+/** Resolves to false if the reader has closed the pipe because it has seen enough, as `head` does. */
+async function isCompleted(writing: Promise<void>): Promise<boolean> {
+  try {
+    await writing.catch(blame("export"));
+    return true;
+  } catch (error) {
+    if (!(error instanceof KvraftError)) throw error;
+    if (error.code === "OUTPUT_FAILED" && isClosedPipe(error.cause as NodeJS.ErrnoException)) return false;
+    if (error.code === "ABORTED") error.message = "export was aborted";
+    throw error;
+  }
 }
 
 interface Summary {
@@ -105,7 +120,9 @@ class Exporter {
       const entries = resumingScan(this.#context, prefix, { withTtl, signal }, () => (summary.wasResumed = true));
       for await (const batch of batchesOf(entries)) {
         const mayExpire = (entry: Entry): boolean => !withTtl || entry.remainingMs !== undefined;
-        const lines = batch.map((entry) => (mayExpire(entry) ? this.#expiringLine(entry, signal) : this.#line(entry)));
+        const lines = batch.map(async (entry) =>
+          mayExpire(entry) ? this.#expiringLine(entry, signal) : this.#line(entry),
+        );
         yield encoded((await Promise.all(lines)).join(""));
         bar?.update(null, `${count(summary.keys)} keys, ${bytes(summary.bytes)}`);
       }

@@ -4,7 +4,7 @@ const MAX_CELL_LENGTH = 100;
 
 /** Formats a key or a name for a table. --json has the whole of a long one. */
 export function nameCell(text: string): string {
-  const start = [...text.slice(0, 2 * MAX_CELL_LENGTH)].slice(0, MAX_CELL_LENGTH).join("");
+  const start = text.slice(0, MAX_CELL_LENGTH).replace(/[\ud800-\udbff]$/, "");
   return cellOf(start, true) + (start.length < text.length ? "…" : "");
 }
 

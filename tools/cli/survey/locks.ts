@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { claimOf } from "../../../kvraft/client/claims.js";
 import { isInQueue, JOBS, LOCKS } from "../../../kvraft/commands.js";
 import type { Entry } from "../../../kvraft/internal.js";
-import { integer, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
+import { integer, realRuntime, setting, timeOfDay, type KvraftError } from "../../../runtime/index.js";
 import { readFlags, type Texts } from "../command.js";
 import { fieldOf } from "../keys/cells.js";
 import { addActions, blame, type ClientContext, type CommandResult } from "../options.js";
@@ -82,7 +82,7 @@ async function readQueues(
 ): Promise<{ queues: Map<string, Queue>; more: boolean }> {
   const queues = new Map<string, Queue>();
   let more = false;
-  for (const prefix of prefixes) {
+  const read = async (prefix: string): Promise<void> => {
     for await (const entry of resumingScan(context, prefix, {})) {
       const { key } = entry;
       const name = key.slice(0, key.lastIndexOf("/") + 1);
@@ -94,6 +94,13 @@ async function readQueues(
       more = true;
       if (!isBelowAny(key, queues)) break;
     }
+  };
+  let denials = 0;
+  for (const prefix of prefixes) {
+    // Release 0.2.0 does not tell a user beforehand that it may read only the locks, or only the jobs.
+    await read(prefix).catch((error: unknown) => {
+      if ((error as KvraftError).code !== "NOT_PERMITTED" || ++denials === prefixes.length) throw error;
+    });
   }
   return { queues, more };
 }
