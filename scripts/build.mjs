@@ -8,37 +8,44 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utim
 import { dirname, join, posix, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
+import { entryPoints, INLINED, vendorFile } from "./package-layout.mjs";
+
 const BUNDLER_CONFIG = "scripts/rolldown.config.ts";
-/** The source and the output of each bundle, in the order of the bundler's configurations. */
+/** A change to one of these makes every bundle stale. */
+const RECIPE = [BUNDLER_CONFIG, "scripts/package-layout.mjs", "package.json", "package-lock.json"];
+/** The sources and one output of each bundle, by the name of the bundler's configuration. */
 const BUNDLES = [
-  { from: "tools/inspector/page", to: "dist/tools/inspector/page.html" },
-  { from: "tools/dashboard", to: "dist/server/monitoring/page.html" },
-  { from: "tools/cli/main.ts", to: "dist/tools/cli/kvraft.cjs" },
-  { from: "server/vendor/prom-client.ts", to: "dist/server/vendor/prom-client.js" },
-  { from: "server/vendor/jsonc-parser.ts", to: "dist/server/vendor/jsonc-parser.js" },
+  { name: "inspector", from: ["tools/inspector/page"], to: "dist/tools/inspector/page.html" },
+  { name: "dashboard", from: ["tools/dashboard"], to: "dist/server/monitoring/page.html" },
+  { name: "cli", from: ["tools/cli/main.ts"], to: "dist/tools/cli/kvraft.cjs" },
+  ...INLINED.map((name) => ({ name, from: [], to: vendorFile(name) })),
 ];
-/** In dist/, a bundle takes the place of each of these modules. Each one says why. */
-const REPLACED = ["server/monitoring/page.ts", "server/vendor/prom-client.ts", "server/vendor/jsonc-parser.ts"];
+/** In dist/, a bundle takes the place of this module, which says why. */
+const REPLACED = "server/monitoring/page.ts";
 /** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", typescript: { onlyRemoveTypeImports: true } };
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
+let configs;
 const isPackage = process.argv[2] === "--package";
 const [target = "dist", ...folders] = isPackage ? [] : process.argv.slice(2);
 if (isPackage) rmSync("dist", { recursive: true, force: true });
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped());
 const stale = sources
-  .filter((path) => target !== "dist" || !REPLACED.includes(path))
+  .filter((path) => target !== "dist" || path !== REPLACED)
   .filter((path) => timeOf(path) !== timeOf(compiled(path)));
-const staleBundles = (target === "dist" ? BUNDLES : []).filter(({ from, to }) => {
-  const parts = [BUNDLER_CONFIG, "package-lock.json", ...withImports(filesIn(from))];
+const library = { name: "library", from: [...published(), "tools/dashboard"], to: "dist/bundle/cjs/index.cjs" };
+const staleBundles = (target === "dist" ? [...BUNDLES, library] : []).filter(({ from, to }) => {
+  const parts = [...RECIPE, ...withImports(from.flatMap(filesIn))];
   return parts.some((path) => stale.includes(path) || timeOf(path) > timeOf(to));
 });
 
 if (stale.length > 0 || staleBundles.length > 0) {
   // Logs to standard error, because standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
-  await Promise.all([compile(stale), ...staleBundles.map(bundle)]);
+  await Promise.all([compile(stale), ...staleBundles.filter((each) => each !== library).map(bundle)]);
+  // The library's bundles are made from the other outputs.
+  if (staleBundles.includes(library)) await bundle(library);
 }
 if (isPackage) {
   const tsc = ["node_modules/typescript/bin/tsc", "-p", "scripts/tsconfig.build.json"];
@@ -55,7 +62,7 @@ async function compile(paths) {
     if (helper !== undefined)
       throw new Error(`${path}: Node 20 lacks what needs ${helper}; write \`using\` as try and finally`);
     mkdirSync(dirname(compiled(path)), { recursive: true });
-    writeFileSync(compiled(path), code);
+    writeFileSync(compiled(path), target === "dist" ? withVendorImports(path, code) : code);
     if (code.startsWith("#!")) chmodSync(compiled(path), 0o755);
     // The output gets its source's modification time. Testing for equality also detects an older version that git restores.
     const seconds = timeOf(path) / 1000;
@@ -63,21 +70,28 @@ async function compile(paths) {
   }
 }
 
-async function bundle(wanted) {
-  const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
-  const { output, ...input } = (await loadConfig(BUNDLER_CONFIG))[BUNDLES.indexOf(wanted)];
-  await (await rolldown(input)).write(output);
+/** Points a module's imports of inlined libraries at their copies. */
+function withVendorImports(path, code) {
+  return code.replaceAll(/^((?:import|export) .* from )"([^".][^"]*)";$/gm, (line, start, specifier) => {
+    if (!INLINED.includes(specifier)) return line;
+    return `${start}"${posix.relative(posix.dirname(`dist/${path}`), vendorFile(specifier))}";`;
+  });
 }
 
-/** The files behind the package's exports, the command line and the demo. */
+async function bundle({ name }) {
+  const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
+  const { output, ...input } = (await (configs ??= loadConfig(BUNDLER_CONFIG)))[name];
+  const build = await rolldown(input);
+  for (const options of [output].flat()) await build.write(options);
+}
+
+/** The sources behind the package's exports. */
+function published() {
+  return Object.values(entryPoints()).map((file) => file.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts"));
+}
+
 function shipped() {
-  const { exports } = JSON.parse(readFileSync("package.json", "utf8"));
-  const files = [
-    ...Object.values(exports).map((entry) => entry.default),
-    "dist/tools/cli/main.js",
-    "dist/tools/demo/main.js",
-  ];
-  return files.filter(Boolean).map((file) => posix.normalize(file).replace(/^dist\/(.*)\.js$/, "$1.ts"));
+  return [...published(), "tools/cli/main.ts", "tools/demo/main.ts"];
 }
 
 /** Returns these files and all that they reference, by import or as the URL of a worker. */

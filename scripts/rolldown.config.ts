@@ -1,11 +1,13 @@
-// The bundles of the package: two pages, the command line and two inlined libraries. `build.mjs` picks them by position.
+// The bundles of the package: two pages, the command line, the inlined libraries, and the library that applications load.
 
 import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, normalize, resolve } from "node:path";
+import { dirname, join, normalize, posix, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
 import { esmExternalRequirePlugin } from "rolldown/plugins";
+
+import { entryPoints, INLINED, vendorFile } from "./package-layout.mjs";
 
 /** Paths are compared with forward slashes, which Windows accepts too. */
 const slashed = (path: string): string => path.replaceAll("\\", "/");
@@ -158,25 +160,123 @@ const PROM_CLIENT = ["Counter", "Gauge", "Histogram", "Registry"]
   .map((name) => `export { default as ${name} } from "prom-client/lib/${name.toLowerCase()}.js";`)
   .join("\n");
 
-/** Inlines a library into its module in server/vendor/. The result is an ES module that never calls `require`. */
-function vendored(name: string, code?: string): InputOptions & { output: OutputOptions } {
+/** p-retry reads the real clock, which a simulation forbids, for its maxRetryTime option. That option is never set. */
+const withoutClock: Plugin = {
+  name: "without-clock",
+  transform: (code) => code.replaceAll("performance.now()", "0"),
+};
+
+const VENDOR_PLUGINS: Readonly<Record<string, Plugin[]>> = {
+  "p-retry": [withoutClock],
+  "prom-client": [
+    // A `require` would throw in an application that esbuild has bundled as an ES module.
+    esmExternalRequirePlugin({ external: ["util"] }),
+    { name: "parts", load: (id) => (slashed(id).endsWith("/prom-client/index.js") ? PROM_CLIENT : null) },
+  ],
+};
+
+/** Makes a library one ES module with its licence. */
+function vendored(specifier: string): InputOptions & { output: OutputOptions } {
   return {
-    input: `server/vendor/${name}.ts`,
-    platform: "neutral",
+    input: specifier,
+    platform: specifier === "prom-client" ? "neutral" : "node",
     logLevel: "silent",
     resolve: { mainFields: ["module", "main"] },
-    plugins: [
-      esmExternalRequirePlugin({ external: ["util"] }),
-      { name: "entry", load: (id) => (id.endsWith(`${name}.ts`) ? code : null) },
-    ],
-    output: { dir: "dist/server/vendor", format: "esm", paths: { util: "node:util" }, postFooter: licensesOf },
+    plugins: VENDOR_PLUGINS[specifier] ?? [],
+    output: { file: vendorFile(specifier), format: "esm", paths: { util: "node:util" }, postFooter: licensesOf },
   };
 }
 
-export default defineConfig([
-  { ...input, output },
+/** Writes the declarations for `require`. They re-export those of the ES modules, so that each class has one type too. */
+const requireTypes: Plugin = {
+  name: "require-types",
+  generateBundle(_options, bundle) {
+    for (const [name, module] of Object.entries(entryPoints())) {
+      const chunk = bundle[`${name}.cjs`];
+      const hasDefault = chunk?.type === "chunk" && chunk.exports.includes("default");
+      const from = JSON.stringify(posix.relative("dist/bundle/cjs", module));
+      const lines = ["*", ...(hasDefault ? ["{ default }"] : [])].map(
+        (names) =>
+          `// @ts-ignore -- TypeScript's node16 mode cannot require an ES module.\nexport ${names} from ${from};\n`,
+      );
+      this.emitFile({ type: "asset", fileName: `${name}.d.cts`, source: lines.join("") });
+    }
+  },
+};
+
+/** The layers that most import paths need. Each further chunk would cost a millisecond. */
+const SHARED = /\/dist\/(runtime|labrpc|consensus|raft|paxos|service|kvraft|shards|vendor\/(msgpackr|p-retry))[/.]/;
+
+/** Node's modules that are slow to load, and that a store inside an application never uses. */
+const LAZY: Readonly<Record<string, readonly string[]>> = {
+  "node:http": ["createServer"],
+  "node:tls": ["checkServerIdentity", "connect", "createSecureContext", "createServer"],
+  "node:zlib": ["crc32"],
+};
+
+/**
+ * Takes Node's modules from `process.getBuiltinModule`, because an `import` also evaluates each of their lazy exports. The functions
+ * in `LAZY` load their module at the first call.
+ */
+const builtins: Plugin = {
+  name: "builtins",
+  transform: (code) =>
+    code.replaceAll(/^import \{([^}]*)\} from "(node:[\w/]+)";$/gm, (_line, names: string, id: string) => {
+      const module = `process.getBuiltinModule("${id}")`;
+      return names
+        .split(",")
+        .map((each) => {
+          const [name = "", local = name] = each.trim().split(" as ");
+          if (LAZY[id]?.includes(name)) return `const ${local} = (...args) => ${module}.${name}(...args);`;
+          return `const ${local} = ${module}.${name};`;
+        })
+        .join("\n");
+    }),
+};
+
+function libraryOutput(format: "esm" | "cjs", extension: string): OutputOptions {
+  return {
+    dir: `dist/bundle/${format}`,
+    format,
+    entryFileNames: `[name].${extension}`,
+    chunkFileNames: `[name]-[hash].${extension}`,
+    cleanDir: true,
+    codeSplitting: { groups: [{ name: "shared", test: (id) => SHARED.test(slashed(id)) }] },
+    // Parsing takes most of an import's time. Names and lines stay, because errors and stack traces show them.
+    keepNames: true,
+    minify: { compress: true, mangle: { keepNames: true }, codegen: { removeWhitespace: false, asciiOnly: true } },
+    comments: { legal: true, annotation: true, jsdoc: false },
+  };
+}
+
+/**
+ * All import paths in one build, whose shared chunks hold each class once. A few chunks load several times faster than hundreds of
+ * modules.
+ */
+const library = {
+  input: entryPoints(),
+  platform: "node",
+  logLevel: "silent",
+  plugins: [builtins],
+  external: /^(?![./]|\w:[\\/])/,
+  output: [
+    libraryOutput("esm", "js"),
+    // Jest runs `import()` only with a flag.
+    {
+      ...libraryOutput("cjs", "cjs"),
+      exports: "named",
+      esModule: true,
+      dynamicImportInCjs: false,
+      plugins: [requireTypes],
+    },
+  ],
+} satisfies InputOptions & { output: OutputOptions[] };
+
+/** `build.mjs` picks these by name. */
+export default {
+  inspector: { ...input, output },
   dashboard,
   cli,
-  vendored("prom-client", PROM_CLIENT),
-  vendored("jsonc-parser"),
-]);
+  library,
+  ...Object.fromEntries(INLINED.map((specifier) => [specifier, vendored(specifier)])),
+};

@@ -4,7 +4,7 @@
 // still has an authority behind it. It compares signatures, because a new authority often has the name of the old one.
 
 import { X509Certificate } from "node:crypto";
-import { TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 
 export type Pem = string | Buffer | (string | Buffer)[];
 
@@ -33,7 +33,7 @@ export function certificatesIn(pem: Pem): X509Certificate[] {
 /** Returns the certificates that the remote side has presented. Call it once for a socket, because Node 20 hands them over. */
 export function chainOf(socket: object): Chain {
   const chain: X509Certificate[] = [];
-  let next = socket instanceof TLSSocket ? socket.getPeerX509Certificate() : undefined;
+  let next = (socket as Partial<TLSSocket>).getPeerX509Certificate?.();
   for (; next !== undefined && chain.length < MAX_CHAIN_LENGTH; next = next.issuerCertificate) chain.push(next);
   return chain;
 }

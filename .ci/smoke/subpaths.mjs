@@ -28,6 +28,8 @@ const promised = {
   ],
 };
 
+const require = createRequire(import.meta.url);
+const errors = new Map();
 const manifest = JSON.parse(readFileSync("node_modules/kvraft/package.json", "utf8"));
 for (const subpath of Object.keys(manifest.exports)) {
   if (subpath === "./package.json") continue;
@@ -37,11 +39,18 @@ for (const subpath of Object.keys(manifest.exports)) {
   if (names === undefined) throw new Error(`say in .ci/smoke/subpaths.mjs what ${path} promises`);
   const missing = names.filter((name) => !(name in module));
   if (missing.length > 0) throw new Error(`${path} lacks ${missing.join(", ")}`);
+  for (const [name, value] of Object.entries(module)) {
+    if (require(path)[name] !== value) throw new Error(`import and require give two copies of ${name} of ${path}`);
+    if (!(value?.prototype instanceof Error)) continue;
+    if ((errors.get(value.name) ?? value) !== value) throw new Error(`${path} has a second copy of ${name}`);
+    errors.set(value.name, value);
+  }
   console.log(`${path}: ${Object.keys(module).length} names`);
 }
 
-// msgpackr comes with native code, which importing "msgpackr" loads. That code must not parse unauthenticated input.
-const nativeParts = () => Object.keys(createRequire(import.meta.url).cache).filter((file) => /extract/.test(file));
-if (nativeParts().length > 0) throw new Error(`native code is loaded: ${nativeParts().join(", ")}`);
-await import("msgpackr");
-if (nativeParts().length === 0) throw new Error("msgpackr-extract is not installed here, so this has shown nothing");
+// The build has inlined these. msgpackr would also bring native code, which must not parse unauthenticated input.
+for (const name of ["commander", "cross-spawn", "jsonc-parser", "msgpackr", "p-retry", "prom-client"]) {
+  if (name in manifest.dependencies) throw new Error(`${name} is inlined, and need not be installed`);
+  const copy = readFileSync(`node_modules/kvraft/dist/vendor/${name}.js`, "utf8");
+  if (!/^\/\*!\n[^]*(Copyright|License)/m.test(copy)) throw new Error(`the copy of ${name} lacks its licence`);
+}

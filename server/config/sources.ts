@@ -11,7 +11,7 @@ import {
   withDeprecatedNames,
 } from "../../runtime/index.js";
 import type { Settings } from "../../runtime/index.js";
-import { parse, printParseErrorCode, visit, type ParseError } from "../vendor/jsonc-parser.js";
+import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
 import { ConfigError, configured } from "./error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
 import { decodeText, expandHome } from "./typed-files.js";

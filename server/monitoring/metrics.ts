@@ -8,7 +8,7 @@ import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
 import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
 import type { NodeCredentials } from "../users/node-credentials.js";
-import { Counter, Gauge, Histogram, Registry, type LabelValues } from "../vendor/prom-client.js";
+import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
 import { healthOf } from "./health.js";
 import type { GroupObserver } from "./observer.js";
 import type { Sample } from "./rates.js";

@@ -29,8 +29,9 @@ export class Build {
     const { bin, exports } = readManifest(directory);
     this.script = join(this.directory, bin.kvraft);
     for (const [subpath, entry] of Object.entries(exports)) {
-      if (typeof entry !== "string")
-        this.declarations.set(posix.join("kvraft", subpath), join(this.directory, entry.types));
+      if (typeof entry === "string") continue;
+      const types = typeof entry.types === "string" ? entry.types : entry.types.default;
+      this.declarations.set(posix.join("kvraft", subpath), join(this.directory, types));
     }
   }
 

@@ -9,7 +9,7 @@ export interface Manifest {
   readonly version: string;
   readonly bin: { readonly kvraft: string };
   readonly files: readonly string[];
-  readonly exports: Readonly<Record<string, string | { readonly types: string; readonly default: string }>>;
+  readonly exports: Readonly<Record<string, string | { readonly types: string | { readonly default: string } }>>;
 }
 
 export function readManifest(directory: string): Manifest {

@@ -93,6 +93,6 @@ for (const release of RELEASES) {
 
 test("the check fails if an export that a program uses is gone", async () => {
   const project = await fromManual("README.md", 2);
-  const damaged = current.damaged({ files: /^index\.js$/, from: /\bmakeClerk\b/g, to: "makeClerk as newClerk" });
+  const damaged = current.damaged({ files: /^bundle.esm.index\.js$/, from: /\bas makeClerk\b/g, to: "as newClerk" });
   await expect(project.run(damaged)).rejects.toThrow("does not provide an export named 'makeClerk'");
 });

@@ -1,5 +1,6 @@
 import { posix } from "node:path";
 
+import { INLINED } from "../../../scripts/package-layout.mjs";
 import type { SourceFile, Tree } from "./tree.js";
 
 /**
@@ -256,13 +257,15 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
 /** Relative imports name an existing file and end in .js; others are Node's, or packages that package.json names. */
 export function specifierProblems(tree: Tree, manifest: Manifest): string[] {
   const problems: string[] = [];
-  const runtimePackages = Object.keys(manifest.dependencies ?? {});
+  const runtimePackages = [...Object.keys(manifest.dependencies ?? {}), ...INLINED.map((name) => name.split("/")[0]!)];
   const allPackages = [...runtimePackages, ...Object.keys(manifest.devDependencies ?? {})];
   for (const file of tree.values()) {
     const forDevelopment = /^(test|bench|scripts)\/|^[^/]+\.config\.ts$/.test(file.path);
     const packages = forDevelopment ? allPackages : runtimePackages;
     for (const { specifier, target, line, isUrl } of file.imports) {
       const where = `${file.path}:${line}`;
+      // The build's own scripts run uncompiled.
+      if (forDevelopment && specifier.endsWith(".mjs")) continue;
       if (specifier.startsWith(".")) {
         if (!specifier.endsWith(".js") && !isUrl) problems.push(`${where}: write "${specifier}" with its ending .js`);
         else if (target === undefined) problems.push(`${where}: there is no file for "${specifier}"`);

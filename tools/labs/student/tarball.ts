@@ -32,7 +32,7 @@ export function packPackage(home: string): Buffer {
   return gzipSync(Buffer.concat([...blocks, Buffer.alloc(2 * BLOCK_BYTES)]));
 }
 
-/** Returns package.json without its scripts, which need a checkout. npm would ask the student to approve `prepare`. */
+/** Returns package.json without its scripts, which need a checkout. */
 function manifestOf(home: string): File {
   const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(home, "package.json"), "utf8")) as {
     scripts?: unknown;
