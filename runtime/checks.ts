@@ -29,9 +29,20 @@ const MAX_SHOWN_LENGTH = 60;
 /** Returns the error for a field whose value does not match the description `expected`. */
 export function mustBe(field: string, expected: string, value: unknown): InvalidArgumentError {
   if (value === undefined) return new InvalidArgumentError(`${field} is missing; it must be ${expected}`, field);
-  const shown = typeof value === "number" ? String(value) : (JSON.stringify(value) ?? String(value));
+  const shown = showValue(value);
   const found = shown.length > MAX_SHOWN_LENGTH ? `${shown.slice(0, MAX_SHOWN_LENGTH)}...` : shown;
   return new InvalidArgumentError(`${field} must be ${expected}, not ${found}`, field, expected);
+}
+
+function showValue(value: unknown): string {
+  if (typeof value === "number") return String(value);
+  if (typeof value === "bigint") return `the BigInt ${value}n`;
+  try {
+    return JSON.stringify(value) ?? String(value);
+  } catch {
+    // JSON cannot show an object that is cyclic or holds a BigInt.
+    return "this object";
+  }
 }
 
 /** Wraps a check for a value that is or may be a secret, so that its errors do not show the value. */

@@ -43,7 +43,7 @@ const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
 const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
 const KEY_READS = words("get getJSON read entry");
-const VALUE_WRITES = words("put putJSON putIf append increment touch set transaction compare tx.put").concat(
+const VALUE_WRITES = words("put putJSON putIf append increment touch set transaction compare tx.put tx.putJSON").concat(
   "the put step of compare",
 );
 const RANGE_DELETES = ["deleteRange", "the deleteRange step of compare"];

@@ -33,7 +33,8 @@ import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
 import { follow, type Followed } from "./follow.js";
-import { newLeaseId, randomName } from "./ids.js";
+import { deleteRange } from "./delete-range.js";
+import { newLeaseId, newLocalLeaseId, randomName } from "./ids.js";
 import { JobRunner, type EveryOptions, type Job, type JobRun } from "./jobs/every.js";
 import { checkTtl, openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
@@ -58,6 +59,7 @@ export class KVClerk implements Clerk {
   readonly #watches: Watches;
   #cachedStore: (LockStore & LeaseStore) | undefined;
   #transactor: Transactor | undefined;
+  #hasLocalLeases = false;
 
   /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
@@ -80,6 +82,11 @@ export class KVClerk implements Clerk {
     return clerk.#client;
   }
 
+  /** Marks the leases that a clerk will renew as ones that end with this process, because the store runs in it. */
+  static useLocalLeases(clerk: KVClerk): void {
+    clerk.#hasLocalLeases = true;
+  }
+
   /** Returns the cluster version of the store that holds `prefix`, or 0 if it is below 3. */
   static async clusterVersion(clerk: KVClerk, prefix: string, options: CallOptions): Promise<number> {
     const probe = await clerk.#client.query([QueryKind.changes, prefix, 0], { ...options, name: "clusterVersion" });
@@ -93,7 +100,7 @@ export class KVClerk implements Clerk {
 
   async getJSON<T>(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<T | null> {
     const item = await this.#read("getJSON", key, optionsAfter("getJSON", key, options, Known.key, surplus));
-    return item && (fromJson(key, item[ReadResultAt.value]) as T);
+    return item && (fromJson("getJSON", key, item[ReadResultAt.value]) as T);
   }
 
   async put(key: string, value: Value, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
@@ -101,7 +108,7 @@ export class KVClerk implements Clerk {
   }
 
   async putJSON(key: string, value: unknown, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
-    await this.#put("putJSON", key, toJson(value), options, surplus);
+    await this.#put("putJSON", key, toJson("putJSON", value, this.#runtime), options, surplus);
   }
 
   #put(name: string, key: string, value: Value, options: PutOptions | undefined, surplus: unknown[]): Promise<unknown> {
@@ -211,10 +218,7 @@ export class KVClerk implements Clerk {
     ...surplus: unknown[]
   ): Promise<number> {
     checkArguments("deleteRange", options, Known.deleteRange, surplus);
-    const { from = "", before = "", ...callOptions } = options;
-    for (const text of [from, before]) checkKey(text);
-    const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], callOptions);
-    return count;
+    return await deleteRange(this.#client, this.#runtime, prefix, options);
   }
 
   async transaction<T>(
@@ -327,7 +331,7 @@ export class KVClerk implements Clerk {
     return (this.#cachedStore ??= {
       clock: this.#runtime.clock,
       leases: this.#leases,
-      newLease: this.#newLease,
+      newLease: () => (this.#hasLocalLeases ? newLocalLeaseId : newLeaseId)(this.#runtime),
       grant: async (lease, ttlMs, callOptions, route) => {
         const result = await this.#client.submit([OpKind.grant, lease, ttlMs], leaseCall(callOptions, route));
         if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
@@ -416,8 +420,7 @@ export class KVClerk implements Clerk {
     checkKey(key);
     if (kind === OpKind.append) checkKey(value, "value");
     else if (op.length > 2 && kind !== OpKind.increment && kind !== OpKind.touch) checkValue(value);
-    const span = kind === OpKind.deleteRange ? { keys: [], prefixes: [key] } : undefined;
-    const result = (await this.#client.submit(op, callOf(name, options, key, span))) as number | readonly number[];
+    const result = (await this.#client.submit(op, callOf(name, options, key))) as number | readonly number[];
     if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
     const [revision, effect] = typeof result === "number" ? [Math.abs(result), result] : (result as [number, number]);
     options?.onRevision?.(revision);

@@ -67,6 +67,7 @@ export interface Clerk {
   getJSON<T = unknown>(key: string, options?: KvCallOptions): Promise<T | null>;
   /**
    * Sets the key to `JSON.stringify(value)`. It refuses a Promise, Map or Set anywhere in the value, which would become `{}`.
+   * It warns of other objects whose contents JSON leaves out, such as an Error or Headers.
    *
    * @example
    * ```ts
@@ -188,7 +189,7 @@ export interface Clerk {
   scan(prefix: string, options?: ListOptions): AsyncIterable<Entry>;
   /**
    * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive) and
-   * `before` (exclusive) narrow the range.
+   * `before` (exclusive) narrow the range. If a short prefix such as `""` also deletes locks or jobs, the call warns.
    * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
    * @example

@@ -2,6 +2,7 @@ import { randomBytes, type Random, type Runtime } from "../../runtime/index.js";
 
 /** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */
 const LEASE_BYTES = 7;
+const MAX_ORDINARY_ID = 2 ** 52;
 
 /** Generates an unguessable lease id, because a client that knows the id can attach keys to the lease. */
 export function newLeaseId(runtime: Runtime): number {
@@ -15,4 +16,17 @@ export function newLeaseId(runtime: Runtime): number {
 export function randomName(random: Random): string {
   const half = (): string => random.int(36 ** 4, 36 ** 5 - 1).toString(36);
   return half() + half();
+}
+
+/**
+ * Generates the id of a lease that cannot outlive the store's process. It lies above those of `newLeaseId`. The id is the only mark
+ * of such a lease, so every cluster version can store it.
+ */
+export function newLocalLeaseId(runtime: Runtime): number {
+  return Math.min(MAX_ORDINARY_ID + newLeaseId(runtime), Number.MAX_SAFE_INTEGER);
+}
+
+/** Whether a Clerk has made this id with `newLocalLeaseId`. The clients of etcd's API may choose any id. */
+export function isLocalLeaseId(id: number | bigint): boolean {
+  return typeof id === "number" && id > MAX_ORDINARY_ID;
 }

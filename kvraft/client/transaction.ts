@@ -1,4 +1,4 @@
-import { InvalidArgumentError, KeyMap, onAbort } from "../../runtime/index.js";
+import { InvalidArgumentError, KeyMap, onAbort, type Runtime } from "../../runtime/index.js";
 import {
   Field,
   keepsLease,
@@ -30,7 +30,7 @@ import type { RangeOptions } from "./call-options.js";
 import { textOf } from "./calls.js";
 import { hasOrderChanged, keyAfter, rangeOf } from "./ranges.js";
 import type { TransactionOrder } from "./transaction-order.js";
-import { ownOf, putOf, type Lifetime } from "./values.js";
+import { fromJson, ownOf, putOf, toJson, type Lifetime } from "./values.js";
 
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
@@ -39,6 +39,8 @@ import { ownOf, putOf, type Lifetime } from "./values.js";
 export interface Transaction {
   /** Returns the key's value, or `""` if the key does not exist. */
   get(key: string): Promise<string>;
+  /** Returns the key's value parsed as JSON, or `null` if the key does not exist, like `Clerk.getJSON`. */
+  getJSON<T = unknown>(key: string): Promise<T | null>;
   /**
    * Returns the key's entry, or `null` if the key does not exist. After a `put` in this transaction the entry has the new
    * value, but its version and revisions are still the stored ones (0 for a new key).
@@ -52,6 +54,8 @@ export interface Transaction {
   list(prefix: string, options?: RangeOptions): Promise<{ entries: Entry[]; more: boolean }>;
   /** Buffers a put. `ttlMs` needs cluster version 2, and `keepTtl` version 3. */
   put(key: string, value: Value, options?: Lifetime): void;
+  /** Buffers a put of `JSON.stringify(value)`, like `Clerk.putJSON`. */
+  putJSON(key: string, value: unknown, options?: Lifetime): void;
   /** Buffers a delete. */
   delete(key: string): void;
 }
@@ -63,6 +67,7 @@ export interface TransactionHost {
   /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
   readonly list: (span: Span, limit: number, keysOnly: boolean, at: number) => Promise<ListResult | Compacted>;
   readonly newLease: () => number;
+  readonly runtime: Pick<Runtime, "warn">;
   /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
   readonly commit: (conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]) => Promise<boolean>;
   /** Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing. */
@@ -139,14 +144,21 @@ class Attempt implements Transaction {
 
   async get(key: string, ...surplus: unknown[]): Promise<string> {
     checkOnlyKey("tx.get", key, surplus);
-    const written = this.#writes.get(key);
-    if (written === undefined) return this.#textOf(key, (await this.entry(key))?.value);
-    this.#check(key);
-    return this.#textOf(key, written[0] === OpKind.put ? written[PutAt.value] : undefined);
+    const value = this.#writes.has(key) ? this.#buffered(key) : (await this.entry(key))?.value;
+    return value === undefined ? "" : textOf("get", key, value);
   }
 
-  #textOf(key: string, value: Value | undefined): string {
-    return value === undefined ? "" : textOf("get", key, value);
+  async getJSON<T>(key: string, ...surplus: unknown[]): Promise<T | null> {
+    checkOnlyKey("tx.getJSON", key, surplus);
+    const value = this.#writes.has(key) ? this.#buffered(key) : (await this.entry(key))?.value;
+    return value === undefined ? null : (fromJson("tx.getJSON", key, value) as T);
+  }
+
+  /** Returns the value of a key's buffered write, or undefined for a delete. */
+  #buffered(key: string): Value | undefined {
+    this.#check(key);
+    const written = this.#writes.get(key);
+    return written?.[0] === OpKind.put ? written[PutAt.value] : undefined;
   }
 
   async entry(key: string, ...surplus: unknown[]): Promise<Entry | null> {
@@ -249,6 +261,11 @@ class Attempt implements Transaction {
     const lifetime = (earlier ?? op).slice(PutAt.lease) as [lease?: number, ttlMs?: number];
     this.#writes.set(key, [OpKind.put, key, op[PutAt.value], ...lifetime]);
     this.#host.order.write(key);
+  }
+
+  putJSON(key: string, value: unknown, options?: Lifetime, ...surplus: unknown[]): void {
+    checkArguments("tx.putJSON", options, Known.putStep, surplus);
+    this.put(key, toJson("tx.putJSON", value, this.#host.runtime), options);
   }
 
   delete(key: string, ...surplus: unknown[]): void {

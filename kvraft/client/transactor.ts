@@ -61,6 +61,7 @@ export function runTransaction<T>(
         return page as ReturnType<TransactionHost["list"]>;
       },
       newLease,
+      runtime: contention.store.runtime,
       commit: async (conditions, ops) => {
         const op: WriteOp = [OpKind.transaction, conditions, ops, []];
         checkBytes(op);

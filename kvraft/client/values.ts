@@ -1,6 +1,6 @@
 // Encodes the value and the lifetime of a put, for every call that has one.
 
-import { InvalidArgumentError, isCount } from "../../runtime/index.js";
+import { InvalidArgumentError, isCount, type Runtime } from "../../runtime/index.js";
 import { KEEP_LEASE, OpKind, type SimpleOp, type Value } from "../commands.js";
 import { NotJsonError } from "../errors.js";
 import { checkFlag } from "./arguments.js";
@@ -63,33 +63,64 @@ export function ownOf<T>(value: T): T | Uint8Array {
   return value instanceof Uint8Array ? new Uint8Array(value) : value;
 }
 
-/** @throws InvalidArgumentError if JSON cannot represent the value. */
-export function toJson(value: unknown): string {
+/** The warnings that `toJson` has given to each clerk, so that a busy program gets each of them once. */
+const warned = new WeakMap<object, Set<string>>();
+
+/**
+ * Warns of an object whose contents JSON leaves out. Releases have stored those, so they cannot be refused.
+ * @throws InvalidArgumentError if JSON cannot represent the value.
+ */
+export function toJson(call: string, value: unknown, runtime: Pick<Runtime, "warn">): string {
+  const check = (_key: string, part: unknown): unknown => {
+    refuseOpaque(part);
+    const loss = lossOf(part);
+    if (loss === undefined || warned.get(runtime)?.has(loss) === true) return part;
+    warned.set(runtime, (warned.get(runtime) ?? new Set<string>()).add(loss));
+    runtime.warn?.(`${call} ${loss}`);
+    return part;
+  };
   let why = `it is ${value === undefined ? "undefined" : `a ${typeof value}`}`;
   try {
     const text = JSON.stringify(value) as string | undefined;
     // A replacer is slow, so it runs only if something may have lost its contents.
-    if (text !== undefined) return text.includes("{}") ? JSON.stringify(value, refuseOpaque) : text;
+    if (text !== undefined) return text.includes("{}") || hasError(value) ? JSON.stringify(value, check) : text;
   } catch (error) {
     why = error instanceof Error ? error.message : String(error);
   }
-  throw new InvalidArgumentError(`putJSON cannot convert the value to JSON (${why}); pass plain data`);
+  throw new InvalidArgumentError(`${call} cannot convert the value to JSON (${why}); pass plain data`);
 }
 
-/** A replacer for `JSON.stringify` that refuses the objects that it would turn into `{}`, whatever they hold. */
-function refuseOpaque(_key: string, value: unknown): unknown {
+/** Whether a value or one of its fields is an Error. One with a `code` loses its message without becoming `{}`. */
+function hasError(value: unknown): boolean {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  return value instanceof Error || Object.values(value).some((field) => field instanceof Error);
+}
+
+/** Describes what `JSON.stringify` loses of a built-in object that keeps its contents in no enumerable fields. */
+function lossOf(value: unknown): string | undefined {
+  if (typeof value !== "object" || value === null) return undefined;
+  if (value instanceof Error)
+    return "stores an Error without its name, message and stack; copy those into a plain object";
+  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (["Object", "Array", "String", "Number", "Boolean"].includes(type) || Object.keys(value).length > 0)
+    return undefined;
+  const advice = "entries" in value ? "use Object.fromEntries(value)" : "convert it to plain data";
+  return `stores an object of type ${type} as {}; ${advice}`;
+}
+
+/** Refuses the objects that `JSON.stringify` would turn into `{}`, and that no release has accepted. */
+function refuseOpaque(value: unknown): void {
   if (value instanceof Promise) throw new TypeError("a Promise would become {}, so await it");
   if (value instanceof Map) throw new TypeError("a Map would become {}, so use Object.fromEntries(map)");
   if (value instanceof Set) throw new TypeError("a Set would become {}, so use [...set]");
-  return value;
 }
 
 /** @throws NotJsonError, which does not quote the value, because it may be a secret. */
-export function fromJson(key: string, value: Value): unknown {
+export function fromJson(call: string, key: string, value: Value): unknown {
   try {
     if (typeof value === "string") return JSON.parse(value);
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
   }
-  throw new NotJsonError("getJSON", key);
+  throw new NotJsonError(call, key);
 }

@@ -1,4 +1,12 @@
-import { OpKind, touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../../kvraft/internal.js";
+import {
+  JOBS,
+  LOCKS,
+  OpKind,
+  touchedByQuery,
+  touchedByWrite,
+  type KvGuard,
+  type Touched,
+} from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { errorOf, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
@@ -178,7 +186,7 @@ export class Access {
       if (key === undefined) continue;
       const shown = quote(key);
       this.logDenial(caller, `${right} ${shown}`);
-      return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
+      return `${nameOf(caller)} may not ${right} ${shown}${hintFor(key, user)}; an operator can allow it: kvraft user add NAME --read PREFIXES --write PREFIXES`;
     }
     return null;
   }
@@ -187,6 +195,15 @@ export class Access {
 /** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
 export function isUser({ role, name }: Caller): boolean {
   return role !== "node" && name !== "";
+}
+
+/** Explains the denial of a lock or job, whose caller has named no such key. It suggests a prefix that matches the user's own. */
+function hintFor(key: string, user: UserRecord | undefined): string {
+  const root = [LOCKS, JOBS].find((each) => key.startsWith(each));
+  if (root === undefined || key.lastIndexOf("/") < root.length) return "";
+  const name = key.slice(root.length, key.lastIndexOf("/"));
+  const needed = root + (user?.write.find((prefix) => name.startsWith(prefix)) ?? `${name}/`);
+  return `: the ${root === LOCKS ? "lock" : "job"} ${quote(name)} needs read and write access to ${quote(needed)}`;
 }
 
 function mayWrite(user: UserRecord | undefined): boolean {

@@ -149,6 +149,7 @@ export const TABLE: Record<string, Row> = {
   },
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
+  "Transaction.putJSON": inTransaction((tx, options) => tx.putJSON("k", 1, options)),
   ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
   startKVServer: withRequired(ofServer, (options) => kv.startKVServer(options)),
   startRsm: withRequired(ofRsm, kv.startRsm),

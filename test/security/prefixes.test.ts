@@ -30,6 +30,21 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     ]);
   });
 
+  test("the denial of a lock names the prefix that it needs, and the calls for TTLs need the key's rights", async () => {
+    const { clerk } = (await scene()).user;
+    await expect(clerk.lock("a/job", LIMIT)).rejects.toThrow(
+      'the lock "a/job" needs read and write access to "locks/a/"',
+    );
+    const callsOn = (key: string) => [
+      clerk.increment(key, 1, { ...LIMIT, ttlMs: 9000 }),
+      clerk.touch(key, 9000, LIMIT),
+      clerk.put(key, "", { ...LIMIT, keepTtl: true }),
+      clerk.list(key, { ...LIMIT, reverse: true, withTtl: true }),
+    ];
+    await Promise.all(callsOn("a/1"));
+    await Promise.all(callsOn("b/1").map((call) => expect(call).rejects.toMatchObject(DENIED)));
+  });
+
   test("a lease gives no right to any key", async () => {
     const { owner, user } = await scene();
     await using lease = await user.clerk.lease(LIMIT);
