@@ -85,3 +85,5 @@ export {
 } from "./commands.js";
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
 export { prefixEnd } from "./store/ordered-map.js";
+export { setsTtl, stampOf } from "./stamps.js";
+export { isLocalLeaseId } from "./client/ids.js";

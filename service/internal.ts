@@ -30,3 +30,5 @@ export {
   SettingsEntryAt,
   TaggedRulesEntryAt,
 } from "./entries.js";
+export { otherEnds } from "./server/member-ends.js";
+export { WallClocks } from "./server/wall-clocks.js";

@@ -13,6 +13,8 @@ export const Method = {
   endSession: "EndSession",
   /** Returns a `VersionReport`. Takes `[]`, which any server answers, or `[true]`, which only the leader answers. */
   rules: "Rules",
+  /** Takes `[]`, and returns the server's wall-clock time, or null if it has none. Leaders send it from cluster version 3 on. */
+  clock: "Clock",
 } as const;
 
 /** The status codes with which a replicated service replies to a client's request. */

@@ -1,13 +1,18 @@
-// Expires leases by the leader's monotonic clock. No wall clock matters, and no two clocks are compared.
+// Expires leases by the leader's monotonic clock.
 //
 // Deadlines sit in a heap. Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
 // million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the
 // lease clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
+//
+// From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
+// (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then.
 
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, type WallClocks } from "../../service/internal.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { setsTtl, withStamp, type Stamp } from "../stamps.js";
+import { ttlStartOf } from "../store/ttl-clock.js";
 import { Deadlines } from "./deadlines.js";
 import { endOrphanLeases, type Writers } from "./orphan-leases.js";
 import type { Granted, Leases, LeaseListener } from "../store/leases.js";
@@ -28,6 +33,8 @@ export interface LeaseExpiryOptions {
   readonly defersWhileApplying?: (resume: () => void) => boolean;
   /** Undefined if the store has no users. */
   readonly writers?: Writers | undefined;
+  /** Undefined if this server does not count downtime. */
+  readonly wallClocks?: WallClocks | undefined;
 }
 
 /** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
@@ -65,6 +72,32 @@ export class LeaseExpiry implements LeaseListener {
     if (term === 0) return;
     if (this.#options.leases().size > 0) this.#expiry ??= new Expiry(this.#options, term);
     else this.#options.defersWhileApplying?.(() => this.check());
+  }
+
+  /**
+   * Returns null if this leader may serve reads and these writes now. Otherwise it resolves when the caller should check again. The
+   * state must have all entries of earlier terms.
+   */
+  untilCaughtUp(ops: readonly (WriteOp | null)[] = []): Promise<void> | null {
+    const { leadingTerm, leases, wallClocks } = this.#options;
+    if (wallClocks === undefined || !this.#countsDowntime) return null;
+    const needsStamp = ops.some(setsTtl);
+    if (needsStamp && !wallClocks.isFresh) return wallClocks.poll();
+    if (this.#expiry?.isCaughtUp === true || (!needsStamp && leases().ttlClock.leases === 0)) return null;
+    this.check();
+    const term = leadingTerm();
+    // A server that was deposed after its read barrier must not answer. The retry redirects the client.
+    return term === 0 ? Promise.resolve() : (this.#expiry ??= new Expiry(this.#options, term)).catchUp();
+  }
+
+  /** Returns a write with a stamp if it sets a TTL. `untilCaughtUp` must have just returned null for it. */
+  stamped<T extends WriteOp | null>(op: T): T {
+    const stamp = setsTtl(op) && this.#countsDowntime ? this.#expiry?.stamp() : undefined;
+    return stamp === undefined ? op : (withStamp(op as WriteOp, stamp) as T);
+  }
+
+  get #countsDowntime(): boolean {
+    return this.#options.wallClocks !== undefined && this.#options.clusterVersion() >= CLUSTER_VERSION_3;
   }
 
   /** A server may lead before it has restored the snapshot that it began with. The expiry begins only after that. */
@@ -132,12 +165,19 @@ class Expiry {
   readonly deadlines = new Deadlines();
   /** The leases whose expiry has been proposed. */
   readonly ending = new Set<Int64>();
+  /** Whether this leader has committed its reading of the TTL clock, and the expiry of all keys that were overdue at `#start`. */
+  isCaughtUp = false;
   readonly #options: LeaseExpiryOptions;
   /**
-   * The moment at which this leader had applied all entries of earlier terms, on its monotonic clock and on the replicated lease
+   * The moment at which this leader had applied all entries of earlier terms, on its monotonic clock, the lease clock and the TTL
    * clock. Null until then.
    */
-  #start: { readonly atMs: number; readonly clockMs: number } | null = null;
+  #start: { readonly atMs: number; readonly clockMs: number; readonly ttlClockMs: number } | null = null;
+  #isScheduled = false;
+  /** The wait of the calls that need this leader to catch up, once there is one. */
+  #catchingUp: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
+  #hasStamped = false;
+  #overdueBatches = 0;
   #isClosed = false;
   readonly #closing = new AbortController();
   #timer: TimerHandle | undefined;
@@ -157,26 +197,64 @@ class Expiry {
     options.readBarrier().then(() => this.#begin(), rethrowBugs);
   }
 
-  #begin(): void {
-    const { clock, writers } = this.#options;
-    if (this.#defers(() => this.#begin())) return;
+  #begin(hasPolled = false): void {
+    const { clock, clusterVersion, wallClocks, writers } = this.#options;
+    if (this.#isClosed || this.#defers(() => this.#begin(hasPolled))) return;
+    const leases = this.#options.leases();
+    if (!hasPolled && wallClocks !== undefined && leases.ttlClock.leases > 0 && clusterVersion() >= CLUSTER_VERSION_3)
+      return void wallClocks.poll().then(() => this.#begin(true));
     if (writers !== undefined) {
       const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
       void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
     }
-    const leases = this.#options.leases();
-    const start = (this.#start = { atMs: clock.now(), clockMs: leases.clockMs });
+    const ttlClockMs = leases.ttlClock.readAt(hasPolled ? (wallClocks as WallClocks).earliestMs() : 0);
+    const start = (this.#start = { atMs: clock.now(), clockMs: leases.clockMs, ttlClockMs });
     const all = leases.list();
     const schedule = (from: number): void => {
       if (this.#isClosed || this.#defers(() => schedule(from))) return;
       for (const lease of all.slice(from, from + SLICE_LEASES)) {
         if (lease.slot < 0 || this.deadlines.has(lease) || this.ending.has(lease.id)) continue;
-        this.deadlines.set(lease, start.atMs + leases.remainingMs(lease, start.clockMs));
+        this.deadlines.set(lease, start.atMs + leases.remainingMs(lease, start.clockMs, ttlClockMs));
+        // A shard loses its TTL clock in a group below cluster version 3. A renewal moves its TTLs to the lease clock.
+        if ((ttlStartOf(lease.epoch) ?? 0) > ttlClockMs) this.#renewals.add(lease.id);
       }
-      if (from + SLICE_LEASES < all.length) clock.setTimeout(() => schedule(from + SLICE_LEASES), 0);
-      else this.#arm();
+      if (from + SLICE_LEASES < all.length) return void clock.setTimeout(() => schedule(from + SLICE_LEASES), 0);
+      this.#isScheduled = true;
+      this.#goOn();
     };
     schedule(0);
+  }
+
+  /** Resolves once `isCaughtUp` is true, or the term has ended. */
+  catchUp(): Promise<void> {
+    if (this.#catchingUp !== undefined) return this.#catchingUp.done;
+    let resolve = (): void => {};
+    const done = new Promise<void>((settle) => (resolve = settle));
+    this.#catchingUp = { done, resolve };
+    this.#goOn();
+    return done;
+  }
+
+  /** Reads the TTL clock. It rounds up, so that no TTL starts before its write. */
+  stamp(): Stamp | undefined {
+    const { clock, wallClocks } = this.#options;
+    if (this.#start === null) return undefined;
+    const clockMs = this.#start.ttlClockMs + Math.floor(clock.now() - this.#start.atMs) + 1;
+    return [this.term, clockMs, wallClocks?.latestMs() ?? 0];
+  }
+
+  /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
+  #goOn(): void {
+    if (this.#catchingUp !== undefined && this.#isScheduled && !this.#isClosed && !this.isCaughtUp) {
+      if (!this.#hasStamped && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
+      this.isCaughtUp = this.#hasStamped && this.#overdueBatches === 0 && !this.#hasOverdue;
+      if (this.isCaughtUp) this.#catchingUp.resolve();
+    }
+    this.#arm();
+  }
+
+  get #hasOverdue(): boolean {
+    return this.deadlines.next <= (this.#start?.atMs ?? -Infinity);
   }
 
   #defers(resume: () => void): boolean {
@@ -205,6 +283,7 @@ class Expiry {
     this.#closing.abort();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
+    this.#catchingUp?.resolve();
   }
 
   get #maxIds(): number {
@@ -218,7 +297,7 @@ class Expiry {
   #checkpointAt(nowMs: number): number {
     const leases = this.#options.leases();
     if (this.#start === null || this.#isCheckpointing) return Infinity;
-    if (this.#renewalWaiters.length > 0) return nowMs;
+    if (this.#renewalWaiters.length > 0 || this.#renewals.size > 0) return nowMs;
     if (leases.size === 0) return Infinity;
     // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
     if (this.#options.clusterVersion() < 2) return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
@@ -256,6 +335,7 @@ class Expiry {
   async #expire(nowMs: number): Promise<void> {
     const { clusterVersion, propose } = this.#options;
     const isBatched = clusterVersion() >= 2;
+    const isOverdue = this.#hasOverdue;
     const ids: Int64[] = [];
     for (
       let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
@@ -268,18 +348,20 @@ class Expiry {
       capacity -= Math.max(1, lease.keyCount);
     }
     this.#batches++;
+    if (isOverdue) this.#overdueBatches++;
     this.#nextBatchAt = nowMs + BATCH_PAUSE_MS;
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);
     const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, rethrowBugs)));
-    this.#endBatch(ids, isBatched && applied[0] === true);
+    this.#endBatch(ids, isBatched && applied[0] === true, isOverdue);
   }
 
-  #endBatch(ids: readonly Int64[], wasApplied: boolean): void {
+  #endBatch(ids: readonly Int64[], wasApplied: boolean, isOverdue: boolean): void {
     const { clock, leases } = this.#options;
-    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied))) return;
+    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, isOverdue))) return;
     this.#batches--;
+    if (isOverdue) this.#overdueBatches--;
     for (const id of ids) {
       this.ending.delete(id);
       const left = leases().get(id);
@@ -287,13 +369,18 @@ class Expiry {
       // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused because of
       // overload or a leadership transfer, and is retried.
       if (wasApplied) this.restart(left);
-      else this.deadlines.set(left, clock.now() + RETRY_MS);
+      else if (!isOverdue) this.deadlines.set(left, clock.now() + RETRY_MS);
+      else {
+        // The lease must still count as overdue, so the pause before the retry cannot come from its deadline.
+        this.deadlines.set(left, -Infinity);
+        this.#nextBatchAt = clock.now() + RETRY_MS;
+      }
     }
-    this.#arm();
+    this.#goOn();
   }
 
   async #checkpoint(nowMs: number): Promise<void> {
-    const { clock, clusterVersion, propose } = this.#options;
+    const { clock, clusterVersion, leases, propose } = this.#options;
     this.#checkpointedAt = nowMs;
     if (this.#start === null || clusterVersion() < 2) return;
     const renewed = [...this.#renewals].slice(0, Math.min(MAX_RENEWALS, this.#maxIds));
@@ -302,13 +389,19 @@ class Expiry {
     this.#renewalWaiters = [];
     this.#isCheckpointing = true;
     const clockMs = this.#start.clockMs + Math.floor(nowMs - this.#start.atMs);
-    await propose([OpKind.checkpoint, this.term, clockMs, renewed]).catch((error: unknown) => {
-      rethrowBugs(error);
-      return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
-    });
+    const op: LeaderOp = [OpKind.checkpoint, this.term, clockMs, renewed];
+    const isNeeded = leases().ttlClock.leases > 0 || (this.#catchingUp !== undefined && !this.#hasStamped);
+    const stamp = isNeeded && clusterVersion() >= CLUSTER_VERSION_3 ? this.stamp() : undefined;
+    await propose(stamp === undefined ? op : withStamp(op, stamp)).then(
+      () => void (this.#hasStamped ||= stamp !== undefined),
+      (error: unknown) => {
+        rethrowBugs(error);
+        return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
+      },
+    );
     this.#isCheckpointing = false;
     for (const resolve of waiters) resolve();
-    this.#arm();
+    this.#goOn();
   }
 }
 

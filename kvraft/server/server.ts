@@ -1,12 +1,15 @@
 import { checkOptions } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
+import { Method, NO_LIMITS, otherEnds, ReplicatedService, WallClocks } from "../../service/internal.js";
+import type { ServiceOptions, StateLimits } from "../../service/internal.js";
 import { isQuery, isWriteOp } from "../command-checks.js";
-import { QueryKind } from "../commands.js";
+import { OpKind, QueryKind } from "../commands.js";
 import type { QueryResult, Query, WriteOp, WriteResult } from "../commands.js";
+import { setsTtl } from "../stamps.js";
 import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 import { KvStore } from "../store/kv-store.js";
+import type { Granted } from "../store/leases.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { oldFormat } from "../store/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
@@ -17,6 +20,9 @@ import { KV_SERVICE } from "../service-name.js";
 
 /** After a ReadIndex query, the leader tells its followers of every commit for this long. */
 const ANNOUNCE_COMMITS_MS = 5000;
+
+/** `endLeases` names this many leases in one entry. */
+const LEASES_PER_ENTRY = 1000;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
@@ -36,6 +42,8 @@ export type KVServerOptions = MemberOptions &
     readonly guard?: KvGuard | undefined;
     /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
     readonly maxWatches?: number | undefined;
+    /** Whether TTLs stand still while there is no leader, as they do if the runtime has no `timeOfDay`. Default: false. */
+    readonly ttlIgnoresDowntime?: boolean | undefined;
     /** @internal Whether the next snapshot may hold the history. */
     readonly savesHistory?: (() => boolean) | undefined;
   };
@@ -58,6 +66,7 @@ export const OPTION_NAMES = Object.keys({
   maxPendingBytes: 0,
   limits: 0,
   maxWatches: 0,
+  ttlIgnoresDowntime: 0,
   savesHistory: 0,
   maxSessions: 0,
   sessionIdleMs: 0,
@@ -137,7 +146,15 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.#store = store;
     this.streamTotals = totals;
     this.hasOwners = options.guard?.writablePrefix !== undefined;
+    const { runtime, ttlIgnoresDowntime = false } = options;
+    const clockOptions = {
+      runtime,
+      voters: () => otherEnds(options, this.raft, { votersOnly: true }),
+      method: `${KV_SERVICE}.${Method.clock}`,
+      isLeader: () => this.raft.getState().isLeader,
+    };
     this.hostLog = {
+      wallClocks: ttlIgnoresDowntime || runtime.timeOfDay === undefined ? undefined : new WallClocks(clockOptions),
       clock: options.runtime.clock,
       maxEntryBytes: maxReplyBytesOf(options),
       leadingTerm: () => (this.raft.getState().isLeader ? this.raft.getState().term : 0),
@@ -155,7 +172,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     }
   }
 
-  /** @internal Whether this server leads and has applied all entries of earlier leaders. It is tracked only with a guard. */
+  /** @internal Whether this server leads and has applied all entries of earlier leaders. It is tracked only with a guard or wall clocks. */
   get hasCaughtUpAsLeader(): boolean {
     return this.#currentTerm === this.raft.getState().term;
   }
@@ -189,8 +206,20 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.#host.releaseWatches();
   }
 
+  /** @internal Ends the leases for which `isMeant` is true, with their keys. Rejects as `read` and `commit` do. */
+  async endLeases(isMeant: (lease: Granted) => boolean): Promise<void> {
+    const ids = await this.read(() => this.#store.leases.list().flatMap((lease) => (isMeant(lease) ? lease.id : [])));
+    for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
+      const batch = ids.slice(at, at + LEASES_PER_ENTRY);
+      const { propose, leadingTerm } = this.hostLog;
+      if (this.versions.cluster >= 2) await propose([OpKind.expire, leadingTerm(), batch]);
+      else await Promise.all(batch.map((id) => propose([OpKind.revoke, id as number])));
+    }
+  }
+
   override kill(): void {
     super.kill();
+    this.hostLog.wallClocks?.close();
     this.#host.close();
     this.#host.streams.stop();
   }
@@ -206,8 +235,18 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return this.#host.isHistorical(query);
   }
 
-  protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
-    return this.hasOwners && this.versions.cluster >= 2 ? withOwners(ops, caller) : ops;
+  protected override admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
+    if (this.hostLog.wallClocks === undefined) return null;
+    // A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those.
+    return this.hasCaughtUpAsLeader ? this.#host.admit(ops) : this.#passBarrier();
+  }
+
+  protected override annotate(
+    ops: readonly (WriteOp | null)[],
+    caller: Caller | undefined,
+  ): readonly (WriteOp | null)[] {
+    const stamped = ops.some(setsTtl) ? ops.map((op) => this.#host.stamped(op)) : ops;
+    return caller && this.hasOwners && this.versions.cluster >= 2 ? withOwners(stamped, caller) : stamped;
   }
 
   protected override prepare(queries: readonly Query[]): Promise<unknown> | null {
@@ -230,9 +269,13 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   }
 
   #catchUp(): void {
-    const { isLeader, term } = this.raft.getState();
-    // A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading.
-    if (isLeader && term !== this.#currentTerm) this.read(() => (this.#currentTerm = term)).catch(() => {});
+    if (this.raft.getState().isLeader && !this.hasCaughtUpAsLeader) this.#passBarrier().catch(() => {});
+  }
+
+  /** A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading. */
+  #passBarrier(): Promise<unknown> {
+    const { term } = this.raft.getState();
+    return this.read(() => (this.#currentTerm = term));
   }
 }
 

@@ -22,6 +22,7 @@ import type {
   Query,
   QueryResult,
 } from "../commands.js";
+import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -128,10 +129,12 @@ export class StoreHost {
   }
 
   /**
-   * Returns a promise if the queries have to wait: a keep-alive for its log entry, a historical read for the history's index,
-   * or a list for its next slice of skipping newer keys.
+   * Returns a promise if the queries have to wait: a read for a new leader to expire the overdue keys, a keep-alive for its log
+   * entry, a historical read for the history's index, or a list for its next slice of skipping newer keys.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
+    const catchingUp = this.#expiry.untilCaughtUp();
+    if (catchingUp !== null && queries.some(readsKeys)) return catchingUp;
     let oldest = Infinity;
     const leases: Int64[] = [];
     for (const query of queries) {
@@ -144,6 +147,16 @@ export class StoreHost {
     if (renewing !== null || oldest === Infinity) return renewing;
     if (!isIndexed) return (this.#indexing ??= this.#indexHistory());
     return this.#skipNewerKeys(queries) ? null : this.#clock.sleep(0);
+  }
+
+  /** Returns a promise if these writes have to wait; see `LeaseExpiry.untilCaughtUp`. */
+  admit(ops: readonly (WriteOp | null)[]): Promise<void> | null {
+    return this.#expiry.untilCaughtUp(ops);
+  }
+
+  /** See `LeaseExpiry.stamped`. */
+  stamped<T extends WriteOp | null>(op: T): T {
+    return this.#expiry.stamped(op);
   }
 
   /** Does one slice of `skipNewerKeys`, and returns whether all lists have reached their first rows. */
@@ -202,6 +215,11 @@ export class StoreHost {
       if (this.store.watchers.size > 0) this.#startIdleTimer();
     }, IDLE_POLL_MS);
   }
+}
+
+/** Keep-alives and watch streams show no overdue key, and must not wait: a lock would be lost meanwhile. */
+function readsKeys(query: Query | StreamQuery): boolean {
+  return typeof query === "string" || !(isForStream(query) || query[0] === QueryKind.renewLease);
 }
 
 /** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */

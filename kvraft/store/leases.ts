@@ -7,6 +7,8 @@
 //
 // Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
 // checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
+//
+// From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime (ttl-clock.ts).
 
 import { charge, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { Granted, type Epoch } from "./granted.js";
@@ -15,6 +17,7 @@ import { fromByteString, toVersion1Key } from "../keys.js";
 import type { Item } from "./items.js";
 import { SHARDS } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
+import { TtlClock, ttlStartOf } from "./ttl-clock.js";
 
 export { Granted };
 
@@ -50,6 +53,8 @@ export class Leases {
   /** The lease clock, and the term of the leader that advanced it last. */
   clockMs = 0;
   term = 0;
+  /** @internal */
+  readonly ttlClock = new TtlClock();
   /** The leases by id, sharded to avoid long rehashing pauses; see `SHARDS`. */
   readonly #shards: (Map<Int64, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
   /** All leases in a dense array, which a snapshot can copy quickly. */
@@ -97,7 +102,8 @@ export class Leases {
   /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
   grant(id: Int64, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
-    const lease = new Granted({ id, ttlMs, isOwn, owner }, isRenewed ? this.#renewing : this.#fresh);
+    const epoch = isRenewed ? this.#renewing : (this.ttlClock.epoch ?? this.#fresh);
+    const lease = new Granted({ id, ttlMs, isOwn, owner }, epoch);
     this.#insert(lease);
     this.listener?.onKept(id, ttlMs, lease);
     return true;
@@ -207,6 +213,7 @@ export class Leases {
     }
     if (!isOwn) this.#shared += change;
     if (epoch === this.#renewing) this.#renewingCount += change;
+    if (ttlStartOf(epoch) !== undefined) this.ttlClock.leases += change;
   }
 
   // ---- transactions -------------------------------------------------------------------------------------------------------
@@ -248,8 +255,11 @@ export class Leases {
 
   // ---- the lease clock ----------------------------------------------------------------------------------------------------
 
-  /** Returns how much of its TTL a lease had left when the lease clock showed `clockMs`. */
-  remainingMs({ epoch: { startMs }, ttlMs }: Granted, clockMs: number): number {
+  /** Returns how much of its TTL a lease had left when the lease clock showed `clockMs`, and the TTL clock `ttlClockMs`. */
+  remainingMs({ epoch, ttlMs }: Granted, clockMs: number, ttlClockMs = this.ttlClock.ms): number {
+    const { startMs } = epoch;
+    const ttlStartMs = ttlStartOf(epoch);
+    if (ttlStartMs !== undefined) return ttlMs - Math.max(0, ttlClockMs - ttlStartMs);
     return startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs);
   }
 

@@ -13,7 +13,7 @@ import { fromStored, toStored } from "./stored-value.js";
 
 /**
  * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
- * clock, the revision at which a restored cluster began, and the mark of etcd's compaction.
+ * clock, the revision at which a restored cluster began, and the mark of etcd's compaction. Version 3 adds the TTL clock.
  */
 export type SnapshotHeader = readonly [
   format: number,
@@ -24,6 +24,8 @@ export type SnapshotHeader = readonly [
   leaseTerm?: number,
   floor?: number,
   compacted?: number,
+  ttlClockMs?: number,
+  wallMs?: number,
 ];
 export const FORMAT = 3;
 
@@ -33,6 +35,7 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
   const timed = [...common, leases.clockMs, leases.term] as const;
   if (clusterVersion < 2) return common;
+  if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, leases.ttlClock.ms, leases.ttlClock.wallMs];
   return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
 }
 
@@ -163,7 +166,8 @@ export class RestoredState {
   add(chunk: Uint8Array): void {
     const { history, keyspace } = this;
     readChunk(chunk, this.clusterVersion, {
-      header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0, floor = 0, compacted = -1]) => {
+      header: ([, revision, deletedVersion, historyRevisions, clockMs, ...later]) => {
+        const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0] = later;
         if (clockMs !== undefined) this.clusterVersion = 2;
         if (this.clusterVersion >= 2) keyspace.upgrade();
         this.revision = revision;
@@ -172,6 +176,7 @@ export class RestoredState {
         keyspace.compacted = compacted;
         history.oldest = revision + 1 - historyRevisions;
         Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
+        keyspace.leases.ttlClock.set(ttlClockMs, wallMs);
       },
       lease: (row) => keyspace.leases.restore(row),
       item: (item) => keyspace.add(item),

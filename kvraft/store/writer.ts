@@ -24,6 +24,7 @@ import {
 } from "../commands.js";
 import type { LeaderOp, Refusal, SimpleOp, Span, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { stampOf } from "../stamps.js";
 import { removalOf, type Step } from "./changeset.js";
 import { applyEtcd, applyEtcdPut, isEtcdPut, type EtcdPut, type EtcdTarget } from "./etcd/writes.js";
 import { pastOf } from "./history.js";
@@ -99,6 +100,7 @@ export class Writer {
   }
 
   applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
+    this.#takeStamp(op);
     const result =
       op[0] === OpKind.etcdTxn
         ? applyEtcdPut(op, context, this.#forEtcd())
@@ -109,6 +111,7 @@ export class Writer {
   }
 
   *apply(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
+    this.#takeStamp(op);
     const result = yield* this.#apply(storedCommand(op, this.#keys.encodeKey), context);
     const rest = this.#commit(context);
     if (rest !== undefined) yield* rest;
@@ -141,6 +144,8 @@ export class Writer {
         return this.#revision;
       case OpKind.checkpoint:
         yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
+        // The stamp of a term's first checkpoint counts only now that the term is known.
+        this.#takeStamp(op);
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
@@ -159,6 +164,11 @@ export class Writer {
         yield* this.#makeRoom(op, context);
         return this.#applyToKey(op, context);
     }
+  }
+
+  #takeStamp(op: WriteOp | LeaderOp): void {
+    const { leases } = this.#keys;
+    leases.ttlClock.advance(stampOf(op), leases.term);
   }
 
   #forEtcd(): EtcdTarget {

@@ -382,7 +382,7 @@ export class Assembly implements NodeParts {
       },
       state:
         stateMachine === undefined
-          ? { kind: "kv", guard: this.users === null ? undefined : guard, audit, maxWatches: config.maxWatches }
+          ? { kind: "kv", guard: this.users === null ? undefined : guard, audit, settings: config }
           : { kind: "custom", stateMachine, settings: this.options.groupSettings?.[group] ?? {} },
     });
     return this.files.adopt(started, (this.options.groupSettings?.[group]?.maxRaftState ?? maxRaftState) !== -1);

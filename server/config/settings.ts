@@ -298,6 +298,8 @@ export const nodeSettings = {
    * `TOO_MANY_WATCHES`. Default: 250,000, or one per 4 KiB of a smaller heap.
    */
   maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "maximum watches and lock waiters per group"),
+  /** Whether the TTLs of keys stand still while the cluster is down or has no leader. The leader's setting applies. */
+  ttlIgnoresDowntime: setting(boolean, false, "", "do not count the time without a leader toward the TTLs of keys"),
   /**
    * The maximum size of a value in UTF-8 bytes, up to 15 MiB. The leader's limits apply to all nodes. A write that exceeds a
    * limit fails and changes nothing; deletes still work.

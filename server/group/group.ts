@@ -123,7 +123,8 @@ export class Group {
     };
     if (state.kind === "kv") {
       const savesHistory = (): boolean => space.hasRoomForHistory(this.kv?.status().historyBytes ?? 0);
-      this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches: state.maxWatches, savesHistory });
+      const { maxWatches, ttlIgnoresDowntime } = state.settings;
+      this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches, ttlIgnoresDowntime, savesHistory });
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };

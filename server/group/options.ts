@@ -80,7 +80,7 @@ interface StoreOptions {
   /** Authorizes the requests. */
   readonly guard: Guard<WriteOp, Query> | undefined;
   readonly audit?: AuditLog;
-  readonly maxWatches: number | undefined;
+  readonly settings: { readonly maxWatches?: number | undefined; readonly ttlIgnoresDowntime: boolean };
 }
 
 /** The state of a group with a custom state machine. */

@@ -5,7 +5,7 @@
 // and then read the local state (queries.ts). The leader also writes versions, its clock and its size limits into the log, so that
 // all replicas agree.
 
-import { RingMap, type CallOptions } from "../../runtime/index.js";
+import { RingMap, timeOfDay, type CallOptions } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
@@ -128,8 +128,11 @@ export class ReplicatedService<C, R, Q, A> {
       const refusal = proposer.refuseUnlessLeader() ?? this.#authorize(request[RequestArgsAt.slots], caller, true);
       if (refusal !== null) return refusal;
       const [session, token, firstSeq, sent] = request;
+      const onError = (error: unknown): Reply => replyToError(this.raft, error);
+      const held = this.admit?.(sent)?.then(() => write(args, caller), onError);
+      if (held !== undefined) return held;
       this.#registrar.shares.note(session, token, caller?.name ?? "");
-      const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
+      const slots = this.annotate?.(sent, caller) ?? sent;
       const propose = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
       const submit = (): Promise<Reply> => this.throttle?.(slots)?.then(propose) ?? propose();
       return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
@@ -163,6 +166,7 @@ export class ReplicatedService<C, R, Q, A> {
         const early = mayBeEarly ? queryHandler.handleEarly(queries, isLongPoll, caller) : null;
         return early?.then((reply) => reply ?? ask(queries, isLongPoll, caller)) ?? ask(queries, isLongPoll, caller);
       },
+      [Method.clock]: (): Reply => [Status.ok, this.raft.id, [runtime.timeOfDay ? timeOfDay(runtime) : null]],
       [Method.rules]: (args) => {
         const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
         return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
@@ -297,8 +301,11 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal Answers an urgent query from a state that may be behind the log and half changed, or returns undefined. */
   protected answerEarly?(query: Q): A | undefined;
 
+  /** @internal Like `prepare`, for commands. The promise may reject as `read` does. */
+  protected admit?(slots: readonly Slot<C>[]): Promise<unknown> | null;
+
   /** @internal A hook with which the leader rewrites a caller's authorized commands before they go into the log. */
-  protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
+  protected annotate?(slots: readonly Slot<C>[], caller: Caller | undefined): readonly Slot<C>[];
 
   /** @internal A hook for backpressure. If it returns a promise, the leader proposes the commands only after that. */
   protected throttle?(slots: readonly Slot<C>[]): Promise<void> | null;

@@ -220,6 +220,8 @@ export class GroupStore extends KvStore {
       this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
       return Outcome.damaged;
     }
+    // A replica of release 0.2.0 drops the TTL clock, so all replicas of a group that may have one must.
+    if (context.rules < CLUSTER_VERSION_3) restored.keyspace.leases.ttlClock.set(0, 0);
     this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;

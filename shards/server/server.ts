@@ -14,7 +14,7 @@ import {
   QueryKind,
   SubscribeQueryAt,
 } from "../../kvraft/internal.js";
-import { savedHistoryOf, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
+import { savedHistoryOf, setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus, KvStore, Query, QueryResult } from "../../kvraft/internal.js";
 import type { StreamQuery, WriteOp } from "../../kvraft/internal.js";
 import { SHARDED } from "../errors.js";
@@ -229,9 +229,28 @@ export class ShardServer extends KVServerBase {
     return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
   }
 
-  protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
-    const annotated = super.annotate(ops, caller) as readonly (WriteOp | ShardCommand | null)[];
-    if (!this.hasOwners || !annotated.some(isRoutedGrant)) return annotated as readonly (WriteOp | null)[];
+  protected override admit(ops: readonly (WriteOp | ShardCommand | null)[]): Promise<unknown> | null {
+    let wait = super.admit(ops as readonly (WriteOp | null)[]);
+    if (wait !== null || this.hostLog.wallClocks === undefined) return wait;
+    // Every shard is asked, so that they catch up at the same time.
+    for (const op of ops)
+      if (op?.[0] === ShardKind.routed) wait = this.#hostedAt(op)?.host.admit([op[RoutedAt.inner]]) ?? wait;
+    return wait;
+  }
+
+  readonly #stamped = (op: WriteOp | ShardCommand | null): WriteOp | ShardCommand | null => {
+    if (!isRoutedTtl(op)) return op;
+    const [kind, shard, epoch, inner] = op;
+    return [kind, shard, epoch, this.#hostedAt(op)?.host.stamped(inner) ?? inner];
+  };
+
+  protected override annotate(
+    ops: readonly (WriteOp | null)[],
+    caller: Caller | undefined,
+  ): readonly (WriteOp | null)[] {
+    const plain = super.annotate(ops, caller) as readonly (WriteOp | ShardCommand | null)[];
+    const annotated = plain.some(isRoutedTtl) ? plain.map(this.#stamped) : plain;
+    if (!caller || !this.hasOwners || !annotated.some(isRoutedGrant)) return annotated as readonly (WriteOp | null)[];
     return annotated.map((op) =>
       isRoutedGrant(op) ? op.with(RoutedAt.inner, withOwners([op[RoutedAt.inner]], caller)[0] as WriteOp) : op,
     ) as never;
@@ -254,7 +273,7 @@ export class ShardServer extends KVServerBase {
     const maxWork = workDone() + SLICE_WORK;
     for (const query of queries as readonly ShardQuery[]) {
       if (workDone() >= maxWork) return Promise.all([...waits, this.#options.runtime.clock.sleep(0)]);
-      if (query[0] !== ShardKind.routed || typeof query[RoutedAt.inner] === "string") continue;
+      if (query[0] !== ShardKind.routed) continue;
       const wait = this.#hostedAt(query)?.host.prepare([query[RoutedAt.inner] as Query]) ?? null;
       if (wait !== null) waits.push(wait);
     }
@@ -330,6 +349,10 @@ export class ShardServer extends KVServerBase {
 
 function isPlain(what: unknown): boolean {
   return what !== null && !isShardCall(what);
+}
+
+function isRoutedTtl(op: WriteOp | ShardCommand | null): op is Routed<WriteOp> {
+  return op?.[0] === ShardKind.routed && setsTtl(op[RoutedAt.inner]);
 }
 
 function isRoutedGrant(op: WriteOp | ShardCommand | null): op is Routed<WriteOp> {

@@ -97,7 +97,7 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   if (isShardCall(slot)) return describeShardCall(slot, describeSlot);
   switch (slot[0]) {
     case OpKind.put:
-      return `put ${slot[PutAt.key]} ${quote(textOf(slot[PutAt.value]), LONGEST_VALUE)}`;
+      return `put ${slot[PutAt.key]} ${quote(textOf(slot[PutAt.value]), LONGEST_VALUE)}${lasting(slot[PutAt.ttlMs])}`;
     case OpKind.append:
       return `append ${slot[AppendAt.key]} ${quote(textOf(slot[AppendAt.text]), LONGEST_VALUE)}`;
     case OpKind.delete:
@@ -185,6 +185,7 @@ function describeQuery(query: Query): string {
   }
 }
 
+const lasting = (ttlMs: number | undefined): string => (ttlMs === undefined ? "" : ` for ${ttlMs} ms`);
 const at = (revision: number): string => (revision === 0 ? "" : ` at revision ${revision}`);
 
 export function describeAnswers(answers: readonly Result[]): string {

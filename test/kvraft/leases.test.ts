@@ -119,7 +119,7 @@ describe.each([RAFT, PAXOS])("$name", (engine) => {
   );
 
   test(
-    "time without a leader does not count",
+    "without wall clocks, time without a leader does not count",
     story(async ({ clerk, clock, cluster, restart }) => {
       await clerk.put("k", "v", { ttlMs: 10_000 });
       await clock.sleep(6000);

@@ -42,6 +42,7 @@ const ARGUMENTS: Record<string, unknown> = {
   "Members.List": [],
   "Members.Poll": ["another digest"],
   "KVServer.Rules": [],
+  "KVServer.Clock": [],
   "KVServer.Register": [TOKEN],
   "KVServer.EndSession": [1, TOKEN],
 };

@@ -12,21 +12,23 @@ export const SHARDS = 4;
 /** Sees each call of a client to a group, and decides whether and when to `send` it. */
 export type Tap = (group: string, method: string, args, send) => ReturnType<typeof send>;
 
+type SettingsOf = (group: string, me: number, runtime: Runtime) => Partial<ShardServerOptions>;
+
 /** A shard map and the groups "a", "b" and "c", of three servers each. Only "a" has joined at first. */
 export class ShardScene {
   readonly runtime: Runtime;
   readonly map: ServiceCluster<KVServer>;
   readonly groups: Record<string, ServiceCluster<ShardServer>> = {};
 
-  constructor(runtime: Runtime, settingsOf: (group: string, me: number) => Partial<ShardServerOptions>) {
+  constructor(runtime: Runtime, settingsOf: SettingsOf) {
     this.runtime = runtime;
     this.map = new ServiceCluster(runtime, 1, (context) => {
-      const { maxClusterVersion } = settingsOf("map", context.me);
+      const { maxClusterVersion } = settingsOf("map", context.me, runtime);
       return startKVServer({ ...context, maxRaftState: -1, runtime, ...(maxClusterVersion && { maxClusterVersion }) });
     });
     for (const name of ["a", "b", "c"]) {
       this.groups[name] = new ServiceCluster(runtime, 3, (context) =>
-        startShardServer({ ...context, maxRaftState: 4000, runtime, ...settingsOf(name, context.me) }),
+        startShardServer({ ...context, maxRaftState: 4000, runtime, ...settingsOf(name, context.me, runtime) }),
       );
     }
   }
@@ -77,11 +79,7 @@ export class ShardScene {
 
 /** Makes a test that runs on a sharded store, in a simulation for each of `seeds` seeds. */
 export const shardStory =
-  (
-    tell: (scene: ShardScene) => Promise<void>,
-    settingsOf: (group: string, me: number) => Partial<ShardServerOptions> = () => ({}),
-    seeds = 2,
-  ) =>
+  (tell: (scene: ShardScene) => Promise<void>, settingsOf: SettingsOf = () => ({}), seeds = 2) =>
   (): Promise<void> =>
     forSeeds(seeds, async (runtime) => {
       const scene = new ShardScene(runtime, settingsOf);

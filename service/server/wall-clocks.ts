@@ -1,0 +1,131 @@
+// The wall-clock time, as far as a majority of a group's voters confirms it.
+//
+// A poll gives two bounds. A majority's clocks show at least the lower one, and a majority's at most the upper one. Every majority
+// has a clock that is right unless most are wrong, so the true time lies between the bounds. The time from an upper bound to a later
+// lower bound has therefore certainly passed. Between polls, the bounds advance with this server's two clocks.
+
+import { isCount, timeOfDay, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { OkReplyAt, Status, type Reply } from "../messages.js";
+
+export interface WallClockOptions {
+  readonly runtime: Runtime;
+  /** The endpoints of the other voters, or undefined for one that cannot be reached. */
+  readonly voters: () => readonly (ClientEnd | undefined)[];
+  /** The RPC method that answers with a server's wall-clock time. */
+  readonly method: string;
+  readonly isLeader: () => boolean;
+}
+
+/** A moment on both clocks of this server. The monotonic one stands still during a suspend, and the wall clock may be set. */
+interface Moment {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+/** The result of a poll: an upper bound for its beginning, and a lower one for its end. They are 0 if too few voters have a clock. */
+interface Bounds {
+  readonly began: Moment;
+  readonly latestMs: number;
+  readonly ended: Moment;
+  readonly earliestMs: number;
+}
+
+/** A poll asks again after this time. It also waits this long for the remaining voters, if a majority disagrees. */
+const ROUND_MS = 200;
+/** Clocks agree if they differ by at most this. */
+const TOLERANCE_MS = 100;
+/** Bounds that are in use are refreshed in the background at the first age, and are not trusted beyond the second. */
+const REFRESH_MS = 1000;
+const MAX_AGE_MS = 60_000;
+
+export class WallClocks {
+  readonly #options: WallClockOptions;
+  #bounds: Bounds | undefined;
+  /** The poll in progress. */
+  #poll: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
+  /** The best bounds of that poll so far. */
+  #candidate: Bounds | undefined;
+  #timer: TimerHandle | undefined;
+
+  constructor(options: WallClockOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the last poll is recent enough for `latestMs`. */
+  get isFresh(): boolean {
+    return this.#bounds !== undefined && Math.max(...this.#spansSince(this.#bounds.ended)) < MAX_AGE_MS;
+  }
+
+  /** Returns a time that has certainly been reached, or 0. Call `poll` first. */
+  earliestMs(): number {
+    const bounds = this.#bounds;
+    if (bounds === undefined || bounds.earliestMs === 0) return 0;
+    return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#spansSince(bounds.ended))));
+  }
+
+  /** Returns a time that has certainly not been passed, or 0. It starts a poll if the last one is old, or if a clock was set. */
+  latestMs(): number {
+    const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#spansSince(this.#bounds.ended);
+    if (monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
+    const bounds = this.#bounds;
+    if (bounds === undefined || bounds.latestMs === 0 || !this.isFresh) return 0;
+    return bounds.latestMs + Math.ceil(Math.max(...this.#spansSince(bounds.began)));
+  }
+
+  /** Resolves once a majority has answered, or this server no longer leads. Concurrent callers share one poll. */
+  poll(): Promise<void> {
+    if (this.#poll !== undefined) return this.#poll.done;
+    let resolve = (): void => {};
+    const done = new Promise<void>((settle) => (resolve = settle));
+    this.#poll = { done, resolve };
+    this.#round();
+    return done;
+  }
+
+  /** Ends the poll in progress, and clears its timer. */
+  close(): void {
+    if (this.#timer !== undefined) this.#options.runtime.clock.clearTimeout(this.#timer);
+    this.#bounds = this.#candidate ?? this.#bounds;
+    this.#poll?.resolve();
+    this.#poll = this.#candidate = this.#timer = undefined;
+  }
+
+  /** Asks all voters. The replies to an earlier round still count, because a round trip may take longer than a round. */
+  readonly #round = (): void => {
+    const { isLeader, method, runtime, voters } = this.#options;
+    if (this.#candidate !== undefined || !isLeader()) return this.close();
+    const poll = this.#poll;
+    const others = voters();
+    const majority = ((others.length + 1) >> 1) + 1;
+    const began = this.#now();
+    const answers: unknown[] = [];
+    const onAnswer = (answer: unknown): void => {
+      if (this.#poll !== poll || answers.push(answer) < majority) return;
+      const times = answers.filter(isCount).sort((a, b) => a - b);
+      const latestMs = times[majority - 1] ?? 0;
+      const earliestMs = times.at(-majority) ?? 0;
+      this.#candidate = { began, latestMs, ended: this.#now(), earliestMs };
+      if (answers.length > others.length || (latestMs > 0 && latestMs - earliestMs <= TOLERANCE_MS)) this.close();
+    };
+    if (others.length > 0) this.#timer = runtime.clock.setTimeout(this.#round, ROUND_MS);
+    onAnswer(began.wallMs);
+    for (const voter of others) {
+      const onReply = (reply: Reply | null): void => {
+        if (reply?.[0] === Status.ok) onAnswer(reply[OkReplyAt.answers][0]);
+      };
+      // A voter that fails is one that does not answer.
+      voter?.call<Reply>(method, []).then(onReply, () => {});
+    }
+  };
+
+  #now(): Moment {
+    const { runtime } = this.#options;
+    return { monotonicMs: runtime.clock.now(), wallMs: timeOfDay(runtime) };
+  }
+
+  #spansSince(then: Moment): [monotonicMs: number, wallMs: number] {
+    const { monotonicMs, wallMs } = this.#now();
+    return [monotonicMs - then.monotonicMs, wallMs - then.wallMs];
+  }
+}

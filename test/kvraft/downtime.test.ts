@@ -1,0 +1,242 @@
+// The time without a leader counts toward the TTL of a key, as far as a majority's wall clocks confirm it.
+import { describe, expect, test } from "vitest";
+
+import { KvStore, makeClerk, OpKind, QueryKind, startKVServer } from "../../kvraft/index.js";
+import type { Clerk, KVServer, KVServerOptions } from "../../kvraft/index.js";
+import { isWriteOp } from "../../kvraft/internal.js";
+import type { Clock, Runtime } from "../../runtime/index.js";
+import { Client, NO_LIMITS } from "../../service/index.js";
+import { simulate } from "../../sim/index.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { shardStory, type ShardScene } from "../harness/sim/shard-story.js";
+
+const EPOCH_MS = 1.9e12;
+const HOUR_MS = 3_600_000;
+const about = (ms: number) => expect.toSatisfy((found: number) => Math.abs(found - ms) < 1500);
+
+interface World {
+  readonly clerk: Clerk;
+  readonly client: Client<unknown, unknown, unknown>;
+  readonly clock: Clock;
+  readonly cluster: ServiceCluster<KVServer>;
+  /** How far each server's wall clock is ahead. */
+  readonly errors: number[];
+  /** Stops all servers for a while, and starts them with these further options. */
+  readonly outage: (ms: number, options?: Partial<KVServerOptions>) => Promise<void>;
+}
+
+const story =
+  (tell: (world: World) => Promise<void>, initial: Partial<KVServerOptions> = {}) =>
+  () =>
+    simulate({ seed: 1, limitMs: 1e12 }, async (runtime) => {
+      const { clock } = runtime;
+      const errors = [0, 0, 0];
+      let options = initial;
+      const cluster = new ServiceCluster<KVServer>(runtime, 3, (context) => {
+        const timeOfDay = (): number => EPOCH_MS + clock.now() + errors[context.me]!;
+        return startKVServer({ ...context, maxRaftState: -1, runtime: { ...runtime, timeOfDay }, ...options });
+      });
+      const outage = async (ms: number, next = {}): Promise<void> => {
+        cluster.shutdownAll();
+        await clock.sleep(ms);
+        options = { ...options, ...next };
+        cluster.startAll();
+        cluster.heal();
+      };
+      const client = new Client({ name: "KVServer", servers: cluster.clientEnds(), runtime });
+      await tell({ clerk: makeClerk(cluster.clientEnds(), { runtime }), client, clock, cluster, errors, outage });
+    });
+
+const leftOf = async (clerk: Clerk, key: string) => (await clerk.entry(key))?.remainingMs;
+
+describe.each([RAFT, PAXOS])("$name", (subject) => {
+  const engine: KVServerOptions["engine"] = (options) => subject.make(options);
+
+  test.each([-1, 300])("downtime counts for every kind of write, however short the runs (maxRaftState %i)", (size) =>
+    story(
+      async ({ clerk, outage }) => {
+        const ttlMs = 50_000;
+        await clerk.put("put", "", { ttlMs });
+        await clerk.putIf("putIf", "", 0, { ttlMs });
+        await clerk.increment("increment", 1, { ttlMs });
+        await clerk.transaction((tx) => tx.put("tx", "", { ttlMs }));
+        await clerk.put("touch", "");
+        await clerk.touch("touch", ttlMs);
+        await outage(30_000);
+        const { entries } = await clerk.list("", { withTtl: true });
+        expect(entries.map(({ remainingMs }) => remainingMs)).toEqual(Array(5).fill(about(20_000)));
+        await outage(20_000);
+        expect((await clerk.list("")).entries).toEqual([]);
+      },
+      { engine, maxRaftState: size },
+    )(),
+  );
+
+  test(
+    "the first write after an outage finds no overdue key",
+    story(
+      async ({ clerk, outage }) => {
+        await clerk.increment("n", 5, { ttlMs: 3000 });
+        await outage(5000);
+        expect(await clerk.increment("n", 1, { ttlMs: 3000 })).toBe(1);
+      },
+      { engine },
+    ),
+  );
+});
+
+test(
+  "neither a read nor a follower's read index comes before the last of many overdue keys has expired",
+  story(
+    async ({ clerk, client, cluster, outage }) => {
+      await Promise.all(Array.from({ length: 600 }, (_, i) => clerk.put(`k${i}`, "", { ttlMs: 9000 })));
+      await outage(10_000, { config: { maxEntryBytes: 600 } });
+      const keysAtIndex = client
+        .query([QueryKind.readIndex])
+        .then(() => Math.min(...cluster.nodes.map((node) => node!.status().keys)));
+      const [{ entries }] = await Promise.all([clerk.list(""), keysAtIndex]);
+      expect([entries, await keysAtIndex]).toEqual([[], 0]);
+    },
+    { maxRaftState: 2000 },
+  ),
+);
+
+test.each([0, 1, 2])("the wrong clock of server %i neither shortens nor stops a TTL", (wrong) =>
+  story(async ({ clerk, clock, errors, outage }) => {
+    errors[wrong] = -HOUR_MS;
+    await clerk.put("k", "", { ttlMs: 100_000 });
+    const putAt = clock.now();
+    for (const errorMs of [0, HOUR_MS, -HOUR_MS]) {
+      errors[wrong] = errorMs;
+      await outage(20_000);
+      const leftMs = await leftOf(clerk, "k");
+      expect(leftMs).toEqual(about(100_000 - (clock.now() - putAt)));
+    }
+  })(),
+);
+
+test(
+  "a bare majority counts only the time that both its clocks confirm",
+  story(async ({ clerk, cluster, errors, outage }) => {
+    await clerk.put("k", "", { ttlMs: 100_000 });
+    errors[0] = HOUR_MS;
+    await outage(20_000);
+    cluster.shutdown(2);
+    expect(await leftOf(clerk, "k")).toEqual(about(79_500));
+  }),
+);
+
+test(
+  "setting all clocks while a leader runs is no downtime",
+  story(async ({ clerk, clock, errors, outage }) => {
+    await clerk.put("k", "", { ttlMs: 30_000 });
+    errors.fill(HOUR_MS);
+    await clock.sleep(5000);
+    await outage(0);
+    expect(await leftOf(clerk, "k")).toEqual(about(24_500));
+  }),
+);
+
+test(
+  "locks, leases and the leases of etcd's API keep their grace",
+  story(async ({ client, clerk, outage }) => {
+    await client.submit([OpKind.putFor, "locks/l/a", "", 7, 5000, "locks/l/"]);
+    await client.submit([OpKind.grant, 8, 5000]);
+    await client.submit([OpKind.etcdGrant, 9, 5000, ""]);
+    for (const id of [8, 9]) await clerk.put(`leased/${id}`, "", { lease: { id } });
+    await clerk.put("ttl", "", { ttlMs: 5000 });
+    await outage(HOUR_MS);
+    const { entries } = await clerk.list("", { withTtl: true });
+    expect(entries.map(({ remainingMs }) => remainingMs)).toEqual(Array(3).fill(about(5000)));
+  }),
+);
+
+test(
+  "a key from before cluster version 3 ignores downtime",
+  story(
+    async ({ clerk, clock, outage }) => {
+      await clerk.put("old", "", { ttlMs: 30_000 });
+      await outage(0, { maxClusterVersion: 3 });
+      await clock.sleep(2000);
+      await clerk.put("new", "", { ttlMs: 30_000 });
+      await outage(HOUR_MS);
+      expect((await clerk.list("")).entries.map(({ key }) => key)).toEqual(["old"]);
+    },
+    { maxClusterVersion: 2 },
+  ),
+);
+
+test(
+  "with ttlIgnoresDowntime no key counts it, and each still runs out",
+  story(async ({ clerk, clock, outage }) => {
+    await clerk.put("before", "", { ttlMs: 10_000 });
+    await outage(HOUR_MS, { ttlIgnoresDowntime: true });
+    await clerk.put("after", "", { ttlMs: 10_000 });
+    for (const count of [2, 2, 0]) {
+      await outage(HOUR_MS);
+      expect((await clerk.list("")).entries).toHaveLength(count);
+      await clock.sleep(7000);
+    }
+  }),
+);
+
+test("the stamp of an earlier leader moves no clock, and no client may send a stamp", () => {
+  const store = new KvStore();
+  const apply = (...op: unknown[]) => store.apply(op as never, { rules: 3, limits: NO_LIMITS });
+  apply(OpKind.checkpoint, 5, 0, [], [5, 100, EPOCH_MS]);
+  apply(OpKind.put, "k", "", 7, 1000, [4, 9000, EPOCH_MS - 1]);
+  expect(store.leases.ttlClock).toMatchObject({ ms: 100, wallMs: EPOCH_MS, leases: 0 });
+  expect(isWriteOp([OpKind.put, "k", "", 7, 1000, [5, 9000, 1]])).toBe(false);
+});
+
+describe("a sharded store", () => {
+  const outage = async (scene: ShardScene, name: string, ms: number): Promise<void> => {
+    const group = scene.groups[name]!;
+    group.shutdownAll();
+    await scene.runtime.clock.sleep(ms);
+    group.startAll();
+    group.heal();
+  };
+  const sharded = (tell: (scene: ShardScene) => Promise<void>, versionOfB?: number) =>
+    shardStory(
+      async (scene) => {
+        await scene.runtime.clock.sleep(1500);
+        await tell(scene);
+      },
+      (group, _me, runtime: Runtime) => ({
+        runtime: { ...runtime, timeOfDay: () => EPOCH_MS + runtime.clock.now() },
+        maxClusterVersion: group === "b" ? versionOfB : undefined,
+      }),
+      1,
+    );
+
+  test(
+    "downtime counts before and after a move",
+    sharded(async (scene) => {
+      const clerk = scene.clerk();
+      await clerk.put("a/short", "", { ttlMs: 5000 });
+      await clerk.put("a/long", "", { ttlMs: 20_000 });
+      await outage(scene, "a", 6000);
+      expect(await clerk.read("a/short")).toBeNull();
+      await scene.move("a/long", "b");
+      expect(await leftOf(clerk, "a/long")).toBeLessThan(14_000);
+      await outage(scene, "b", 14_000);
+      expect(await clerk.read("a/long")).toBeNull();
+    }),
+  );
+
+  test(
+    "in a group of cluster version 2, a key ignores downtime, and runs out although leaders change",
+    sharded(async (scene) => {
+      const clerk = scene.clerk();
+      await clerk.put("a/k", "", { ttlMs: 6000 });
+      await scene.move("a/k", "b");
+      for (const isThere of [true, true, true, false]) {
+        await outage(scene, "b", 10_000);
+        expect((await clerk.read("a/k")) !== null).toBe(isThere);
+        await scene.runtime.clock.sleep(2800);
+      }
+    }, 2),
+  );
+});
