@@ -1,6 +1,6 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { closeOptionsOf, makeClerk, StoppedError, type Clerk } from "../kvraft/internal.js";
+import { closeOptionsOf, KVClerk, makeClerk, StoppedError, type Clerk, type KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
@@ -10,6 +10,7 @@ import { ConfigError, configured } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
 import { partOfMemory } from "./config/state-limits.js";
 import type { Group } from "./group/group.js";
+import { afterLocalLeases } from "./local-leases.js";
 import type { KvNode } from "./node.js";
 import { untilClosed } from "./peers/local-end.js";
 import { makeNode } from "./start.js";
@@ -26,6 +27,7 @@ const OPTIONS: readonly (keyof StoreOptions)[] = [
   "maxKeys",
   "maxHistoryBytes",
   "maxWatches",
+  "ttlIgnoresDowntime",
   "maxRaftState",
   "maxClusterVersion",
   "logger",
@@ -37,7 +39,7 @@ const OPTIONS: readonly (keyof StoreOptions)[] = [
 export interface StoreOptions
   extends
     Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxWatches">,
-    Pick<NodeOptions, "maxMemoryBytes">,
+    Pick<NodeOptions, "maxMemoryBytes" | "ttlIgnoresDowntime">,
     Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
   /** The directory of a durable store. It is created if it is missing. Without it, the store is in memory. */
   readonly dataDir?: string | undefined;
@@ -52,6 +54,8 @@ export interface Store extends Clerk {
 /**
  * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
  * Close the clerk, or the process does not exit; that also stops the node and releases the directory.
+ *
+ * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
  * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
  * If the disk fails, calls fail with STOPPED, and the error's `cause` is the reason.
@@ -103,6 +107,7 @@ function owningClerk(node: KvNode, runtime: Runtime): Clerk {
   const owner = { name: "the store", isClosed: false };
   const end = untilClosed(untilFailed(node.groupOf(DEFAULT_GROUP)), owner);
   const clerk = makeClerk([end], { runtime, maxBytes: resolveLimits().maxClientFrameBytes });
+  KVClerk.useLocalLeases(clerk as KVClerk);
   const close = clerk.close.bind(clerk);
   const dispose = clerk[Symbol.asyncDispose].bind(clerk);
   const stop = (): Promise<void> => {
@@ -123,7 +128,7 @@ function ignoreStopped(error: unknown): void {
 
 /** Returns the group's endpoint, whose calls fail once the group has stopped, because no other node can take over. */
 function untilFailed(group: Group): ClientEnd {
-  const { localEnd } = group;
+  const localEnd = group.wasEmpty ? group.localEnd : afterLocalLeases(group.localEnd, group.kv as KVServer);
   return {
     ...localEnd,
     call: (method, args, hint) => {

@@ -1,0 +1,34 @@
+// Ends the leases that an earlier `openStore` of the same directory has granted. Their only holder was in that store's process, and
+// the directory's lock shows that the store is closed. Without this, each short run would give a dead holder's lock its whole TTL.
+
+import { isLocalLeaseId, type KVServer } from "../kvraft/internal.js";
+import type { ClientEnd } from "../labrpc/internal.js";
+import { KvraftError } from "../runtime/index.js";
+
+/** Returns an endpoint that passes no call on until those leases have ended. So it never ends a lease of its own clerk. */
+export function afterLocalLeases(end: ClientEnd, server: KVServer): ClientEnd {
+  let isDone = false;
+  let attempt: Promise<void> | undefined;
+  const run = async (): Promise<void> => {
+    try {
+      // A lease of etcd's API has an owner, whatever its id.
+      await server.endLeases(({ id, owner }) => isLocalLeaseId(id) && owner === undefined);
+      isDone = true;
+    } catch (error) {
+      // The node may not lead yet.
+      if (!(error instanceof KvraftError)) throw error;
+    }
+  };
+  const endLeases = (): Promise<void> => (attempt ??= run().finally(() => (attempt = undefined)));
+  const begin = (): void => {
+    if (!isDone && server.raft.getState().isLeader) void endLeases();
+  };
+  server.raft.onStateChange(begin);
+  begin();
+  return {
+    ...end,
+    call: <R>(...call: Parameters<ClientEnd["call"]>): Promise<R | null> =>
+      // To the clerk, null is a lost request, which it sends again.
+      isDone ? end.call<R>(...call) : endLeases().then(() => (isDone ? end.call<R>(...call) : null)),
+  };
+}
