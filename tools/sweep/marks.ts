@@ -54,6 +54,7 @@ export const MARKS = {
   lockLost: "a lock was lost while a client held it",
   lockRefused: "a resource refused an old token",
   transactionRetried: "a transaction was retried after a conflict",
+  ttlOverOutage: "the whole cluster was down while TTLs were running",
   ttlOutlivedLeader: "a leader was restarted while many TTLs were running",
   waiterCancelled: "a waiter left a long lock queue before it was served",
   watchCancelled: "one of many watches on a clerk was cancelled",
@@ -141,7 +142,7 @@ const SHARED = [
   ...(["tornTail", "lostUnsynced", "keptUnsynced", "snapshotNotKept", "recoveredSnapshot", "diskFullWait"] as const),
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
-  ...(["ttlOutlivedLeader", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
+  ...(["ttlOutlivedLeader", "ttlOverOutage", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
   ...(["etcdWriteFailed", "etcdReadWaited", "etcdReadCompacted", "etcdWatchMoved", "etcdWatchCompacted"] as const),
   ...(["voterAdded", "voterRemoved", "leaderRemoved", "diskReplaced", "targetReplaced"] as const),
 ] satisfies readonly Mark[];

@@ -86,7 +86,7 @@ const leaseMutants: readonly Mutant[] = [
   ]),
   seen("lease-ends-with-its-leader", "a new leader ends all leases at once", 400, [
     KEEPER,
-    "start.atMs + leases.remainingMs(lease, start.clockMs)",
+    "start.atMs + leases.remainingMs(lease, start.clockMs, ttlClockMs)",
     "start.atMs",
   ]),
   seen(

@@ -5,6 +5,7 @@ const FANOUT = "kvraft/store/fanout.ts";
 const HISTORY = "kvraft/store/history.ts";
 const KEEPER = "kvraft/server/lease-expiry.ts";
 const LEASES = "kvraft/store/leases.ts";
+const WALL_CLOCKS = "service/server/wall-clocks.ts";
 
 /** Returns a maker of mutants that the sweep must find in this scenario, within `sweep` seeds. */
 const foundIn =
@@ -52,6 +53,36 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "kvraft/server/deadlines.ts",
     "while (hole > 0 && ",
     "while (false && ",
+  ]),
+  expiring("downtime-not-counted", "a new leader continues the TTL clock where the last one has left it", 100, [
+    "kvraft/store/ttl-clock.ts",
+    "this.ms + Math.max(0, earliestMs - this.wallMs)",
+    "this.ms + Math.max(0, Math.min(0, earliestMs))",
+  ]),
+  expiring("downtime-by-the-fastest-clock", "one wall clock that is ahead lengthens the downtime", 200, [
+    WALL_CLOCKS,
+    "times.at(-majority)",
+    "times.at(-1)",
+  ]),
+  expiring("stamp-by-the-slowest-clock", "one wall clock that is behind makes the downtime begin too early", 200, [
+    WALL_CLOCKS,
+    "times[majority - 1]",
+    "times[0]",
+  ]),
+  expiring("read-before-overdue-keys-expire", "a new leader serves keys that ran out during the downtime", 100, [
+    "kvraft/server/store-host.ts",
+    "catchingUp !== null && queries.some(readsKeys)",
+    "catchingUp !== null && queries.some(readsKeys) && false",
+  ]),
+  expiring("keep-ttl-drops-it", "a put that should keep the TTL makes its key permanent", 100, [
+    "kvraft/store/writer.ts",
+    "keepsLease(op) ? item?.lease : 0",
+    "keepsLease(op) ? 0 : 0",
+  ]),
+  expiring("increment-restarts-the-ttl", "an increment with a TTL also gives it to an existing counter", 100, [
+    "kvraft/store/writer.ts",
+    "item === undefined && ttlMs !== undefined",
+    "ttlMs !== undefined",
   ]),
   queued("queue-length-wraps", "the stored length of a lock queue wraps around at 16", 100, [
     "kvraft/store/lock-queues.ts",

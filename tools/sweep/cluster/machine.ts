@@ -12,6 +12,7 @@ import {
 } from "../../../service/internal.js";
 import { pagingOf, resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
+import { WallClock } from "./wall-clock.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
 import { engineOf, type Watch } from "./engine.js";
 import { hashBytes } from "../hash.js";
@@ -73,6 +74,7 @@ export class KvMachine extends Machine {
   incarnation = "disk-0";
   /** The highest cluster version that the running server supports. */
   maxClusterVersion = 1;
+  readonly wallClock = new WallClock(this.number);
   /** The latest boot of the program. */
   process: Process | null = null;
   kv: KVServer | null = null;
@@ -108,7 +110,7 @@ export class KvMachine extends Machine {
 
   protected override run(booted: Process): void {
     const { plan, program, runtime } = this.#context;
-    const process = { ...booted, applySlice: plan.applySlice };
+    const process = { ...booted, applySlice: plan.applySlice, ...this.wallClock.runtimeFor(plan, runtime.clock) };
     this.process = process;
     this.#isStruck = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());

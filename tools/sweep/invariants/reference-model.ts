@@ -23,6 +23,8 @@ export interface StoreModel {
   readonly store: ModelStore;
   /** The number of owners that a shard has had. */
   readonly epoch?: number;
+  /** Notes that a client asks for this TTL now. If the servers count downtime, the TTL may run from then on. */
+  onTtlCall?(key: string, ttlMs: number, atMs: number): void;
   /** Whether some server's clock may have run faster than the simulation's since `atMs`. */
   wasFastSince(atMs: number): boolean;
 }
@@ -51,13 +53,31 @@ export class ReferenceModel extends FastClocks implements StoreModel {
   #lastApplied = 0;
   /** The time and TTL of the first grant of each lease id. */
   readonly #grants = new Map<Int64, { readonly atMs: number; readonly ttlMs: number }>();
+  /** The time of the first call for each key and TTL. Undefined unless the servers count downtime. */
+  readonly #calls: Map<string, number> | undefined;
   /** The time at which each term's leader was elected. */
   readonly #terms = new Map<number, number>();
 
-  constructor({ chaosMs, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
+  constructor({ chaosMs, expiryLoad, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
     super();
     this.#sessions = new Sessions(this.store, { idleMs: kv.sessionIdleMs ?? chaosMs / 4 });
     this.#fail = fail;
+    this.#calls = expiryLoad?.downtime && new Map();
+  }
+
+  onTtlCall(key: string, ttlMs: number, atMs: number): void {
+    if (this.#calls?.has(`${ttlMs} ${key}`) === false) this.#calls.set(`${ttlMs} ${key}`, atMs);
+  }
+
+  invoked({ operation: { kind, key, ttlMs = 0 }, atMs }: ClusterEventOf<"invoked">): void {
+    if (kind === "putFor") this.onTtlCall(key, ttlMs, atMs);
+  }
+
+  /** Returns when a client first asked for the TTL of a new lease, if it counts from then. */
+  #calledAt(lease: Int64, ttlMs: number): number | undefined {
+    if (this.#calls === undefined) return undefined;
+    const item = [...this.store.items.values()].find((each) => each.lease === lease);
+    return item && this.#calls.get(`${ttlMs} ${item.key}`);
   }
 
   stepped({ state, atMs }: ClusterEventOf<"stepped">): void {
@@ -75,7 +95,7 @@ export class ReferenceModel extends FastClocks implements StoreModel {
       this.#fail("storeTruth", `server ${server} answers entry ${index} with ${show(answers)}, and not ${show(own)}`);
     }
     for (const [lease, { ttlMs }] of this.store.leases) {
-      if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs: begunAtMs, ttlMs });
+      if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs: this.#calledAt(lease, ttlMs) ?? begunAtMs, ttlMs });
     }
     // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
     const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);

@@ -8,6 +8,7 @@ import {
   type EtcdCall,
   type Burst,
   type ClockError,
+  type DowntimePlan,
   type LateWatchPlan,
   type WaiterPlan,
   type WritesPlan,
@@ -15,6 +16,7 @@ import {
 import type { Plan } from "./plan.js";
 
 const KB = 1024;
+const HOUR_MS = 3_600_000;
 
 /** The fraction of the ordinary plans that get a scale load. */
 const SHARE = 0.16;
@@ -79,8 +81,23 @@ function addExpiryLoad(random: Random, plan: Plan): Plan {
     ...plan,
     // One entry expires 25 to 50 keys, so that a burst needs several.
     kv: { ...plan.kv, maxReplyBytes: random.int(300, 600) },
-    expiryLoad: { bursts, ...(chance(random, 0.6) && { leaderMs }) },
+    expiryLoad: {
+      bursts,
+      ...(chance(random, 0.6) && { leaderMs }),
+      ...(chance(random, 0.5) && { downtime: downtimeOf(random, plan) }),
+    },
   };
+}
+
+function downtimeOf(random: Random, { chaosMs, servers }: Plan): DowntimePlan {
+  // A lone server has to trust its clock.
+  const errorMs = (): number => (servers === 1 ? 0 : pick(random, [1, -1]) * pick(random, [1000, HOUR_MS]));
+  const clockErrors = Array.from({ length: random.int(1, 2) }, (): ClockError => {
+    const atMs = pick(random, [0, random.int(0, chaosMs)]);
+    return { atMs, forMs: random.int(0, chaosMs - atMs), byMs: errorMs() };
+  });
+  const outage = { outageMs: random.int(1500, 3000), outageErrorMs: chance(random, 0.5) ? errorMs() : 0 };
+  return { server: random.int(0, servers - 1), clockErrors, ...outage };
 }
 
 function addQueueLoad(random: Random, plan: Plan): Plan {
@@ -162,8 +179,6 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
     etcdLoad: { calls, watches },
   };
 }
-
-const HOUR_MS = 3_600_000;
 
 function addJobLoad(random: Random, plan: Plan): Plan {
   const { chaosMs } = plan;

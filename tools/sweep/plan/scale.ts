@@ -29,11 +29,31 @@ const clerks = integer(1, 100);
 const burst = allOf({ atMs: ms, first: integer(), count, ttlMs });
 export type Burst = Of<typeof burst>;
 
+const offsetMs = number(-1e12, 1e12);
+
+/** A wall clock is ahead by `byMs` for a while, or behind if that is negative. */
+const clockError = allOf({ atMs: ms, forMs: ms, byMs: offsetMs });
+export type ClockError = Of<typeof clockError>;
+
+/**
+ * The servers have wall clocks, and that of `server` has the `clockErrors`. After healing, the cluster is down for `outageMs`.
+ * Meanwhile one clock is off by `outageErrorMs`: the last leader's if that is negative, and otherwise that of `server`.
+ */
+const downtime = allOf({
+  server: integer(),
+  clockErrors: listOf(clockError, "clock errors"),
+  outageMs: integer(1500, 1e6),
+  outageErrorMs: offsetMs,
+});
+export type DowntimePlan = Of<typeof downtime>;
+
 const expiryLoad = allOf(
   { bursts: listOf(burst, "bursts") },
   {
     /** After healing, each leader is restarted once it has served this long, until the keys have expired. Default: no restarts. */
     leaderMs: integer(MIN_LEADER_MS, 1e6),
+    /** Default: the servers have no wall clocks, so downtime does not count. */
+    downtime,
   },
 );
 export type ExpiryPlan = Of<typeof expiryLoad>;
@@ -84,11 +104,7 @@ export type LateWatchPlan = Of<typeof lateWatch>;
 const watchLoad = allOf({ writes: listOf(writes, "writes"), watches: listOf(lateWatch, "watches") });
 export type WatchLoadPlan = Of<typeof watchLoad>;
 
-/** The wall clock of the first runner is ahead by `byMs` for a while, or behind if that is negative. */
-const clockError = allOf({ atMs: ms, forMs: ms, byMs: number(-1e12, 1e12) });
-export type ClockError = Of<typeof clockError>;
-
-/** One `every` job. Each runner has its own machine, and joins at `atMs`. */
+/** One `every` job. Each runner has its own machine, and joins at `atMs`. The first has the `clockErrors`. */
 const jobLoad = allOf({
   periodMs: integer(1, 1e4),
   offsetMs: integer(),
@@ -149,6 +165,7 @@ export function describeScaleLoads({
 }: ScaleLoads): string[] {
   return [
     expiry && `${countOf(expiry.bursts)} puts with a TTL${expiry.leaderMs === undefined ? "" : ", leaders restart"}`,
+    expiry?.downtime && `an outage of ${expiry.downtime.outageMs} ms`,
     queue && `${queue.waiters.length} waiters for ${queue.permits === 1 ? "a lock" : `${queue.permits} permits`}`,
     watch && `${watch.watches.length} late watches of ${countOf(watch.writes)} writes`,
     job && `a job on ${job.runners.length} machines with ${job.clockErrors.length} clock errors`,

@@ -4,14 +4,16 @@
 // when the time for which each leader serves is known.
 
 import { ExpireAt, OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
-import { EntryKind, PlainEntryAt } from "../../../service/internal.js";
+import { CLUSTER_VERSION_3, EntryKind, PlainEntryAt } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { WorkloadContext } from "./context.js";
+import { checkOutage } from "./outage.js";
 import { EXPIRING, MIN_LEADER_MS, type Burst, type ExpiryPlan } from "../plan/scale.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
+import { ignoreTooNew, TTL_WRITES, type TtlWrite } from "./ttl-calls.js";
 
 const POLL_MS = 20;
 /** The encoded size of a lease id, for all but a few small ones. */
@@ -59,13 +61,27 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     this.#openBursts++;
     await sleepInChaos(this.#all, atMs);
     const { clerk } = this.#process;
-    const puts = Array.from({ length: count }, (_, i) => clerk.put(`${EXPIRING}${first + i}`, "", { ttlMs }));
+    const writes = this.#plan.downtime === undefined ? TTL_WRITES.slice(0, 1) : TTL_WRITES;
+    const puts = Array.from({ length: count }, (_, i) => {
+      const key = `${EXPIRING}${first + i}`;
+      this.#all.model.onTtlCall?.(key, ttlMs, this.#sim.clock.now());
+      const write = writes[i % writes.length] as TtlWrite;
+      return write(clerk, key, ttlMs).catch(ignoreTooNew);
+    });
     await Promise.all(puts).catch((error: unknown) => this.#all.failBy("a put with a TTL", error));
     this.#openBursts--;
   }
 
-  /** Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must count. */
   async finish(): Promise<void> {
+    await this.#awaitExpiry();
+    const { downtime } = this.#plan;
+    if (downtime === undefined || this.#all.model.store.rules < CLUSTER_VERSION_3) return;
+    const failed = (error: unknown): void => this.#all.failBy("a call around an outage", error);
+    await checkOutage(this.#all, this.#sim, this.#process.clerk, downtime).catch(failed);
+  }
+
+  /** Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must count. */
+  async #awaitExpiry(): Promise<void> {
     const { leaderMs } = this.#plan;
     const spanMs = leaderMs ?? MIN_LEADER_MS;
     for (let spans = 0; this.#shortestTtlMs() < Infinity;) {
@@ -114,7 +130,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     const { leases, revision, revisions } = this.#all.model.store;
     for (const { after } of revisions.slice(this.#lastRevision)) {
       for (const [key, item] of after) {
-        if (item === null || !key.startsWith(EXPIRING)) continue;
+        if (item === null || !key.startsWith(EXPIRING) || this.#deadlines.has(item.lease)) continue;
         // The TTLs of one entry begin together, unless it pauses between them.
         const start = this.#sim.plan.applySlice === undefined ? index : key;
         this.#deadlines.set(item.lease, `${start} ${leases.get(item.lease)?.ttlMs}`);

@@ -64,6 +64,7 @@ export class Worker {
       case "list":
         return this.#list(task);
       case "expire":
+        this.#all.modelOf(task.key).onTtlCall?.(task.key, task.ttlMs, this.#all.clock.now());
         return this.#process.clerk.put(task.key, `${this.#number}`, {
           ...limitOf(task),
           ...(task.ttlMs > 0 && { ttlMs: task.ttlMs }),
