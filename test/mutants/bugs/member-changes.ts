@@ -114,6 +114,6 @@ export const memberChangeMutants: readonly Mutant[] = [
   ofDriver("version-ignores-learners", "a version rises although a learner does not support it", [
     "service/server/member-ends.ts",
     "(isVoter || !votersOnly)",
-    "({ id, isVoter }) => isVoter && id !== log.id",
+    "(isVoter || (votersOnly && false))",
   ]),
 ];
