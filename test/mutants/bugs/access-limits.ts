@@ -37,6 +37,18 @@ export const accessLimitMutants: readonly Mutant[] = [
     scripts: ["test/security/messages.test.ts"],
   },
   {
+    name: "survey-cursor-trusted",
+    bug: "a survey begins at the caller's cursor, even if that lies before the prefix",
+    edits: [["kvraft/server/survey-pages.ts", "cursor > start ? cursor : start", "cursor || start"]],
+    scripts: ["test/kvraft/survey.test.ts"],
+  },
+  {
+    name: "foreign-empty-leases-listed",
+    bug: "a user learns the ids of other users' empty leases, and can then revoke them",
+    edits: [["kvraft/server/survey-pages.ts", ' && (prefix === "" || isCallers(lease))', ""]],
+    scripts: ["test/server/survey-commands.test.ts"],
+  },
+  {
     name: "newest-stranger-closed",
     bug: "if unauthenticated peers hold all handshake slots, new connections are closed, including those of clients",
     edits: [
