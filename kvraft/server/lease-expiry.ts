@@ -86,8 +86,9 @@ export class LeaseExpiry implements LeaseListener {
     if (this.#expiry?.isCaughtUp === true || (!needsStamp && leases().ttlClock.leases === 0)) return null;
     this.check();
     const term = leadingTerm();
-    // A server that was deposed after its read barrier must not answer. The retry redirects the client.
-    return term === 0 ? Promise.resolve() : (this.#expiry ??= new Expiry(this.#options, term)).catchUp();
+    // A deposed server must not answer. It pauses, because the retry of a historical read may skip the barrier that redirects it.
+    if (term === 0) return this.#options.clock.sleep(BATCH_PAUSE_MS);
+    return (this.#expiry ??= new Expiry(this.#options, term)).catchUp();
   }
 
   /** Returns a write with a stamp if it sets a TTL. `untilCaughtUp` must have just returned null for it. */

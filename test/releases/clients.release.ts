@@ -19,6 +19,10 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   const [older, newer] = clientBuild === current ? [native, client] : [client, native];
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);
+  if (nodeBuild !== current) {
+    const calls = [client.clerk.touch("key", 1000, LIMIT), client.clerk.list("", { ...LIMIT, reverse: true })];
+    expect(await Promise.all(calls.map(codeOf))).toEqual(["VERSION_TOO_LOW", "VERSION_TOO_LOW"]);
+  }
   for (const id of cluster.ids) await makeLeader(client, id);
   await takeSnapshots(client, cluster.ids);
 

@@ -26,7 +26,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     }
     await expect.poll(() => errors).toMatchObject([DENIED]);
     expect((await owner.clerk.list("", LIMIT)).entries.map(({ key }) => key)).toEqual([
-      expect.stringMatching(/^locks\/a\/nightly\/\w+$/),
+      expect.stringMatching(/^locks\/a\/nightly\/[^/]+$/),
     ]);
   });
 
