@@ -2,6 +2,7 @@
 
 export * from "./index.js";
 export { Clerks } from "./client/clerks.js";
+export { clerkBehind, facadeOf } from "./client/facade.js";
 export { type LeaderOp, type Touched, touchedByQuery, touchedByWrite } from "./commands.js";
 export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";

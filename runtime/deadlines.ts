@@ -58,6 +58,13 @@ export function refusal(what: string, options: CallOptions): Error | undefined {
   return undefined;
 }
 
+/** If the clock follows fake timers, makes their runner stop in `ms`. Returns a function that removes the alarm. */
+export function alarmIn(clock: Clock, ms: number): (() => void) | undefined {
+  if (clock.fake === undefined) return undefined;
+  const at = clock.now() + ms;
+  return clock.fake.addAlarm(() => at);
+}
+
 /**
  * Watches the timeout and the abort signal of a call, and calls `onCancel` at most once, when the first of them fires. Returns
  * a cleanup function to call if the call ends otherwise, or undefined if there is nothing to watch.
@@ -78,8 +85,10 @@ export function watchDeadline(
         onCancel(timedOut(what, timeoutMs));
       }, timeoutMs)
     : undefined;
+  const removeAlarm = limited ? alarmIn(clock, timeoutMs) : undefined;
   const release = (): void => {
     if (timer) clock.clearTimeout(timer);
+    removeAlarm?.();
     removeListener?.();
   };
   const removeListener =

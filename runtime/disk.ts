@@ -58,10 +58,13 @@ export class DirectoryLockedError extends KvraftError {
   /** The id of the process that holds the lock. */
   readonly pid: number;
 
-  constructor(directory: string, pid: number) {
+  constructor(directory: string, pid: number, isThisProcess = false) {
     super(
       "DIRECTORY_LOCKED",
-      `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory`,
+      isThisProcess
+        ? `the data directory ${directory} is already open in this process; close that store first, or share it ` +
+            "(if hot reloading runs your module again, keep the store on globalThis)"
+        : `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory`,
     );
     this.directory = directory;
     this.pid = pid;

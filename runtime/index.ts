@@ -15,7 +15,8 @@ export {
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
 export type { Listener, Socket, Sockets } from "./sockets.js";
-export type { CallOptions, CallTracer, Clock, Random, Runtime, TimerHandle, TracedCall } from "./types.js";
+export { followingRuntime } from "./following-clock.js";
+export type { CallOptions, CallTracer, Clock, FakeTime, Random, Runtime, TimerHandle, TracedCall } from "./types.js";
 export {
   AbortError,
   assert,
@@ -27,7 +28,16 @@ export {
   TimeoutError,
   type LastReply,
 } from "./errors.js";
-export { closeWithin, onAbort, refusal, withDeadline, watchDeadline, within, type LimitError } from "./deadlines.js";
+export {
+  alarmIn,
+  closeWithin,
+  onAbort,
+  refusal,
+  withDeadline,
+  watchDeadline,
+  within,
+  type LimitError,
+} from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";
 export { RingMap } from "./ring-map.js";
@@ -40,7 +50,7 @@ export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
 export { ChunkedArray } from "./chunked-array.js";
 export { MICROTASK } from "./microtask.js";
-export { emitWarning, formatTimeOfDay, realRuntime, sleepOn, timeOfDay } from "./real.js";
+export { emitWarning, formatTimeOfDay, processWide, realClockOf, realRuntime, sleepOn, timeOfDay } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";
 export {

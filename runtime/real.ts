@@ -1,17 +1,53 @@
 import { randomFillSync, randomInt } from "node:crypto";
 import { tracingChannel } from "node:diagnostics_channel";
 import os from "node:os";
+import { performance } from "node:perf_hooks";
+import { scheduler } from "node:timers/promises";
 import { getHeapStatistics } from "node:v8";
 
+import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS } from "./fake-timers.js";
 import { oldGenerationBytes } from "./heap.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 
-/** Node cannot wait longer than this in one timer; longer waits are made of several. */
-const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+/** Test runners replace the methods of `scheduler` itself, but not these. They stand in for timer functions that are fake. */
+const realScheduler = (): typeof scheduler => Object.getPrototypeOf(scheduler) as typeof scheduler;
+
+/** Like `setImmediate`, also while a test runner's fake timers are on. */
+export function realImmediate(fn: () => void): void {
+  if (isFakeTimer(globalThis.setImmediate)) void realScheduler().yield.call(scheduler).then(fn);
+  else setImmediate(fn);
+}
+
+/** Like `Date.now`, also while a test runner's fake timers are on. */
+export function realTimeOfDay(): number {
+  return isFakeDate(Date) ? Math.floor(performance.timeOrigin + performance.now()) : Date.now();
+}
 
 class RealTimer {
-  timeout: NodeJS.Timeout | undefined;
+  #timeout: NodeJS.Timeout | undefined;
+  /** Timers may have become fake by the time that this one is cleared. */
+  #clearTimeout = clearTimeout;
+  #waiting: AbortController | undefined;
+
+  set(fn: () => void, ms: number): void {
+    if (!isFakeTimer(setTimeout)) {
+      this.#clearTimeout = clearTimeout;
+      this.#timeout = setTimeout(fn, ms);
+      return;
+    }
+    const { signal } = (this.#waiting = new AbortController());
+    const elapsed = realScheduler().wait.call(scheduler, ms, { signal });
+    elapsed.then(
+      () => signal.aborted || fn(),
+      () => {},
+    );
+  }
+
+  clear(): void {
+    if (this.#timeout !== undefined) this.#clearTimeout.call(undefined, this.#timeout);
+    this.#waiting?.abort(null);
+  }
 }
 
 class RealClock implements Clock {
@@ -22,17 +58,15 @@ class RealClock implements Clock {
   setTimeout(fn: () => void, ms: number): TimerHandle {
     const timer = new RealTimer();
     const arm = (left: number): void => {
-      timer.timeout = setTimeout(
-        () => (left > MAX_TIMEOUT_MS ? arm(left - MAX_TIMEOUT_MS) : fn()),
-        Math.min(Math.max(left, 0), MAX_TIMEOUT_MS),
-      );
+      if (left > MAX_TIMEOUT_MS) timer.set(() => arm(left - MAX_TIMEOUT_MS), MAX_TIMEOUT_MS);
+      else timer.set(fn, Math.max(left, 0));
     };
     arm(ms);
     return timer;
   }
 
   clearTimeout(handle: TimerHandle): void {
-    clearTimeout((handle as RealTimer).timeout);
+    (handle as RealTimer).clear();
   }
 
   sleep(ms: number, signal?: AbortSignal): Promise<void> {
@@ -61,7 +95,7 @@ let tickEndCallbacks: (() => void)[] = [];
 
 /** Runs `fn` after all I/O callbacks of this event-loop tick. Callbacks that `fn` registers run in the same tick. */
 function atTickEnd(fn: () => void): void {
-  if (tickEndCallbacks.push(fn) === 1) setImmediate(endTick);
+  if (tickEndCallbacks.push(fn) === 1) realImmediate(endTick);
 }
 
 function endTick(): void {
@@ -71,7 +105,7 @@ function endTick(): void {
   } finally {
     // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still run.
     tickEndCallbacks = tickEndCallbacks.slice(done);
-    if (tickEndCallbacks.length > 0) setImmediate(endTick);
+    if (tickEndCallbacks.length > 0) realImmediate(endTick);
   }
 }
 
@@ -99,7 +133,7 @@ let totalSuspendedMs = 0;
  * set, so it only says when to read the uptime.
  */
 function suspendedMs(): number {
-  const wall = Date.now() - performance.now();
+  const wall = realTimeOfDay() - performance.now();
   const isFirst = wallOffsetMs === undefined;
   const hasStepped = Math.abs(wall - (wallOffsetMs ?? wall)) >= MIN_SUSPEND_MS;
   wallOffsetMs = wall;
@@ -118,7 +152,7 @@ export function emitWarning(message: string): void {
 
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
- * `seed` fixes only `random`; the time and `randomBytes` stay real.
+ * `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect it.
  */
 export function realRuntime(seed?: number): Runtime {
   return {
@@ -126,7 +160,7 @@ export function realRuntime(seed?: number): Runtime {
     random: new SeededRandom(seed ?? randomInt(2 ** 47)),
     atTurnEnd: atTickEnd,
     randomBytes: secureRandomBytes,
-    timeOfDay: () => Date.now(),
+    timeOfDay: realTimeOfDay,
     suspendedMs,
     warn: emitWarning,
     tracer: tracingChannel("kvraft:call"),
@@ -149,7 +183,17 @@ export function formatTimeOfDay(timeMs: number): string {
 /** The operating system, as Node.js names it. A browser counts as Linux. */
 export const PLATFORM: string = (globalThis as { process?: { platform?: string } }).process?.platform ?? "linux";
 
+/** Returns the clock for detecting failures. A skip of fake timers must not look like a peer that has been silent. */
+export function realClockOf(clock: Clock): Clock {
+  return clock.fake?.realClock ?? clock;
+}
+
 /** Returns a runtime's wall-clock time, in whole milliseconds since 1970. */
 export function timeOfDay(runtime: Runtime): number {
   return Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+}
+
+/** Returns the process's one value of this name. It outlives hot reloading, which may evaluate this package's modules again. */
+export function processWide<T>(name: string, make: () => T): T {
+  return ((globalThis as Record<symbol, T | undefined>)[Symbol.for(`kvraft.${name}`)] ??= make());
 }

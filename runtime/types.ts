@@ -11,6 +11,22 @@ export interface Clock {
   setTimeout(fn: () => void, ms: number): TimerHandle;
   /** Cancels a timer. Does nothing if it has already fired or been cancelled. */
   clearTimeout(handle: TimerHandle): void;
+  /** @internal Only the clock of a store in memory has this. */
+  readonly fake?: FakeTime;
+}
+
+/** @internal The part of a clock that follows a test runner's fake timers. Such a clock stands still, and then skips ahead. */
+export interface FakeTime {
+  /** Whether fake timers have been on at any time. */
+  readonly isInUse: boolean;
+  /** A clock that ignores them. */
+  readonly realClock: Clock;
+  /** Makes the runner stop at the time that `timeOf` returns, which may change. Returns a function that removes the alarm. */
+  addAlarm(timeOf: () => number): () => void;
+  /** Calls `listener` after each skip, before the overdue timers fire. Returns a function that removes it. */
+  onSkip(listener: () => void): () => void;
+  /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */
+  settled(): Promise<void> | undefined;
 }
 
 /** A source of pseudo-random numbers. */
@@ -70,6 +86,8 @@ export interface Runtime {
   readonly tracer?: CallTracer;
   /** Optional. The name of this machine. With it, the key of each lock names the host and the process that hold it. */
   readonly hostname?: string;
+  /** @internal How many jobs of each name this process runs in the store, to warn of a second one. */
+  readonly runningJobs?: Map<string, number>;
   /** Optional. The id of this process. */
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */

@@ -1,4 +1,4 @@
-import { Clerks, type Clerk } from "../kvraft/internal.js";
+import { Clerks, facadeOf, type Clerk } from "../kvraft/internal.js";
 import {
   CALL_OPTIONS,
   checkIsOptions,
@@ -20,8 +20,9 @@ import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
+import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
-import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client/options.js";
+import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client/options.js";
 import { Router } from "./client/router.js";
 import { verify, type Verification, type VerifyOptions, type VerifyRoute } from "./client/verification.js";
@@ -69,6 +70,7 @@ export class KvClient implements AsyncDisposable {
   readonly #router: Router;
   readonly #routes: StoreRoutes;
   readonly #group: string;
+  readonly #timeoutMs: number;
   readonly #runtime: Runtime;
   readonly #onWaiting: (waiting: Waiting) => void;
   /** The time at which the cluster counts as unreachable. It is Infinity once any node has been reached. */
@@ -82,11 +84,12 @@ export class KvClient implements AsyncDisposable {
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
-    const { sockets, limits, connectTimeoutMs, onWaiting, ...settings } = others;
+    const { sockets, limits, connectTimeoutMs, timeoutMs: callTimeoutMs, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
     keyring ??= clientKeyring({ secret, tls }, settings, runtime.clock, logger);
     this.#group = group;
+    this.#timeoutMs = defaultTimeoutOf({ timeoutMs: callTimeoutMs });
     this.#runtime = runtime;
     this.#unreachableAt = runtime.clock.now() + resolveSettings(OWN_SETTINGS, { connectTimeoutMs }).connectTimeoutMs;
     this.#onWaiting = (waiting) => {
@@ -98,13 +101,14 @@ export class KvClient implements AsyncDisposable {
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
-    this.#clerks = new Clerks(servers(), { runtime, onWaiting: this.#onWaiting }, () =>
+    const jobRuntime = options.runtime ?? { ...runtime, runningJobs: runningJobsIn(seeds.map(addressText), group) };
+    this.#clerks = new Clerks(servers(), { runtime: jobRuntime, onWaiting: this.#onWaiting }, () =>
       routes.router((isLost) => {
         logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");
         this.#clerks.loseLeases(isLost);
       }),
     );
-    this.clerk = this.#clerks.make();
+    this.clerk = this.makeClerk();
     this.#discovery.onRestored(() => {
       logger.warn({}, "the cluster was restored from a backup; all locks and leases of this client are lost");
       this.#clerks.onRestored();
@@ -192,7 +196,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Creates another Clerk on the same connections. Its calls are not ordered with those of other Clerks. */
   makeClerk(): Clerk {
-    return this.#clerks.make();
+    return facadeOf(this.#clerks.make(), this.#timeoutMs);
   }
 
   /**
@@ -406,8 +410,9 @@ const statusOf = (reply: AdminReply): NodeStatus => accepted(reply).status;
  */
 export function connect(nodes?: Seeds, options?: WithUnits<ClientSettings>): KvClient;
 export function connect(options: WithUnits<SeedOptions>): KvClient;
+export function connect(options: WithUnits<ClientSettings>): KvClient;
 export function connect(options: ClientOptions): KvClient;
-export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUnits<ClientSettings>): KvClient {
+export function connect(first?: Seeds | WithUnits<ClientSettings>, second?: WithUnits<ClientSettings>): KvClient {
   // The settings convert the values that have units.
   const target = first as Seeds | SeedOptions | undefined;
   const options = second as ClientSettings | undefined;
@@ -416,7 +421,9 @@ export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUni
   if (!isSeeds(target)) {
     const part = ["host", "port"].find((name) => Object.hasOwn(target ?? {}, name));
     if (part !== undefined) throw new ConfigError(part, `connect has no option ${part}; write connect("host:port")`);
-    if (options === undefined) return new KvClient(target);
+    // `nodes: undefined` is an error, because a variable that was meant to name the cluster is probably unset.
+    const findsCluster = target?.constructor === Object && !Object.hasOwn(target, "nodes");
+    if (options === undefined) return new KvClient(findsCluster ? withFoundCluster(target) : target);
     throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
   }
   if (options && "nodes" in options && options.nodes !== undefined) {

@@ -1,11 +1,13 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { closeOptionsOf, KVClerk, makeClerk, StoppedError, type Clerk, type KVServer } from "../kvraft/internal.js";
+import { closeOptionsOf, facadeOf, KVClerk, makeClerk, StoppedError } from "../kvraft/internal.js";
+import type { Clerk, KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
+import { checkOptions, followingRuntime, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
 import type { NodeOptions } from "./assembly/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
+import { defaultTimeoutOf, type DefaultTimeout } from "./client/default-timeout.js";
 import { ConfigError, configured } from "./config/error.js";
 import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./config/settings.js";
 import { partOfMemory } from "./config/state-limits.js";
@@ -18,7 +20,7 @@ import { makeNode } from "./start.js";
 /** The store takes one of so many parts of the machine's memory, and leaves the others to its application. */
 const MEMORY_PARTS = 4;
 
-const OPTIONS: readonly (keyof StoreOptions)[] = [
+const NODE_OPTIONS: readonly (keyof StoreOptions)[] = [
   "dataDir",
   "engine",
   "maxValueBytes",
@@ -34,10 +36,12 @@ const OPTIONS: readonly (keyof StoreOptions)[] = [
   "runtime",
   "disk",
 ];
+const OPTIONS: readonly (keyof StoreOptions)[] = [...NODE_OPTIONS, "timeoutMs"];
 
-/** The options of `openStore`. All but `dataDir` mean the same as in `startNode`. */
+/** The options of `openStore`. All but `dataDir` and `timeoutMs` mean the same as in `startNode`. */
 export interface StoreOptions
   extends
+    DefaultTimeout,
     Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxWatches">,
     Pick<NodeOptions, "maxMemoryBytes" | "ttlIgnoresDowntime">,
     Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
@@ -57,6 +61,8 @@ export interface Store extends Clerk {
  *
  * TTLs also run while the directory is closed. The leases and locks of an earlier `openStore` of it end at once.
  *
+ * A store in memory follows the fake timers of vitest, Jest and node:test: advancing them expires its keys and runs its jobs.
+ *
  * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
  * If the disk fails, calls fail with STOPPED, and the error's `cause` is the reason.
  *
@@ -69,8 +75,14 @@ export interface Store extends Clerk {
  */
 export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Store> {
   checkStoreOptions(options);
-  const { runtime = realRuntime(), dataDir } = options;
-  const given = Object.fromEntries(OPTIONS.map((name) => [name, options[name]]));
+  const timeoutMs = defaultTimeoutOf(options);
+  const { dataDir } = options;
+  // A fake time must not reach a disk, where it would outlast the test.
+  const runtime = options.runtime ?? {
+    ...(dataDir === undefined ? followingRuntime() : realRuntime()),
+    runningJobs: new Map(),
+  };
+  const given = Object.fromEntries(NODE_OPTIONS.map((name) => [name, options[name]]));
   given["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS);
   const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
   const node = makeNode({
@@ -85,7 +97,8 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   await node.start({ hasPort: false });
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
-  return Object.assign(owningClerk(node, runtime), { backup: node.backup.bind(node) });
+  const clerk = facadeOf(owningClerk(node, runtime), timeoutMs, runtime.clock.fake);
+  return Object.assign(clerk, { backup: node.backup.bind(node) });
 }
 
 function checkStoreOptions(options: WithUnits<StoreOptions>): void {

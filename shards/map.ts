@@ -5,7 +5,7 @@
 // based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
-import { KVClerk, type Clerk, type Comparison, type Entry, type TxnOp } from "../kvraft/internal.js";
+import { clerkBehind, KVClerk, type Clerk, type Comparison, type Entry, type TxnOp } from "../kvraft/internal.js";
 import { withoutIdentity, type ShardConfig, type ShardGroup } from "./config.js";
 import { NotShardedError } from "./errors.js";
 import { resumedEpoch } from "./protocol.js";
@@ -196,7 +196,8 @@ export class ShardMap {
 
   /** Returns the cluster version of the store that holds the map, or 0 if it is below 3 or the clerk cannot tell. */
   async clusterVersion(options: CallOptions): Promise<number> {
-    return this.clerk instanceof KVClerk ? KVClerk.clusterVersion(this.clerk, STATE, options) : 0;
+    const clerk = clerkBehind(this.clerk);
+    return clerk instanceof KVClerk ? KVClerk.clusterVersion(clerk, STATE, options) : 0;
   }
 
   async configAt(number: number, options: CallOptions): Promise<ShardConfig | undefined> {

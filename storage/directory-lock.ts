@@ -4,7 +4,7 @@ import { connect, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
-import { DirectoryLockedError, InvalidArgumentError, type DiskLock } from "../runtime/index.js";
+import { DirectoryLockedError, InvalidArgumentError, processWide, type DiskLock } from "../runtime/index.js";
 
 /**
  * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the directory,
@@ -23,6 +23,9 @@ const MAX_PREFIX_BYTES = 68;
 /** The bytes that a symbolic link adds to the path of the temporary directory. */
 const LINK_BYTES = "/kvraft-XXXXXX/d/".length;
 
+/** The names of this process's sockets. The pid in a name proves nothing, because a process in another container may have it too. */
+const ownNames = (): Set<string> => processWide("directoryLocks", () => new Set());
+
 export async function lockDirectory(directory: string): Promise<DiskLock> {
   // The process may change its working directory before it releases the lock.
   const path = absolute(directory);
@@ -32,9 +35,11 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
     const name = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock`;
     // The name appears in the directory only once the server listens. Before that, other processes would take it for stale.
     const server = await listen(directory, isPipe ? prefix + name : `${prefix}${name}.new`);
+    ownNames().add(name);
     const release = async (): Promise<void> => {
       await removeName(`${path}/${name}`);
       await new Promise<void>((resolve) => void server.close(() => resolve()));
+      ownNames().delete(name);
     };
     try {
       if (isPipe) await fs.writeFile(`${path}/${name}`, "");
@@ -42,7 +47,8 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
       for (const other of await fs.readdir(path)) {
         const [, pid] = NAME.exec(other) ?? [];
         if (pid === undefined || other === name) continue;
-        if (await isAlive(prefix + other, isPipe)) throw new DirectoryLockedError(directory, Number(pid));
+        const isOwn = ownNames().has(other);
+        if (await isAlive(prefix + other, isPipe)) throw new DirectoryLockedError(directory, Number(pid), isOwn);
         await removeName(`${path}/${other}`);
       }
     } catch (error) {
@@ -134,7 +140,7 @@ export async function checkUnlocked(directory: string): Promise<void> {
     for (const name of await fs.readdir(path)) {
       const [, pid] = NAME.exec(name) ?? [];
       if (pid !== undefined && (await isAlive(prefix + name, isPipe))) {
-        throw new DirectoryLockedError(directory, Number(pid));
+        throw new DirectoryLockedError(directory, Number(pid), ownNames().has(name));
       }
     }
   } finally {

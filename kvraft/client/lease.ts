@@ -181,13 +181,13 @@ export class LeaseKeepAlive implements Lease {
   }
 
   #scheduleRenewal(at: number): void {
-    const { clock } = this.#store;
+    const { clock } = this.#store.leases;
     if (this.#renewTimer !== undefined) clock.clearTimeout(this.#renewTimer);
     this.#renewTimer = clock.setTimeout(() => void this.#renew(), at - this.#store.leases.now());
   }
 
   #armExpiryTimer(): void {
-    const { clock } = this.#store;
+    const { clock } = this.#store.leases;
     if (this.#expiryTimer !== undefined) clock.clearTimeout(this.#expiryTimer);
     this.#expiryTimer = clock.setTimeout(() => this.#lose(), this.#expiresAt - this.#store.leases.now());
   }
@@ -215,6 +215,10 @@ export class LeaseKeepAlive implements Lease {
     this.#scheduleRenewal(this.#store.leases.now());
   }
 
+  onSkip(): void {
+    if (this.#renewTimer !== undefined) void this.#renew();
+  }
+
   lose(): void {
     this.#lose();
   }
@@ -227,7 +231,7 @@ export class LeaseKeepAlive implements Lease {
   }
 
   #stop(): void {
-    const { clock } = this.#store;
+    const { clock } = this.#store.leases;
     for (const timer of [this.#renewTimer, this.#expiryTimer]) if (timer !== undefined) clock.clearTimeout(timer);
   }
 

@@ -1,4 +1,4 @@
-import type { Runtime, TimerHandle } from "../../runtime/index.js";
+import { realClockOf, type Clock, type Runtime, type TimerHandle } from "../../runtime/index.js";
 
 /** No timer fires when a system resumes, so a clerk with leases checks for a suspend at this interval. */
 const SUSPEND_POLL_MS = 100;
@@ -9,6 +9,8 @@ export interface RenewedLease {
   close(): void;
   /** Called after a system suspend, which has delayed the lease's timers. */
   onResume(): void;
+  /** Called after fake timers have skipped ahead, before the store's own timers would expire the lease. */
+  onSkip(): void;
   /** Stops the keep-alives and tells the owner. The lease stays on the servers until it is released or expires. */
   lose(): void;
 }
@@ -18,6 +20,8 @@ export interface RenewedLease {
  * the system is suspended, but the leader's clock does not, so this time includes suspends.
  */
 export class RenewedLeases {
+  /** Keep-alives ignore fake timers, so that advancing those loses no lock. */
+  readonly clock: Clock;
   readonly #runtime: Runtime;
   readonly #leases = new Set<RenewedLease>();
   /** The leases that are not lost. Only they keep the poll running, because its timer keeps the process alive. */
@@ -25,18 +29,21 @@ export class RenewedLeases {
   #suspendedMs = 0;
   #hasWarned = false;
   #timer: TimerHandle | undefined;
+  #ignoreSkips: (() => void) | undefined;
 
   constructor(runtime: Runtime) {
+    this.clock = realClockOf(runtime.clock);
     this.#runtime = runtime;
   }
 
   now(): number {
-    return this.#runtime.clock.now() + (this.#runtime.suspendedMs?.() ?? 0);
+    return this.clock.now() + (this.#runtime.suspendedMs?.() ?? 0);
   }
 
   add(lease: RenewedLease): void {
     this.#leases.add(lease);
     this.#live.add(lease);
+    this.#ignoreSkips ??= this.#runtime.clock.fake?.onSkip(() => this.#live.forEach((each) => each.onSkip()));
     if (this.#timer === undefined && this.#runtime.suspendedMs !== undefined) this.#poll();
   }
 
@@ -49,11 +56,12 @@ export class RenewedLeases {
   forget(lease: RenewedLease): void {
     this.#live.delete(lease);
     if (this.#live.size > 0 || this.#timer === undefined) return;
-    this.#runtime.clock.clearTimeout(this.#timer);
+    this.clock.clearTimeout(this.#timer);
     this.#timer = undefined;
   }
 
   close(): void {
+    this.#ignoreSkips?.();
     for (const lease of this.#leases) lease.close();
   }
 
@@ -68,7 +76,7 @@ export class RenewedLeases {
   }
 
   #poll(): void {
-    this.#timer = this.#runtime.clock.setTimeout(() => this.#poll(), SUSPEND_POLL_MS);
+    this.#timer = this.clock.setTimeout(() => this.#poll(), SUSPEND_POLL_MS);
     const suspendedMs = this.#runtime.suspendedMs?.() ?? 0;
     if (suspendedMs === this.#suspendedMs) return;
     this.#suspendedMs = suspendedMs;

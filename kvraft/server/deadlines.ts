@@ -10,6 +10,14 @@ export class Deadlines {
     return this.#times[0] ?? Infinity;
   }
 
+  /** Returns the earliest deadline of the leases that pass `test`, at or below `slot`. It visits only the earlier ones. */
+  nextOf(test: (lease: Granted) => boolean, slot = 0): number {
+    const lease = this.#leases[slot];
+    if (lease === undefined) return Infinity;
+    if (test(lease)) return this.#times[slot] as number;
+    return Math.min(this.nextOf(test, 2 * slot + 1), this.nextOf(test, 2 * slot + 2));
+  }
+
   get first(): Granted | undefined {
     return this.#leases[0];
   }

@@ -188,12 +188,18 @@ class Expiry {
   /** At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant. */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
+  readonly #createdAt: number;
+  readonly #removeAlarm: (() => void) | undefined;
   readonly #renewals = new Set<Int64>();
   #renewalWaiters: (() => void)[] = [];
 
   constructor(options: LeaseExpiryOptions, term: number) {
     this.#options = options;
     this.term = term;
+    this.#createdAt = options.clock.now();
+    // A test's fake timers need not stop for a lease that is being renewed, because it will not expire.
+    const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
+    this.#removeAlarm = options.clock.fake?.addAlarm(() => this.deadlines.nextOf(willExpire));
     // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in the log.
     options.readBarrier().then(() => this.#begin(), rethrowBugs);
   }
@@ -209,7 +215,9 @@ class Expiry {
       void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
     }
     const ttlClockMs = leases.ttlClock.readAt(hasPolled ? (wallClocks as WallClocks).earliestMs() : 0);
-    const start = (this.#start = { atMs: clock.now(), clockMs: leases.clockMs, ttlClockMs });
+    // A test may have advanced its fake timers between the first grant and the end of the read barrier.
+    const atMs = clock.fake?.isInUse === true ? this.#createdAt : clock.now();
+    const start = (this.#start = { atMs, clockMs: leases.clockMs, ttlClockMs });
     const all = leases.list();
     const schedule = (from: number): void => {
       if (this.#isClosed || this.#defers(() => schedule(from))) return;
@@ -282,6 +290,7 @@ class Expiry {
   close(): void {
     this.#isClosed = true;
     this.#closing.abort();
+    this.#removeAlarm?.();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
     this.#catchingUp?.resolve();
@@ -350,7 +359,8 @@ class Expiry {
     }
     this.#batches++;
     if (isOverdue) this.#overdueBatches++;
-    this.#nextBatchAt = nowMs + BATCH_PAUSE_MS;
+    // Fake time would never reach the end of a pause.
+    this.#nextBatchAt = nowMs + (this.#options.clock.fake?.isInUse === true ? 0 : BATCH_PAUSE_MS);
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);

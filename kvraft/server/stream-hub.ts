@@ -13,6 +13,8 @@ import {
   TimeSlicer,
   turnsOf,
   type Random,
+  realClockOf,
+  type Clock,
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
@@ -87,6 +89,7 @@ export class StreamHub implements StreamHost {
   defersWhileApplying: ((resume: () => void) => boolean) | undefined;
   readonly #totals: StreamTotals;
   readonly #runtime: Runtime;
+  readonly #clock: Clock;
   readonly #guard: KvGuard | undefined;
   readonly #maxWatches: number;
   readonly #streams = new Map<string, ServerStream>();
@@ -110,7 +113,8 @@ export class StreamHub implements StreamHost {
     this.store = store;
     this.#totals = totals;
     this.#runtime = runtime;
-    this.#slicer = new TimeSlicer(SLICE_BYTES, turnsOf(this.#runtime.clock));
+    this.#clock = realClockOf(runtime.clock);
+    this.#slicer = new TimeSlicer(SLICE_BYTES, turnsOf(runtime.clock));
     this.#guard = guard;
     this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
     const fittingStreams = Math.ceil((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_STREAM);
@@ -143,7 +147,7 @@ export class StreamHub implements StreamHost {
     const user = caller?.name ?? "";
     const key = `${user} ${query[StreamQueryAt.token]}`;
     const stream = this.#streams.get(key);
-    if (stream !== undefined) stream.usedAt = this.#runtime.clock.now();
+    if (stream !== undefined) stream.usedAt = this.#clock.now();
     switch (query[0]) {
       case StreamKind.poll:
         return stream?.epoch === query[PollQueryAt.epoch]
@@ -171,7 +175,7 @@ export class StreamHub implements StreamHost {
   /** Stops the hub and clears its timers. */
   stop(): void {
     this.#isStopped = true;
-    if (this.#tickTimer !== undefined) this.#runtime.clock.clearTimeout(this.#tickTimer);
+    if (this.#tickTimer !== undefined) this.#clock.clearTimeout(this.#tickTimer);
     this.#slicer.clear();
   }
 
@@ -228,7 +232,7 @@ export class StreamHub implements StreamHost {
   }
 
   #open(stream: ServerStream): void {
-    stream.usedAt = this.#runtime.clock.now();
+    stream.usedAt = this.#clock.now();
     this.#streams.set(stream.key, stream);
     this.#streamShares.change(stream.user, 1);
     this.#startTicking();
@@ -267,12 +271,12 @@ export class StreamHub implements StreamHost {
   }
 
   #startTicking(): void {
-    if (!this.#isStopped) this.#tickTimer ??= this.#runtime.clock.setTimeout(this.#tick, TICK_MS);
+    if (!this.#isStopped) this.#tickTimer ??= this.#clock.setTimeout(this.#tick, TICK_MS);
   }
 
   readonly #tick = (): void => {
     this.#tickTimer = undefined;
-    const now = this.#runtime.clock.now();
+    const now = this.#clock.now();
     for (const stream of this.#streams.values()) {
       const poll = this.#polls.get(stream);
       if (poll === undefined && now - stream.usedAt >= STREAM_TIMEOUT_MS) this.#close(stream);
@@ -318,14 +322,14 @@ export class StreamHub implements StreamHost {
     this.#ready.delete(stream);
     // A stream whose watches are still catching up when the work budget runs out goes to the back of the queue.
     if (this.#slicer.isSpent && stream.lagging.size > 0) this.#ready.add(stream);
-    if (poll === undefined || !(stream.hasEvents || this.#runtime.clock.now() >= poll.dueAt)) return;
+    if (poll === undefined || !(stream.hasEvents || this.#clock.now() >= poll.dueAt)) return;
     const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>
       poll.caller === undefined ? null : (this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null),
     );
     this.#polls.delete(stream);
     // Sending a reply costs as much as some ten events.
     this.#slicer.spend(bytes + 10 * STEP_BYTES);
-    stream.usedAt = this.#runtime.clock.now();
+    stream.usedAt = this.#clock.now();
     poll.resolve([next, events]);
   }
 }

@@ -1,10 +1,12 @@
-import type { Runtime, Sockets } from "../../runtime/index.js";
+import { checkSettingNames, getOrMake, processWide, type Runtime, type Sockets } from "../../runtime/index.js";
 import type { Waiting } from "../../service/internal.js";
 import type { ShardGroup } from "../../shards/internal.js";
 import type { Logger, TransportLimits } from "../../transport/index.js";
+import { configured } from "../config/error.js";
 import { findCluster } from "../config/find-cluster.js";
 import type { Seeds } from "../config/seeds.js";
 import { clusterSettings, type ClusterConfig } from "../config/settings.js";
+import type { DefaultTimeout } from "./default-timeout.js";
 import type { LinkOptions } from "./link.js";
 
 /** The options of `connect`: the cluster's settings, plus those of this client. */
@@ -16,12 +18,12 @@ export interface SeedOptions extends ClientSettings {
 }
 
 /** The options of `connect` other than the addresses. */
-export interface ClientSettings extends Omit<ClusterConfig, "nodes"> {
+export interface ClientSettings extends Omit<ClusterConfig, "nodes">, DefaultTimeout {
   /** The key/value group to talk to. Default "kv". */
   readonly group?: string;
   /**
    * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is 5000; with
-   * Infinity they wait for a node. Once a node has been reached, only a call's own options limit how long it waits.
+   * Infinity they wait for a node. Once a node has been reached, only `timeoutMs` and a call's signal limit how long it waits.
    */
   readonly connectTimeoutMs?: number;
   /**
@@ -37,7 +39,7 @@ export interface ClientSettings extends Omit<ClusterConfig, "nodes"> {
 
 export const CLIENT_OPTIONS = [
   ...Object.keys(clusterSettings),
-  ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
+  ..."group connectTimeoutMs timeoutMs onWaiting logger runtime sockets limits".split(" "),
 ];
 
 /** Returns the options for a client of a group in any cluster, with the settings of an existing client or node, but not its keyring. */
@@ -50,8 +52,16 @@ export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name
 
 /** Adds the settings that the command line would find. A secret in `options` replaces one found in either form. */
 export function withFoundCluster(options: ClientSettings): SeedOptions {
+  // A misspelling of `nodes` must not end as a cluster that was not found.
+  configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
   const { secret, secretFile, ...found } = findCluster();
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   const hasSecret = "secret" in given || "secretFile" in given;
   return { ...found, ...(!hasSecret && { secret, secretFile }), ...given };
+}
+
+/** Returns the jobs that this process runs in a store. Hot reloading may start one again through a new client of the same addresses. */
+export function runningJobsIn(addresses: readonly string[], group: string): Map<string, number> {
+  const stores = processWide("runningJobs", () => new Map<string, Map<string, number>>());
+  return getOrMake(stores, [group, ...addresses.toSorted()].join(" "), () => new Map());
 }

@@ -3,7 +3,7 @@
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import type { StorageWrite } from "../../raft/internal.js";
-import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { MICROTASK, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { sizeOfRow } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 
@@ -109,7 +109,7 @@ export class Resignation {
     for (const row of rows) if (row !== undefined) bytes += sizeOfRow(row);
     this.#undurableBytes += bytes;
     // Handle the disk backlog in a microtask, because the engine is the caller here and is not reentrant.
-    if (this.#undurableBytes > MAX_UNDURABLE_BYTES) queueMicrotask(() => this.#onBacklog());
+    if (this.#undurableBytes > MAX_UNDURABLE_BYTES) void MICROTASK.then(() => this.#onBacklog());
     return (error) => {
       this.#undurableBytes -= bytes;
       done(error);

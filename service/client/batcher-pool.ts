@@ -1,4 +1,4 @@
-import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
+import { forkRandom, getOrMake, InvalidArgumentError, realClockOf, type Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { bytesOf, type Call, type CallOwner, type CallRouter } from "./call.js";
 import { CommandBatcher } from "./command-batcher.js";
@@ -84,16 +84,17 @@ export class BatcherPool {
     if (servers.length === 0) this.router = options.makeRouter?.();
     if (servers.length === 0 && !this.router) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
+    const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
     const methods = methodsOf(name);
     this.#options = {
       methods,
-      clock: runtime.clock,
+      clock,
       random: forkRandom(runtime.random, `client of ${name}`),
       atTurnEnd: runtime.atTurnEnd,
       maxBytes: isBatching ? Math.min(maxBytes, MAX_REQUEST_BYTES) : 1,
-      servers: serversOf(servers, { clock: runtime.clock, methods }),
-      pollRetries: new RetryPacer(runtime.clock),
+      servers: serversOf(servers, { clock, methods }),
+      pollRetries: new RetryPacer(clock),
       spread: (queue) => this.#spread(queue),
       redirect: (batcher) => this.#redirect(batcher, options.makeRouter),
       onWaiting,

@@ -2,6 +2,7 @@ import { closeWithin, decode, encode, EncodeError, InvalidArgumentError, refusal
 import {
   CALL_OPTIONS,
   checkOptions,
+  realClockOf,
   withDeadline,
   watchDeadline,
   type CallOptions,
@@ -349,7 +350,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   #lastReplies(): readonly LastReply[] {
-    return this.#pool.lastReplies.describe(this.#clock.now());
+    return this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
   }
 
   /** Queues the call in its batcher once earlier calls with the same key allow it. */

@@ -37,10 +37,11 @@ test("connect takes an address, or finds one as the command line does, and names
   vi.stubEnv("KVRAFT_CONFIG", "");
   vi.stubEnv("KVRAFT_NODES", address);
   onTestFinished(() => void vi.unstubAllEnvs());
-  for (const make of [() => connect(address, options), () => connect(undefined, options)]) {
+  for (const make of [() => connect(address, options), () => connect(undefined, options), () => connect(options)]) {
     await using client = make();
     expect(await client.status()).toMatchObject([{ id: 1, address, error: null }]);
   }
+  expect(() => connect({ ...options, nodes: undefined })).toThrow("an address or a list");
   expect(() => connect(address, { nodes: address } as object)).toThrow("given twice");
   for (const rest of [[], [options]])
     expect(() => connect(node.address as never, ...(rest as []))).toThrow('connect("host:port")');

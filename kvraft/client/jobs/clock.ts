@@ -75,6 +75,11 @@ export class JobClock {
     this.#matchedAt = runtime.clock.now();
   }
 
+  /** Whether a test controls the time. The job then keeps to the calendar that it began with, and never doubts it. */
+  get isFake(): boolean {
+    return this.#runtime.clock.fake?.isInUse === true;
+  }
+
   get reading(): Reading {
     return { steady: this.#steady, wall: this.#wall };
   }
@@ -95,6 +100,7 @@ export class JobClock {
 
   /** Reads the wall clock: follows its drift, and reports a jump. */
   check(): void {
+    if (this.isFake) return;
     const now = this.#runtime.clock.now();
     const wall = this.#readWall();
     const jumpMs = wall - this.#wall;

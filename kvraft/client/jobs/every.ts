@@ -8,7 +8,7 @@ import {
   mustBe,
   onAbort,
 } from "../../../runtime/index.js";
-import { refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
+import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../lease.js";
 import type { Waiter } from "../lock.js";
@@ -16,7 +16,7 @@ import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
 import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./schedule.js";
 import type { Progress, Schedule } from "./schedule.js";
-import type { JobStore } from "./store.js";
+import { countJob, type JobStore } from "./store.js";
 
 /** The argument of a job's function, which describes one run. */
 export interface JobRun {
@@ -120,6 +120,8 @@ export class JobRunner implements Job {
    * repeated.
    */
   #reportedVersion = 0;
+  /** The monotonic time of the call to `every`. */
+  readonly #startedAt: number;
   readonly #ended: Promise<void>;
 
   constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
@@ -138,6 +140,8 @@ export class JobRunner implements Job {
     this.#options = options;
     this.#clock = new JobClock(store.runtime, (what) => this.#reportSkew(`${what}; check the time synchronization`));
     this.#poll = new ClockPoll(store, this.#clock);
+    this.#startedAt = store.runtime.clock.now();
+    countJob(store, this.#closing.signal);
     this.#ended = this.#participate().finally(() => this.#closing.abort());
     void this.#poll.serve(this.#closing.signal);
     void this.#watchClock();
@@ -198,7 +202,10 @@ export class JobRunner implements Job {
         const error = caught instanceof JobFailure ? caught.cause : caught;
         if (onError === undefined) throw error;
         onError(error);
-        await runtime.clock.sleep(backoff.next(), signal).catch(() => {});
+        const backoffMs = backoff.next();
+        const removeAlarm = alarmIn(runtime.clock, backoffMs);
+        await runtime.clock.sleep(backoffMs, signal).catch(() => {});
+        removeAlarm?.();
       }
     }
   }
@@ -283,7 +290,9 @@ export class JobRunner implements Job {
       clock.dropShift();
       if (lastMs === undefined) clock.markOrigin();
       if (!clock.isConfirmed) this.#guessedAt = clock.offset;
-      lastMs = periodStart(schedule, Math.min(clock.now(), predatesJob ? beganMs : Infinity));
+      // Fake timers may have skipped periods between the call to `every` and this moment.
+      const startMs = clock.isFake ? this.#startedAt + clock.offset : clock.now();
+      lastMs = periodStart(schedule, Math.min(startMs, predatesJob ? beganMs : Infinity));
       nextMs = lastMs + periodMs;
     } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
       // Reschedule from the present, but store that only after the next run: another process may yet prove this clock wrong.
@@ -342,7 +351,7 @@ export class JobRunner implements Job {
     const isEarlyInWait = OUTAGE_POLLS - this.#outagePollsLeft < SHORT_OUTAGE_POLLS;
     const doubtsOwnClock = overdueMs > TOLERANCE_MS && !clock.isEstablished && isEarlyInWait;
     const doubtsOutage = overdueMs > longMs && !isCertain;
-    if (!(doubtsOwnClock || doubtsOutage) || this.#outagePollsLeft === 0) {
+    if (!(doubtsOwnClock || doubtsOutage) || this.#outagePollsLeft === 0 || clock.isFake) {
       this.#outagePollsLeft = 0;
       clock.isEstablished = true;
       return false;
@@ -361,7 +370,13 @@ export class JobRunner implements Job {
     while (clock.now() < timeMs) {
       clock.isEstablished = true;
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
-      await this.#store.runtime.clock.sleep(Math.min(Math.ceil(timeMs - clock.now()), CHECK_INTERVAL_MS), signal);
+      const leftMs = Math.ceil(timeMs - clock.now());
+      const removeAlarm = alarmIn(this.#store.runtime.clock, leftMs);
+      try {
+        await this.#store.runtime.clock.sleep(Math.min(leftMs, CHECK_INTERVAL_MS), signal);
+      } finally {
+        removeAlarm?.();
+      }
       await this.#poll.update(lastMs, signal);
       if (clock.jumps !== jumps) return false;
       if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;

@@ -53,3 +53,21 @@ export function ignoreStoreFull(error: unknown): void {
 }
 
 export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);
+
+/** Counts a job as running in this process until `closing` aborts. A second one of the same name is legal, but usually a mistake. */
+export function countJob({ runtime, name }: JobStore, closing: AbortSignal): void {
+  const jobs = runtime.runningJobs;
+  if (jobs === undefined) return;
+  const others = jobs.get(name) ?? 0;
+  jobs.set(name, others + 1);
+  closing.addEventListener("abort", () => {
+    const left = (jobs.get(name) as number) - 1;
+    if (left > 0) jobs.set(name, left);
+    else jobs.delete(name);
+  });
+  if (others === 0) return;
+  runtime.warn?.(
+    `job ${JSON.stringify(name)} is already started in this process, and the new function runs only after the earlier job ` +
+      "has closed; if hot reloading runs your module again, close the earlier job first",
+  );
+}

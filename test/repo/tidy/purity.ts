@@ -2,9 +2,9 @@ import ts from "@typescript/typescript6";
 
 import { lineOf, walk, type SourceFile, type Tree } from "./tree.js";
 
-/** Modules whose runs must be functions of a seed. `runtime/real.ts` is the only access to the real clock and real randomness. */
+/** Modules whose runs must be functions of a seed. `REAL_RUNTIME` is the only access to the real clock and real randomness. */
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
-const REAL_RUNTIME = "runtime/real.ts";
+const REAL_RUNTIME = ["runtime/real.ts", "runtime/fake-timers.ts", "runtime/following-clock.ts"];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 
 const IMPURE_GLOBALS = new Set([
@@ -31,7 +31,7 @@ const WAITING_GLOBALS = new Set(["Promise", "AbortSignal", "AbortController", "q
 export function purityProblems(tree: Tree): string[] {
   const problems: string[] = [];
   for (const file of tree.values()) {
-    if (!DETERMINISTIC.test(file.path) || file.path === REAL_RUNTIME) continue;
+    if (!DETERMINISTIC.test(file.path) || REAL_RUNTIME.includes(file.path)) continue;
     const isCore = PURE_CORE.test(file.path);
     for (const { specifier, line } of file.imports) {
       if (specifier.startsWith("node:")) problems.push(`${file.path}:${line}: ${specifier} in a deterministic module`);

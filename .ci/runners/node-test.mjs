@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { mock, test } from "node:test";
+
+import register from "./scenarios.cjs";
+
+const timers = {
+  on: () => mock.timers.enable(),
+  off: () => mock.timers.reset(),
+  advance: (ms) => mock.timers.tick(ms),
+  setTime: (ms) => mock.timers.setTime(ms),
+  runAll: () => mock.timers.runAll(),
+};
+
+timers.on();
+const server = await import("kvraft/server");
+timers.off();
+
+register(test, timers, server);
+
+test("it is enough to fake setTimeout", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const kv = await server.openStore();
+  t.after(() => kv.close());
+  await kv.put("a", "1", { ttlMs: 60_000 });
+  t.mock.timers.tick(59_999);
+  assert.equal(await kv.get("a"), "1");
+  t.mock.timers.tick(1);
+  assert.equal(await kv.get("a"), "");
+});

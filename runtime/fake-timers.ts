@@ -1,0 +1,85 @@
+// Recognizes the fake timers of test runners, and reads their time.
+//
+// vitest and Jest use @sinonjs/fake-timers, which marks each of its functions with its clock. node:test has its own, whose timer
+// functions are bound methods. Jest's legacy timers have no time that could be read, so they are only avoided.
+
+/** Node cannot wait longer than this in one timer; longer waits are made of several. */
+export const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+
+/** node:test starts its clock at 0 unless it is given a date. A time below this is taken for such a clock. */
+const TEN_YEARS_MS = 10 * 365 * 86_400_000;
+
+/** One installation of fake timers, from turning them on to turning them off. */
+export interface FakeTimers {
+  /** Tells this installation from the next. */
+  readonly identity: unknown;
+  /** Returns the fake time. It goes back if a test sets an earlier date. */
+  now(): number;
+  /** Estimates how far the time has been advanced since the installation, given the real time of day. */
+  advancedMs(realTimeMs: number): number;
+  /** Sets a fake timer, and returns a function that clears it. */
+  setTimer(fn: () => void, ms: number): () => void;
+}
+
+interface SinonClock {
+  readonly now: number;
+  hrtime?(): [seconds: number, nanoseconds: number];
+  setTimeout(fn: () => void, ms: number): unknown;
+  clearTimeout(timer: unknown): void;
+}
+
+/** Whether a test runner has replaced this timer function, so that it may never call back. */
+export function isFakeTimer(set: { readonly name: string } | undefined): boolean {
+  return set === undefined || "clock" in set || "_isMockFunction" in set || set.name.startsWith("bound ");
+}
+
+export function isFakeDate(date: DateConstructor): boolean {
+  return "clock" in date || "isMock" in date || date.name === "MockDate";
+}
+
+let seen: { readonly date: unknown; readonly set: unknown; readonly timers: FakeTimers | null } | undefined;
+
+/** Returns the fake timers that are on now, or null. */
+export function fakeTimers(): FakeTimers | null {
+  if (seen?.date !== Date || seen.set !== setTimeout) seen = { date: Date, set: setTimeout, timers: detect() };
+  return seen.timers;
+}
+
+function detect(): FakeTimers | null {
+  const { Date: date, setTimeout: set, clearTimeout: clear } = globalThis;
+  const clock = (date as { clock?: SinonClock }).clock ?? (set as { clock?: SinonClock }).clock;
+  if (clock !== undefined) return ofSinon(clock);
+  const isOfNode = set.name.startsWith("bound ");
+  const setTimer = (fn: () => void, ms: number): (() => void) => {
+    const timer = isOfNode ? set(fn, ms) : undefined;
+    return () => timer && clear(timer);
+  };
+  if (isFakeDate(date)) return ofReading(date, () => date.now(), setTimer);
+  // If node:test fakes only the timers, its time shows in the due time of a new one.
+  const dueTime = (): number => {
+    const probe = set(() => {}, 1);
+    clear(probe);
+    return (probe as unknown as { runAt: number }).runAt - 1;
+  };
+  return isOfNode && Number.isFinite(dueTime()) ? ofReading(set, dueTime, setTimer) : null;
+}
+
+function ofSinon(clock: SinonClock): FakeTimers {
+  return {
+    identity: clock,
+    now: () => clock.now,
+    advancedMs: (realTimeMs) => {
+      const [seconds, nanoseconds] = clock.hrtime?.() ?? [0, 0];
+      return Math.max(seconds * 1000 + nanoseconds / 1e6, clock.now - realTimeMs);
+    },
+    setTimer: (fn, ms) => {
+      const timer = clock.setTimeout(fn, ms);
+      return () => clock.clearTimeout(timer);
+    },
+  };
+}
+
+function ofReading(identity: unknown, now: () => number, setTimer: FakeTimers["setTimer"]): FakeTimers {
+  const advancedMs = (realTimeMs: number): number => Math.max(0, now() < TEN_YEARS_MS ? now() : now() - realTimeMs);
+  return { identity, now, advancedMs, setTimer };
+}

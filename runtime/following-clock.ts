@@ -1,0 +1,250 @@
+// The clock of a store in memory: real time, or the time of a test runner's fake timers while those are on.
+//
+// The store's own timers never become fake ones, because a month of heartbeats would take hours, and a fake timer that is dropped
+// would hang the store. Instead the clock reads the fake time and skips ahead with it. A timer fires once the clock has passed it, or
+// once its delay has really passed. After a skip the store settles: it renews its leases, fires each overdue timer once, and finishes
+// the resulting work before it takes further calls. All that happens within one macrotask, which is what a runner grants between two
+// fake timers. A single fake timer, the alarm, makes the runner stop at the next moment that the program can observe.
+
+import { callbackify } from "node:util";
+
+import { fakeTimers, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
+import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "./real.js";
+import type { Clock, FakeTime, Runtime, TimerHandle } from "./types.js";
+
+/** A program that calls the store in a loop must not starve real timers and I/O for longer than this. */
+const MAX_BLOCKING_MS = 50;
+/** Calls and I/O stop waiting for a store that has not settled after this time, as when a job has years to catch up on. */
+const MAX_SETTLING_MS = 3000;
+
+/** Calls back once no microtask is left. It uses Node's own `process.nextTick`, which Jest does not replace. */
+const afterMicrotasks = callbackify(() => Promise.resolve());
+
+interface Timer {
+  readonly fn: () => void;
+  at: number;
+  real: TimerHandle;
+}
+
+class FollowingClock implements Clock, FakeTime {
+  readonly fake: FakeTime = this;
+  readonly realClock: Clock;
+  readonly #atRealTurnEnd: (fn: () => void) => void;
+  readonly #timers = new Set<Timer>();
+  readonly #alarms = new Set<() => number>();
+  readonly #skipListeners = new Set<() => void>();
+  #turnEnd: (() => void)[] = [];
+  #followed: FakeTimers | null = null;
+  #hasFollowed = false;
+  /** The last reading of the fake time, and this clock's time at that reading. */
+  #fakeMs = 0;
+  #nowMs = 0;
+  /** How far this clock is ahead of the real one, while it follows that. */
+  #aheadMs = 0;
+  #clearAlarm: (() => void) | undefined;
+  #isSettling = false;
+  #hasSkipped = false;
+  /** Holds back the calls that are made between a skip and the next step of settling. Later calls come from the settling itself. */
+  #gate: Promise<void> | undefined;
+  readonly #gateOpeners: (() => void)[] = [];
+  /** The real time at which the oldest closed gate was closed. */
+  #gatedSince = 0;
+  /** The real time since which the event loop has not turned, if the store has worked since then. */
+  #blockingSince: number | undefined;
+
+  constructor(real: Runtime) {
+    this.realClock = real.clock;
+    this.#atRealTurnEnd = (fn) => real.atTurnEnd?.(fn);
+  }
+
+  get isInUse(): boolean {
+    this.#observe();
+    return this.#hasFollowed;
+  }
+
+  now(): number {
+    this.#observe();
+    return this.#followed === null ? this.realClock.now() + this.#aheadMs : this.#nowMs;
+  }
+
+  setTimeout(fn: () => void, ms: number): TimerHandle {
+    const timer: Timer = { fn, at: this.now() + ms, real: this.realClock.setTimeout(() => this.#onDelay(timer), ms) };
+    this.#timers.add(timer);
+    if (this.#followed !== null) this.#settle();
+    return timer;
+  }
+
+  clearTimeout(handle: TimerHandle): void {
+    if (this.#timers.delete(handle as Timer)) this.realClock.clearTimeout((handle as Timer).real);
+  }
+
+  sleep(ms: number, signal?: AbortSignal): Promise<void> {
+    return sleepOn(this, ms, signal);
+  }
+
+  atTurnEnd(fn: () => void): void {
+    const isFirst = this.#turnEnd.push(fn) === 1;
+    this.#observe();
+    if (this.#followed !== null) this.#settle();
+    else if (isFirst) this.#atRealTurnEnd(this.#endTurn);
+  }
+
+  addAlarm(timeOf: () => number): () => void {
+    this.#alarms.add(timeOf);
+    return () => {
+      if (this.#alarms.delete(timeOf) && this.#alarms.size === 0) this.#disarm();
+    };
+  }
+
+  onSkip(listener: () => void): () => void {
+    this.#skipListeners.add(listener);
+    return () => void this.#skipListeners.delete(listener);
+  }
+
+  settled(): Promise<void> | undefined {
+    this.#observe();
+    return this.#gate;
+  }
+
+  /** Reads the fake time, and notices that fake timers have been turned on or off. */
+  #observe(): void {
+    const current = fakeTimers();
+    const followed = this.#followed;
+    if (followed === null && current === null) return;
+    if (followed !== null) {
+      const fakeMs = followed.now();
+      // node:test's reset turns the time back. Clearing one of its earlier timers would then remove another.
+      if (fakeMs < this.#fakeMs) this.#clearAlarm = undefined;
+      const skippedMs = fakeMs - this.#fakeMs;
+      this.#fakeMs = fakeMs;
+      this.#skip(skippedMs);
+    }
+    if (current?.identity !== followed?.identity) this.#follow(current);
+  }
+
+  #follow(next: FakeTimers | null): void {
+    // Whole milliseconds keep the sums exact, so that a key expires at its very TTL.
+    if (this.#followed === null) this.#nowMs = Math.ceil(this.realClock.now() + this.#aheadMs);
+    this.#followed = next;
+    this.#hasFollowed = true;
+    this.#clearAlarm = undefined;
+    this.#settle();
+    if (next !== null) {
+      this.#fakeMs = next.now();
+      return this.#skip(Math.floor(next.advancedMs(realTimeOfDay())));
+    }
+    this.#aheadMs = this.#nowMs - this.realClock.now();
+    for (const timer of this.#timers) {
+      this.realClock.clearTimeout(timer.real);
+      timer.real = this.realClock.setTimeout(() => this.#onDelay(timer), timer.at - this.#nowMs);
+    }
+  }
+
+  #skip(ms: number): void {
+    if (ms <= 0) return;
+    this.#nowMs += ms;
+    this.#hasSkipped = true;
+    if (this.#gateOpeners.length === 0) this.#gatedSince = this.realClock.now();
+    this.#gate ??= new Promise((resolve) => void this.#gateOpeners.push(resolve));
+    this.#settle();
+  }
+
+  #onDelay(timer: Timer): void {
+    this.#observe();
+    if (this.#followed === null && !this.#isSettling) return this.#fire(timer);
+    timer.at = -Infinity;
+    this.#settle();
+  }
+
+  #fire(timer: Timer): void {
+    if (!this.#timers.has(timer)) return;
+    this.clearTimeout(timer);
+    timer.fn();
+  }
+
+  readonly #endTurn = (): void => {
+    let done = 0;
+    try {
+      while (done < this.#turnEnd.length) (this.#turnEnd[done++] as () => void)();
+    } finally {
+      this.#turnEnd = this.#turnEnd.slice(done);
+      if (this.#turnEnd.length > 0) this.#atRealTurnEnd(this.#endTurn);
+    }
+  };
+
+  #settle(): void {
+    if (this.#isSettling) return;
+    this.#isSettling = true;
+    if (this.#blockingMs() > MAX_BLOCKING_MS) realImmediate(this.#step);
+    else afterMicrotasks(this.#step);
+  }
+
+  #blockingMs(): number {
+    if (this.#blockingSince === undefined) realImmediate(() => (this.#blockingSince = undefined));
+    this.#blockingSince ??= this.realClock.now();
+    return this.realClock.now() - this.#blockingSince;
+  }
+
+  readonly #step = (): void => {
+    const work = this.#nextWork();
+    this.#gate = undefined;
+    if (work === undefined) {
+      this.#isSettling = false;
+      return this.#arm();
+    }
+    try {
+      work();
+    } finally {
+      if (this.realClock.now() - this.#gatedSince > MAX_SETTLING_MS) this.#openGates();
+      if (this.#blockingMs() > MAX_SETTLING_MS) realImmediate(this.#step);
+      else afterMicrotasks(this.#step);
+    }
+  };
+
+  /** Work in progress goes first, so that it does not time out. Leases are renewed before the timer that would expire them. */
+  #nextWork(): (() => void) | undefined {
+    const nowMs = this.now();
+    if (this.#turnEnd.length > 0) return this.#endTurn;
+    if (this.#hasSkipped) {
+      this.#hasSkipped = false;
+      return () => this.#skipListeners.forEach((listener) => listener());
+    }
+    const due = [...this.#timers].filter(({ at }) => at <= nowMs).sort((one, other) => one.at - other.at);
+    if (due.length > 0) return () => due.forEach((timer) => this.#fire(timer));
+    return this.#gateOpeners.length > 0 ? () => this.#openGates() : undefined;
+  }
+
+  #openGates(): void {
+    for (const open of this.#gateOpeners.splice(0)) open();
+  }
+
+  #arm(): void {
+    this.#disarm();
+    if (this.#followed === null) return;
+    let waitMs = Infinity;
+    for (const timeOf of this.#alarms) {
+      const leftMs = timeOf() - this.#nowMs;
+      if (leftMs > 0) waitMs = Math.min(waitMs, leftMs);
+    }
+    if (waitMs === Infinity) return;
+    const ring = (): void => {
+      if (this.#clearAlarm === clear) this.#clearAlarm = undefined;
+      this.#observe();
+    };
+    const clear = this.#followed.setTimer(ring, Math.min(Math.ceil(waitMs), MAX_TIMEOUT_MS));
+    this.#clearAlarm = clear;
+  }
+
+  #disarm(): void {
+    this.#observe();
+    this.#clearAlarm?.();
+    this.#clearAlarm = undefined;
+  }
+}
+
+/** Returns the real runtime, with a time that follows a test runner's fake timers while those are on. */
+export function followingRuntime(): Runtime {
+  const real = realRuntime();
+  const clock = new FollowingClock(real);
+  return { ...real, clock, atTurnEnd: (fn) => clock.atTurnEnd(fn), timeOfDay: () => Date.now() };
+}
