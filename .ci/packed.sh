@@ -33,6 +33,30 @@ install_adapters() {
   in_adapters npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
 
+in_runners() { (cd "$scratch/runners" && "$@"); }
+
+# This project has no "type" and no configuration, as a new CommonJS application has none.
+install_runners() {
+  cp -R "$top/.ci/runners" "$scratch/" && echo '{ "private": true }' >"$scratch/runners/package.json" || return
+  in_runners npm install --loglevel=error --ignore-scripts --no-audit --no-fund jest@30.5.2 vitest@4.1.12 "$scratch"/kvraft-*.tgz
+}
+
+# Installs a package with scripts allowed. It must print no warning, and bring no library that the build has inlined.
+installs_quietly() { # PACKAGE NPM...
+  local package=$1 folder installed
+  shift
+  folder=$(mktemp -d -p "$scratch") && echo '{ "private": true }' >"$folder/package.json" || return
+  (cd "$folder" && "$@" install --no-audit --no-fund "$package" >npm.log 2>&1) || { cat "$folder/npm.log"; return 1; }
+  installed=$(cd "$folder/node_modules" && echo *)
+  echo "installed: $installed"
+  lacks scripts "$folder/npm.log" && [ "$installed" = "edn-data kvraft long protobufjs" ]
+}
+
+installs_quietly_with_newest_npm() {
+  npm install --silent --prefix "$scratch/npm" --ignore-scripts "npm@$NEWEST_NPM" &&
+    installs_quietly "$scratch"/kvraft-*.tgz node "$scratch/npm/node_modules/npm/bin/npm-cli.js"
+}
+
 # Creates a project with a copy of the installed package, deletes that copy, and installs the project in another folder.
 hand_in() {
   local student=$scratch/student grader=$scratch/grader
@@ -63,7 +87,8 @@ in_git_app() { (cd "$scratch/git-app" && "$@"); }
 install_from_git() {
   mkdir -p "$scratch/git-app" && cp "$top"/.ci/smoke/* "$scratch"/app/{cluster,commands}.sh "$scratch/git-app/" || return
   echo '{ "private": true, "type": "module" }' >"$scratch/git-app/package.json"
-  in_git_app npm install --no-audit --no-fund "git+file://$top#$(git rev-parse HEAD)"
+  in_git_app npm install --no-audit --no-fund "git+file://$top#$(git rev-parse HEAD)" 2>&1 | tee "$scratch/git.log" &&
+    lacks scripts "$scratch/git.log"
 }
 
 # Installs the package with the Dockerfile's command, and the tools that check deploy/, all into one folder.

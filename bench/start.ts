@@ -17,7 +17,7 @@ const ROUNDS = 40;
 /** The idle time after which V8 has returned unused memory to the system. */
 const REST_MS = 30_000;
 const GET_MS = 80;
-const FIRST_WRITE_MS = 50;
+const FIRST_WRITE_RATIO = 2.5;
 const COLD_START_MS = 5000;
 const IDLE_BYTES = 25 * MB;
 
@@ -29,20 +29,28 @@ function run(args: readonly string[]): number {
   return performance.now() - started;
 }
 
-/** Returns the median time from calling `openStore` in a new process to the reply to its first write, without the import. */
-function firstWriteMs(optionsOf: (round: number) => StoreOptions): number {
-  const times = Array.from({ length: ROUNDS }, (_, round) => {
+/** Returns the CPU time that a new process has used when it has run `program`, in milliseconds. */
+function cpuMs(program: string): number {
+  const report =
+    "const { user, system } = process.cpuUsage(); process.stdout.write(`${user + system}`); process.exit();";
+  const script = `(async () => { ${program}; ${report} })()`;
+  return Number(execFileSync(process.execPath, ["-e", script], { cwd: ROOT, encoding: "utf8" })) / 1000;
+}
+
+/** Returns the median CPU times of a bare Node, and of one that imports the package, opens a store and writes once. */
+function firstWrite(optionsOf: (round: number) => StoreOptions): { bareMs: number; storeMs: number } {
+  const pairs = Array.from({ length: ROUNDS }, (_, round) => {
     const program = `const { openStore } = await import("kvraft/server");
-      const started = performance.now();
       const kv = await openStore(${JSON.stringify(optionsOf(round))});
-      await kv.put("key", "value");
-      console.log(performance.now() - started);
-      await kv.close();`;
-    return Number(
-      execFileSync(process.execPath, ["--input-type=module", "-e", program], { cwd: ROOT, encoding: "utf8" }),
-    );
+      await kv.put("key", "value")`;
+    return { bareMs: cpuMs(""), storeMs: cpuMs(program) };
   });
-  return percentile(times, 0.5);
+  const median = (side: "bareMs" | "storeMs"): number =>
+    percentile(
+      pairs.map((pair) => pair[side]),
+      0.5,
+    );
+  return { bareMs: median("bareMs"), storeMs: median("storeMs") };
 }
 
 /** Returns the time from `npm start` to the first leader on screen, in a copy of the sources in which nothing is compiled yet. */
@@ -92,8 +100,9 @@ const [bareMs, getMs] = [0, 1].map((side) =>
   ),
 ) as [number, number];
 
-const inMemoryMs = firstWriteMs(() => ({}));
-const durableMs = firstWriteMs((round) => ({ dataDir: resolve(nodes.directory, `store-${round}`) }));
+const inMemory = firstWrite(() => ({}));
+const ratio = inMemory.storeMs / inMemory.bareMs;
+const durable = firstWrite((round) => ({ dataDir: resolve(nodes.directory, `store-${round}`) }));
 
 const bare = spawn(process.execPath, ["-e", "setInterval(() => {}, 1e9)"]);
 await new Promise((done) => setTimeout(done, REST_MS));
@@ -112,13 +121,14 @@ console.log(
     ),
     finding("node -e 0, the median of 40", `${bareMs.toFixed(0)} ms`),
     finding("kvraft get, longer by", `${beyond.ms.toFixed(0)} ms`, `at most ${GET_MS} ms`, beyond.ms <= GET_MS),
+    finding("CPU time of a bare Node", `${inMemory.bareMs.toFixed(0)} ms`),
     finding(
-      "openStore() and a first write",
-      `${inMemoryMs.toFixed(0)} ms`,
-      `at most ${FIRST_WRITE_MS} ms`,
-      inMemoryMs <= FIRST_WRITE_MS,
+      "with the import, openStore() and a first write",
+      `${inMemory.storeMs.toFixed(0)} ms, ${ratio.toFixed(2)} times as much`,
+      `at most ${FIRST_WRITE_RATIO} times`,
+      ratio <= FIRST_WRITE_RATIO,
     ),
-    finding("the same with a new dataDir", `${durableMs.toFixed(0)} ms`),
+    finding("the same with a new dataDir", `${durable.storeMs.toFixed(0)} ms`),
     finding("memory of a bare Node", megabytes(bareBytes)),
     finding(
       "an idle node, more by",
