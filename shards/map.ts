@@ -5,7 +5,8 @@
 // based on, so movers and controllers need no lock.
 
 import type { CallOptions } from "../runtime/index.js";
-import { clerkBehind, KVClerk, type Clerk, type Comparison, type Entry, type TxnOp } from "../kvraft/internal.js";
+import { clerkBehind, KVClerk } from "../kvraft/internal.js";
+import type { Clerk, Comparison, Entry, KvCallOptions, Transaction, TxnOp } from "../kvraft/internal.js";
 import { withoutIdentity, type ShardConfig, type ShardGroup } from "./config.js";
 import { NotShardedError } from "./errors.js";
 import { resumedEpoch } from "./protocol.js";
@@ -172,12 +173,20 @@ export function stateOf(entries: readonly Pick<Entry, "key" | "value">[], revisi
   };
 }
 
+/** A `Clerk` of the store with the shard map. A program's own wrapper of a clerk need not have the calls that came after 0.2.0. */
+export interface MapClerk extends Omit<Clerk, "touch" | "follow" | "transaction"> {
+  transaction<T>(
+    body: (tx: Omit<Transaction, "getJSON" | "putJSON">) => T | Promise<T>,
+    options?: KvCallOptions,
+  ): Promise<T>;
+}
+
 export class ShardMap {
-  readonly clerk: Clerk;
+  readonly clerk: MapClerk;
   /** The record of each move as this object last tried to write it. It saves a read while the shard is frozen. */
   readonly #records = new Map<number, string>();
 
-  constructor(clerk: Clerk) {
+  constructor(clerk: MapClerk) {
     this.clerk = clerk;
   }
 

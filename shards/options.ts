@@ -1,8 +1,9 @@
 import { checkOptions, mustBe, number, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import type { Clerk, ClerkOptions } from "../kvraft/internal.js";
+import type { ClerkOptions } from "../kvraft/internal.js";
 import type { ShardGroup } from "./config.js";
 import type { ShardOf } from "./folders.js";
+import type { MapClerk } from "./map.js";
 
 /** The RPC endpoints of a group's servers. If the list has a `close` method, it is called when they are no longer needed. */
 export type GroupEnds = readonly ClientEnd[] & {
@@ -16,7 +17,7 @@ export type GroupEnds = readonly ClientEnd[] & {
 /** The options of `makeShardClerk` and `ShardController`. */
 export interface ShardOptions extends Pick<ClerkOptions, "maxBytes" | "onWaiting"> {
   /** A client of the store that holds the shard map. Its creator must close it. */
-  readonly map: Clerk;
+  readonly map: MapClerk;
   /** Returns the endpoints of a group. It is called when the group is first needed, and again if its addresses change. */
   endsOf(group: ShardGroup): GroupEnds;
   readonly runtime: Runtime;

@@ -1,19 +1,19 @@
 // The writes to the shard map with which a lost group is given up. Each compares the versions that it was based on.
 
 import type { CallOptions } from "../../runtime/index.js";
-import type { Clerk, Comparison, TxnOp } from "../../kvraft/internal.js";
+import type { Comparison, TxnOp } from "../../kvraft/internal.js";
 import { withoutIdentity, type ShardGroup } from "../config.js";
 import { ABANDONED, CONFIG_KEY, groupsOf, LEFTOVERS, PLACEMENTS, PROBLEMS, put, unchanged } from "../map.js";
-import type { Abandonment, Placement, ShardMapState } from "../map.js";
+import type { Abandonment, MapClerk, Placement, ShardMapState } from "../map.js";
 import type { Fate } from "./plan.js";
 
 /** A name may be abandoned again after another cluster has joined under it. */
 export const keyOf = ({ name, clusterIdentity = "" }: ShardGroup): string => `${ABANDONED}${name}/${clusterIdentity}`;
 
 export class Records {
-  readonly #map: Clerk;
+  readonly #map: MapClerk;
 
-  constructor(map: Clerk) {
+  constructor(map: MapClerk) {
     this.#map = map;
   }
 
