@@ -10,6 +10,7 @@ install_packed() {
   node .ci/readme-block.mjs "The API in one screen" js $use >"$scratch/app/api.mjs" || return
   node .ci/readme-block.mjs "Open a store" js $use >"$scratch/app/open-store.mjs" || return
   node .ci/readme-block.mjs "A unit test" js $use >"$scratch/app/unit-test.mjs" || return
+  node .ci/readme-block.mjs "Time in a test" js $use >"$scratch/app/timed-test.mjs" || return
   node .ci/readme-block.mjs "In your own program" js $use >"$scratch/app/three-nodes.mjs" || return
   node .ci/readme-block.mjs "Locks that survive crashes" js $use >"$scratch/app/lock.mjs" || return
   node .ci/readme-block.mjs "A real cluster" bash $use >"$scratch/app/cluster.sh" || return
