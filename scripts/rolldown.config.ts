@@ -210,6 +210,7 @@ const SHARED = /\/dist\/(runtime|labrpc|consensus|raft|paxos|service|kvraft|shar
 /** Node's modules that are slow to load, and that a store inside an application never uses. */
 const LAZY: Readonly<Record<string, readonly string[]>> = {
   "node:http": ["createServer"],
+  "node:net": ["connect", "createServer", "isIP"],
   "node:tls": ["checkServerIdentity", "connect", "createSecureContext", "createServer"],
   "node:zlib": ["crc32"],
 };
@@ -221,16 +222,15 @@ const LAZY: Readonly<Record<string, readonly string[]>> = {
 const builtins: Plugin = {
   name: "builtins",
   transform: (code) =>
-    code.replaceAll(/^import \{([^}]*)\} from "(node:[\w/]+)";$/gm, (_line, names: string, id: string) => {
+    code.replaceAll(/^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from "(node:[\w/]+)";$/gm, (_line, names, whole, id) => {
       const module = `process.getBuiltinModule("${id}")`;
-      return names
-        .split(",")
-        .map((each) => {
-          const [name = "", local = name] = each.trim().split(" as ");
-          if (LAZY[id]?.includes(name)) return `const ${local} = (...args) => ${module}.${name}(...args);`;
-          return `const ${local} = ${module}.${name};`;
-        })
-        .join("\n");
+      if (whole !== undefined) return `const ${whole} = ${module};`;
+      const declarations = (names as string).split(",").map((each) => {
+        const [name = "", local = name] = each.trim().split(" as ");
+        if (LAZY[id]?.includes(name)) return `const ${local} = (...args) => ${module}.${name}(...args);`;
+        return `const ${local} = ${module}.${name};`;
+      });
+      return declarations.join("\n");
     }),
 };
 
