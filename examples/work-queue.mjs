@@ -73,9 +73,7 @@ const workers = [1, 2, 3].map(() => work(clerk, send, stop.signal));
 
 for await (const { values } of clerk.follow("mail/results/")) {
   if (values.size < TASKS) continue;
-  console.log(
-    `three others have finished ${values.size} tasks, the first of them "${values.get(`mail/results/${"1".padStart(16, "0")}`)}"`,
-  );
+  console.log(`three others have finished all ${values.size} tasks`);
   assert.equal(new Set(values.values()).size, TASKS);
   break;
 }

@@ -78,19 +78,22 @@ beforeAll(() => {
 afterAll(() => void vi.restoreAllMocks());
 
 const FOLDERS = words("kvraft labrpc paxos raft server service shards sim tools/labs");
-const pathOf = (folder: string): string => `../../${folder}/index.js`;
-const exported = await Promise.all(FOLDERS.map(async (folder) => Object.keys(await vi.importActual(pathOf(folder)))));
+const ADAPTERS = words("keyv unstorage express-session express-rate-limit");
+const MODULES = [
+  ...FOLDERS.map((folder) => ({ specifier: `kvraft/${basename(folder)}`, path: `../../${folder}/index.js` })),
+  ...ADAPTERS.map((name) => ({ specifier: `kvraft/${name}`, path: `../../adapters/${name}.js` })),
+];
+const exported = await Promise.all(MODULES.map(async ({ path }) => Object.keys(await vi.importActual(path))));
 
 /** Returns the table of calls on a release's modules. The rows of exports that the release lacks fail with a TypeError. */
 async function tableOf(build: Build): Promise<typeof TABLE> {
   // Before `openStore`, a program got a clerk from a node. The table calls `firstConfig` as soon as it is loaded.
   const substitutes = { openStore: (options) => clerkOfNode(build, options), firstConfig: () => ({}) };
   vi.resetModules();
-  for (const [i, folder] of FOLDERS.entries()) {
-    const specifier = `kvraft/${basename(folder)}`;
+  for (const [i, { specifier, path }] of MODULES.entries()) {
     const released = build.declarations.has(specifier) ? build.load(specifier) : {};
     const members = exported[i]!.map((name) => [name, released[name] ?? substitutes[name]]);
-    vi.doMock(pathOf(folder), () => Object.fromEntries(members));
+    vi.doMock(path, () => Object.fromEntries(members));
   }
   return (await import("../repo/options-table.js")).TABLE;
 }
