@@ -17,7 +17,7 @@ timers.off();
 
 register(test, timers, server);
 
-test("it is enough to fake setTimeout", async (t) => {
+void test("it is enough to fake setTimeout", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const kv = await server.openStore();
   t.after(() => kv.close());
