@@ -58,6 +58,15 @@ test("a plain store becomes a sharded one, and a repeated import writes nothing"
   expect(await to.clerk.get("a/text")).toBe(values.get("a/text"));
 });
 
+test("the last line of a key wins with --overwrite, also in a repeated import", async () => {
+  const { run, clerk } = await startStore();
+  const input = ["1", "2", "3"].map((value) => JSON.stringify({ key: "a", value })).join("\n");
+  for (const attempt of ["first", "repeated"]) {
+    await run(["import", "--overwrite"], input);
+    expect(await clerk.get("a"), attempt).toBe("3");
+  }
+});
+
 test("a bad file writes nothing, an expired key is skipped, and a refusal names its line", async () => {
   const { run, clerk } = await startStore({ maxKeys: 1 });
   const lines = [

@@ -3,7 +3,7 @@ import { stat } from "node:fs/promises";
 import type { Command } from "commander";
 
 import { MAX_TTL_MS } from "../../../kvraft/commands.js";
-import { boolean, KvraftError, nonEmpty, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
+import { boolean, KeyMap, KvraftError, nonEmpty, realRuntime, setting, timeOfDay } from "../../../runtime/index.js";
 import { count } from "../../../server/monitoring/figures.js";
 import { counted, fileBytes } from "../backup/files.js";
 import { addCommand, readFlags } from "../command.js";
@@ -52,7 +52,9 @@ export function importCommand(program: Command, outside: Outside): void {
         let done = 0;
         for await (const batch of batchesOf(read())) {
           const nowMs = timeOfDay(runtime);
-          const results = await Promise.allSettled(batch.map((record) => put(context, record, overwrite, nowMs)));
+          const results = await Promise.allSettled(
+            putInOrder(batch, (record) => put(context, record, overwrite, nowMs)),
+          );
           tally(summary, batch, results, name);
           done += batch.length;
           if (total === 0) bar.update(null, `${count(done)} keys`);
@@ -65,6 +67,16 @@ export function importCommand(program: Command, outside: Outside): void {
       outside.out(visible(`${texts["json"] ? JSON.stringify({ file, ...summary }) : describe(summary)}\n`));
       return summary.kept > 0 ? Exit.no : Exit.ok;
     });
+  });
+}
+
+/** Writes different keys concurrently, and the records of one key one after another. */
+function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => Promise<Outcome>): Promise<Outcome>[] {
+  const latest = new KeyMap<Promise<Outcome>>();
+  return batch.map((record) => {
+    const outcome = latest.get(record.key)?.then(() => write(record)) ?? write(record);
+    latest.set(record.key, outcome);
+    return outcome;
   });
 }
 
