@@ -27,25 +27,34 @@ export function traceCalls<T extends object>(prototype: T, tracerOf: (clerk: T) 
   }
 }
 
+/** Keeps the shape of `items`, so that a subscriber changes nothing for a program that calls a generator's `next` itself. */
 function tracedLoop<T>(tracer: CallTracer, call: TracedCall, items: AsyncIterable<T>): AsyncIterable<T> {
-  const iterator = (): AsyncIterator<T> => {
-    const inner = items[Symbol.asyncIterator]();
-    let end: () => void;
-    let fail: (error: unknown) => void;
-    const ended = new Promise<void>((resolve, reject) => {
-      end = resolve;
-      fail = reject;
-    });
-    // The loop gets the same error from `next`.
-    tracer.tracePromise(() => ended, { ...call }).catch(() => {});
-    const observed = (step: Promise<IteratorResult<T>>): Promise<IteratorResult<T>> => {
-      step.then(({ done }) => done && end(), fail);
-      return step;
-    };
-    return {
-      next: () => observed(inner.next()),
-      return: (value?: unknown) => observed(inner.return?.(value) ?? Promise.resolve({ done: true, value })),
-    };
+  const iterator = (): AsyncIterableIterator<T> => tracedIterator(tracer, { ...call }, items[Symbol.asyncIterator]());
+  return "next" in items ? iterator() : { [Symbol.asyncIterator]: iterator };
+}
+
+/** The call begins with the first step. */
+function tracedIterator<T>(tracer: CallTracer, call: TracedCall, inner: AsyncIterator<T>): AsyncIterableIterator<T> {
+  let outcome: { end: () => void; fail: (error: unknown) => void } | undefined;
+  const observed = (takeStep: () => Promise<IteratorResult<T>>): Promise<IteratorResult<T>> => {
+    if (outcome === undefined) {
+      const ended = new Promise<void>((end, fail) => (outcome = { end, fail }));
+      // The loop gets the same error from `next`.
+      tracer.tracePromise(() => ended, call).catch(() => {});
+    }
+    const step = takeStep();
+    step.then(
+      ({ done }) => done && outcome?.end(),
+      (error: unknown) => outcome?.fail(error),
+    );
+    return step;
   };
-  return { [Symbol.asyncIterator]: iterator };
+  const raise = inner.throw?.bind(inner);
+  const iterator: AsyncIterableIterator<T> = {
+    next: () => observed(() => inner.next()),
+    return: (value?: unknown) => observed(() => inner.return?.(value) ?? Promise.resolve({ done: true, value })),
+    ...(raise && { throw: (thrown?: unknown) => observed(() => raise(thrown)) }),
+    [Symbol.asyncIterator]: () => iterator,
+  };
+  return iterator;
 }

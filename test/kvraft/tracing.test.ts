@@ -53,6 +53,15 @@ describe("the tracing channel kvraft:call", () => {
       ]);
   });
 
+  test("leaves the result of observe and follow a generator, which a program may step by hand", async () => {
+    const { kv, ended } = await traced();
+    const holders = kv.observe("a") as AsyncGenerator;
+    expect(await holders.next()).toEqual({ done: false, value: null });
+    await holders.return(undefined);
+    await expect((kv.follow("a") as AsyncGenerator).throw(new Error("enough"))).rejects.toThrow("enough");
+    await expect.poll(() => ended.map(({ method }) => method)).toEqual(["list", "observe", "follow"]);
+  });
+
   test("has every method of the Clerk but every()", async () => {
     const { kv, begun } = await traced();
     const methods = Object.getOwnPropertyNames(KVClerk.prototype).filter(
