@@ -3,7 +3,7 @@
  * @module
  */
 
-import type { Clerk, Entry } from "../kvraft/internal.js";
+import type { Clerk } from "../kvraft/internal.js";
 import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
@@ -27,7 +27,7 @@ export class RateLimitStore {
   readonly #keys: PrefixedKeys;
   #windowMs = 60_000;
   /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
-  readonly #reads = new Map<string, Promise<Entry | null>>();
+  readonly #reads = new Map<string, Promise<number>>();
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk, options: AdapterOptions = {}) {
@@ -47,7 +47,7 @@ export class RateLimitStore {
   async increment(caller: string | number): Promise<Hits> {
     const count = await this.#add(caller, 1);
     if (count <= 1) return hitsOf(1, this.#windowMs);
-    return hitsOf(count, (await this.#read(String(caller)))?.remainingMs ?? 0);
+    return hitsOf(count, await this.#remainingMs(String(caller)));
   }
 
   async decrement(caller: string | number): Promise<void> {
@@ -69,10 +69,19 @@ export class RateLimitStore {
     return clerk.increment(this.#keys.keyOf(String(caller)), by, { ...limits, ttlMs: this.#windowMs });
   }
 
-  #read(caller: string): Promise<Entry | null> {
-    const read = this.#reads.get(caller) ?? this.#keys.entry(caller).finally(() => this.#reads.delete(caller));
+  #remainingMs(caller: string): Promise<number> {
+    const read = this.#reads.get(caller) ?? this.#readWindow(caller).finally(() => this.#reads.delete(caller));
     this.#reads.set(caller, read);
     return read;
+  }
+
+  /** Returns the time left. A counter that other code has written without a TTL gets one, or it would block its caller forever. */
+  async #readWindow(caller: string): Promise<number> {
+    const entry = await this.#keys.entry(caller);
+    if (entry === null) return 0;
+    if (entry.remainingMs !== undefined) return entry.remainingMs;
+    await this.#keys.clerk.touch(entry.key, this.#windowMs, this.#keys.limits);
+    return this.#windowMs;
   }
 }
 

@@ -9,7 +9,7 @@ import { checkOptions, InvalidArgumentError, KvraftError, mustBe, type CallOptio
 
 /** The options that all adapters take. */
 export interface AdapterOptions {
-  /** The start of the adapter's keys, which ends with "/" or ":". In a sharded store, a prefix without "/" spreads the keys. */
+  /** The start of the adapter's keys. It ends with "/", or has no "/" and ends with ":", which spreads the keys over shards. */
   readonly prefix?: string;
   /** Limits each call. Default: the clerk's own limit. */
   readonly timeoutMs?: number;
@@ -116,6 +116,11 @@ export function prefixedKeys(
   const { prefix = defaultPrefix, timeoutMs } = options;
   if (typeof prefix !== "string" || !/[/:]$/.test(prefix)) {
     throw mustBe(`the prefix of ${name}`, `text that ends with "/" or ":", such as "${defaultPrefix}"`, prefix);
+  }
+  if (prefix.includes("/") && prefix.endsWith(":")) {
+    throw new InvalidArgumentError(
+      `${name}: an adapter with a shorter prefix could clear the keys under "${prefix}"; write "${prefix.slice(0, -1)}/"`,
+    );
   }
   if (prefix.startsWith(LOCKS) || prefix.startsWith(JOBS)) {
     throw new InvalidArgumentError(

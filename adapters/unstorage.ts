@@ -4,7 +4,7 @@
  */
 
 import type { Clerk, Value } from "../kvraft/internal.js";
-import { emitWarning, mustBe } from "../runtime/index.js";
+import { emitWarning, KeyMap, mustBe } from "../runtime/index.js";
 import { isCompacted, prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
@@ -75,10 +75,10 @@ export function kvraftDriver(clerk: Clerk, options: AdapterOptions = {}): Kvraft
     },
     clear: (base) => keys.clear(base),
     watch: async (listener) => {
-      const revision = await revisionOf(keys);
+      const items = await itemsOf(keys);
       const watch = new AbortController();
       watches.add(watch);
-      report(keys, revision, listener, watch.signal)
+      report(keys, items, guarded(listener, keys.prefix), watch.signal)
         .catch((error: unknown) => {
           if (!watch.signal.aborted)
             emitWarning(`the watch of unstorage on ${keys.prefix} has ended: ${String(error)}`);
@@ -90,31 +90,53 @@ export function kvraftDriver(clerk: Clerk, options: AdapterOptions = {}): Kvraft
   };
 }
 
-async function revisionOf({ clerk, prefix, limits }: PrefixedKeys): Promise<number> {
-  return (await clerk.list(prefix, { ...limits, limit: 1, keysOnly: true })).revision;
+/** Turns a listener's failure into a warning. unstorage shares one watch among all its listeners, so the watch must go on. */
+function guarded(listener: ItemListener, prefix: string): ItemListener {
+  return async (event, key) => {
+    try {
+      await listener(event, key);
+    } catch (error) {
+      emitWarning(`a listener of unstorage on ${prefix} has failed: ${String(error)}`);
+    }
+  };
 }
 
-/** Reports the changes after `since`. If the history has lost some, it reports the items that have changed, but misses removals. */
-async function report(keys: PrefixedKeys, since: number, listener: ItemListener, signal: AbortSignal): Promise<void> {
-  for (let seen = since; ;) {
+/** The revision that last modified each item. It includes all changes up to `revision`. */
+interface Items {
+  readonly revision: number;
+  readonly modified: KeyMap<number>;
+}
+
+async function itemsOf(keys: PrefixedKeys): Promise<Items> {
+  const { revision } = await keys.clerk.list(keys.prefix, { ...keys.limits, limit: 1, keysOnly: true });
+  const modified = new KeyMap<number>();
+  for await (const [name, entry] of keys.scan({ keysOnly: true })) modified.set(name, entry.modified);
+  return { revision, modified };
+}
+
+/** Reports the changes after `first`. If a compaction or a restore has removed some from the history, it reports their net effect. */
+async function report(keys: PrefixedKeys, first: Items, listener: ItemListener, signal: AbortSignal): Promise<void> {
+  for (let items = first; ;) {
+    const { revision, modified: known } = items;
     try {
-      for await (const { revision, changes } of keys.clerk.watch(keys.prefix, { from: seen + 1, signal })) {
-        seen = revision;
-        for (const { type, key } of changes) {
-          const name = keys.nameOf(key);
-          if (name !== null) listener(type === "put" ? "update" : "remove", name);
+      for await (const { changes } of keys.clerk.watch(keys.prefix, { from: revision + 1, signal })) {
+        for (const change of changes) {
+          const name = keys.nameOf(change.key);
+          if (name === null) continue;
+          if (change.type === "put") known.set(name, change.entry.modified);
+          else known.delete(name);
+          listener(change.type === "put" ? "update" : "remove", name);
         }
       }
       return;
     } catch (error) {
       if (!isCompacted(error)) throw error;
     }
-    const now = await revisionOf(keys);
-    for await (const [name, { modified }] of keys.scan({ keysOnly: true })) {
-      if (signal.aborted) return;
-      if (modified > seen) listener("update", name);
-    }
-    seen = now;
+    items = await itemsOf(keys);
+    if (signal.aborted) return;
+    const { modified } = items;
+    for (const name of known.keys()) if (!modified.has(name)) listener("remove", name);
+    for (const name of modified.keys()) if (modified.get(name) !== known.get(name)) listener("update", name);
   }
 }
 

@@ -102,6 +102,8 @@ describe("every adapter", () => {
     story(async (clerk) => {
       for (const make of Object.values(ADAPTERS)) {
         for (const prefix of ["", "app", 7]) expect(() => make(clerk, { prefix })).toThrow('ends with "/" or ":"');
+        // Its keys would also be names under "app/".
+        expect(() => make(clerk, { prefix: "app/login:" })).toThrow('write "app/login/"');
         expect(() => make(clerk, { prefix: "locks/" })).toThrow("choose another prefix");
         expect(() => make(Promise.resolve(clerk), {})).toThrow("await openStore()");
       }
@@ -133,6 +135,18 @@ describe("the rate limit", () => {
       expect([totalHits, Math.round((resetTime.getTime() - wallClock.now()) / 1000)]).toEqual([4, 4]);
       await sleep(5000);
       expect(await store.increment("42")).toMatchObject({ totalHits: 1 });
+    }),
+  );
+
+  test(
+    "ends the window of a counter that was written without a TTL",
+    story(async (clerk, sleep) => {
+      const store = new RateLimitStore(clerk);
+      await clerk.put("rate-limit/a", "99");
+      const { totalHits, resetTime } = await store.increment("a");
+      expect([totalHits, resetTime.getTime() - wallClock.now()]).toEqual([100, 60_000]);
+      await sleep(61_000);
+      expect(await store.increment("a")).toMatchObject({ totalHits: 1 });
     }),
   );
 
@@ -218,11 +232,30 @@ describe("the driver of unstorage", () => {
   );
 
   test(
+    "warns of a listener that fails, and goes on",
+    story(async (clerk, sleep) => {
+      const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+      onTestFinished(() => warn.mockRestore());
+      const driver = kvraftDriver(clerk);
+      await driver.watch((_event, key) => {
+        if (key === "a") throw new Error("thrown");
+        return Promise.reject(new Error("rejected"));
+      });
+      await driver.setItem("a", "");
+      await driver.setItem("b", "");
+      await sleep(1000);
+      driver.dispose();
+      expect(warn.mock.calls.join()).toMatch(/thrown.*rejected/);
+    }),
+  );
+
+  test(
     "goes on with the items that have changed if its watch falls behind compaction",
     story(
       async (clerk, sleep) => {
         const writer = kvraftDriver(clerk);
         await writer.setItem("same", "");
+        await writer.setItem("gone", "");
         const watch = clerk.watch.bind(clerk);
         // The watch begins late, as if it had been cut off.
         clerk.watch = async function* (prefix, options) {
@@ -230,12 +263,13 @@ describe("the driver of unstorage", () => {
           yield* watch(prefix, options);
         };
         const events = [];
-        await kvraftDriver(clerk).watch((_event, key) => events.push(key));
+        await kvraftDriver(clerk).watch((event, key) => events.push(`${event} ${key}`));
+        await writer.removeItem("gone");
         for (let i = 0; i < 100; i++) await writer.setItem("busy", String(i).repeat(1000));
         await sleep(30_000);
         await writer.setItem("later", "");
         await sleep(1000);
-        expect(events).toEqual(["busy", "later"]);
+        expect(events).toEqual(["remove gone", "update busy", "update later"]);
       },
       { maxHistoryBytes: 65_536 },
     ),
