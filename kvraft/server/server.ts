@@ -147,17 +147,18 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.streamTotals = totals;
     this.hasOwners = options.guard?.writablePrefix !== undefined;
     const { runtime, ttlIgnoresDowntime = false } = options;
+    const leadingTerm = (): number => (this.raft.getState().isLeader ? this.raft.getState().term : 0);
     const clockOptions = {
       runtime,
       voters: () => otherEnds(options, this.raft, { votersOnly: true }),
       method: `${KV_SERVICE}.${Method.clock}`,
-      isLeader: () => this.raft.getState().isLeader,
+      leadingTerm,
     };
     this.hostLog = {
       wallClocks: ttlIgnoresDowntime || runtime.timeOfDay === undefined ? undefined : new WallClocks(clockOptions),
       clock: options.runtime.clock,
       maxEntryBytes: maxReplyBytesOf(options),
-      leadingTerm: () => (this.raft.getState().isLeader ? this.raft.getState().term : 0),
+      leadingTerm,
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),

@@ -14,7 +14,8 @@ export interface WallClockOptions {
   readonly voters: () => readonly (ClientEnd | undefined)[];
   /** The RPC method that answers with a server's wall-clock time. */
   readonly method: string;
-  readonly isLeader: () => boolean;
+  /** The term in which this server leads, or 0. */
+  readonly leadingTerm: () => number;
 }
 
 /** A moment on both clocks of this server. The monotonic one stands still during a suspend, and the wall clock may be set. */
@@ -25,6 +26,7 @@ interface Moment {
 
 /** The result of a poll: an upper bound for its beginning, and a lower one for its end. They are 0 if too few voters have a clock. */
 interface Bounds {
+  readonly term: number;
   readonly began: Moment;
   readonly latestMs: number;
   readonly ended: Moment;
@@ -52,9 +54,13 @@ export class WallClocks {
     this.#options = options;
   }
 
-  /** Whether the last poll is recent enough for `latestMs`. */
+  /**
+   * Whether the last poll is recent enough for `latestMs`. One of an earlier term is not, because that term may have ended with a
+   * pause of the machine, which stops both its clocks.
+   */
   get isFresh(): boolean {
-    return this.#bounds !== undefined && Math.max(...this.#spansSince(this.#bounds.ended)) < MAX_AGE_MS;
+    const bounds = this.#bounds;
+    return bounds?.term === this.#options.leadingTerm() && Math.max(...this.#spansSince(bounds.ended)) < MAX_AGE_MS;
   }
 
   /** Returns a time that has certainly been reached, or 0. Call `poll` first. */
@@ -67,7 +73,7 @@ export class WallClocks {
   /** Returns a time that has certainly not been passed, or 0. It starts a poll if the last one is old, or if a clock was set. */
   latestMs(): number {
     const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#spansSince(this.#bounds.ended);
-    if (monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
+    if (!this.isFresh || monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.latestMs === 0 || !this.isFresh) return 0;
     return bounds.latestMs + Math.ceil(Math.max(...this.#spansSince(bounds.began)));
@@ -93,8 +99,9 @@ export class WallClocks {
 
   /** Asks all voters. The replies to an earlier round still count, because a round trip may take longer than a round. */
   readonly #round = (): void => {
-    const { isLeader, method, runtime, voters } = this.#options;
-    if (this.#candidate !== undefined || !isLeader()) return this.close();
+    const { leadingTerm, method, runtime, voters } = this.#options;
+    const term = leadingTerm();
+    if (this.#candidate !== undefined || term === 0) return this.close();
     const poll = this.#poll;
     const others = voters();
     const majority = ((others.length + 1) >> 1) + 1;
@@ -105,7 +112,7 @@ export class WallClocks {
       const times = answers.filter(isCount).sort((a, b) => a - b);
       const latestMs = times[majority - 1] ?? 0;
       const earliestMs = times.at(-majority) ?? 0;
-      this.#candidate = { began, latestMs, ended: this.#now(), earliestMs };
+      this.#candidate = { term, began, latestMs, ended: this.#now(), earliestMs };
       if (answers.length > others.length || (latestMs > 0 && latestMs - earliestMs <= TOLERANCE_MS)) this.close();
     };
     if (others.length > 0) this.#timer = runtime.clock.setTimeout(this.#round, ROUND_MS);

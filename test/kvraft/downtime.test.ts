@@ -128,6 +128,25 @@ test(
 );
 
 test(
+  "a leader whose machine was paused does not go by the clocks that it polled in an earlier term",
+  story(async ({ clerk, clock, cluster, errors, outage }) => {
+    await clerk.put("earlier", "", { ttlMs: 100 });
+    await clock.sleep(500);
+    const paused = await cluster.leader();
+    const [next, down] = cluster.all.filter((server) => server !== paused) as [number, number];
+    await cluster.nodes[paused]!.raft.transferLeadership(next);
+    await clock.sleep(100);
+    // Both clocks of a paused machine stand still, so it only sees that the others are ahead.
+    errors[next] = errors[down] = HOUR_MS;
+    cluster.shutdown(down);
+    await cluster.nodes[next]!.raft.transferLeadership(paused);
+    await clerk.put("k", "", { ttlMs: 100_000 });
+    await outage(0);
+    expect(await leftOf(clerk, "k")).toEqual(about(99_500));
+  }),
+);
+
+test(
   "setting all clocks while a leader runs is no downtime",
   story(async ({ clerk, clock, errors, outage }) => {
     await clerk.put("k", "", { ttlMs: 30_000 });
