@@ -65,9 +65,8 @@ export const MIN_KEEP_ALIVE_TTL_MS = 100;
 /** @throws InvalidArgumentError */
 export function checkTtl(ttlMs: unknown, min = 1): void {
   if (isTtl(ttlMs) && (ttlMs as number) >= min) return;
-  throw new InvalidArgumentError(
-    `ttlMs must be an integer from ${min} to ${MAX_TTL_MS} (100 years), not ${String(ttlMs)}`,
-  );
+  const found = typeof ttlMs === "string" ? JSON.stringify(ttlMs) : String(ttlMs);
+  throw new InvalidArgumentError(`ttlMs must be an integer from ${min} to ${MAX_TTL_MS} (100 years), not ${found}`);
 }
 
 /** Grants a lease for any number of keys, and starts renewing it. */
