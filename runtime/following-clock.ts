@@ -42,7 +42,11 @@ class FollowingClock implements Clock, FakeTime {
   /** How far this clock is ahead of the real one, while it follows that. */
   #aheadMs = 0;
   #clearAlarm: (() => void) | undefined;
+  /** The identity of the fake timers that were on at the test's last call. */
+  #calledUnder: unknown;
   #isSettling = false;
+  /** The real time at which the store began to settle. */
+  #settlingSince = 0;
   #hasSkipped = false;
   /** Holds back the calls that are made between a skip and the next step of settling. Later calls come from the settling itself. */
   #gate: Promise<void> | undefined;
@@ -99,6 +103,13 @@ class FollowingClock implements Clock, FakeTime {
   onSkip(listener: () => void): () => void {
     this.#skipListeners.add(listener);
     return () => void this.#skipListeners.delete(listener);
+  }
+
+  onCall(): void {
+    this.#observe();
+    if (this.#followed === null || this.#calledUnder === this.#followed.identity) return;
+    this.#calledUnder = this.#followed.identity;
+    this.#settle();
   }
 
   settled(): Promise<void> | undefined {
@@ -175,6 +186,7 @@ class FollowingClock implements Clock, FakeTime {
   #settle(): void {
     if (this.#isSettling) return;
     this.#isSettling = true;
+    this.#settlingSince = this.realClock.now();
     if (this.#blockingMs() > MAX_BLOCKING_MS) realImmediate(this.#step);
     else afterMicrotasks(this.#step);
   }
@@ -196,7 +208,7 @@ class FollowingClock implements Clock, FakeTime {
       work();
     } finally {
       if (this.realClock.now() - this.#gatedSince > MAX_SETTLING_MS) this.#openGates();
-      if (this.#blockingMs() > MAX_SETTLING_MS) realImmediate(this.#step);
+      if (this.realClock.now() - this.#settlingSince > MAX_SETTLING_MS) realImmediate(this.#step);
       else afterMicrotasks(this.#step);
     }
   };
@@ -220,7 +232,7 @@ class FollowingClock implements Clock, FakeTime {
 
   #arm(): void {
     this.#disarm();
-    if (this.#followed === null) return;
+    if (this.#followed === null || this.#calledUnder !== this.#followed.identity) return;
     let waitMs = Infinity;
     for (const timeOf of this.#alarms) {
       const leftMs = timeOf() - this.#nowMs;

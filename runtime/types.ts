@@ -25,6 +25,8 @@ export interface FakeTime {
   addAlarm(timeOf: () => number): () => void;
   /** Calls `listener` after each skip, before the overdue timers fire. Returns a function that removes it. */
   onSkip(listener: () => void): () => void;
+  /** Notes that the test uses the store. Only then do alarms stop the present fake timers, which may be those of another test. */
+  onCall(): void;
   /** Returns a promise if the time has just skipped. A new call must wait for it, in order to see the effects. */
   settled(): Promise<void> | undefined;
 }

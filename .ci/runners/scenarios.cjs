@@ -1,6 +1,9 @@
 // What an application's tests do with fake timers. Each runner's file registers these scenarios with its own `test` and `timers`.
 const assert = require("node:assert/strict");
 
+/** Node's own function, which Jest is going to replace. */
+const { nextTick } = process;
+
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
@@ -103,6 +106,15 @@ module.exports = function register(test, timers, server) {
     assert.deepEqual(errors, []);
   });
 
+  scenario("writes that are made while the store catches up keep their order", async (kv) => {
+    await kv.put("log", "");
+    timers.advance(HOUR);
+    const first = kv.append("log", "1");
+    for (let i = 0; i < 2; i++) await new Promise((resolve) => nextTick(resolve));
+    await Promise.all([first, kv.append("log", "2")]);
+    assert.equal(await kv.get("log"), "12");
+  });
+
   scenario("a later date expires keys, and an earlier one changes nothing", async (kv) => {
     timers.setTime(Date.UTC(2100, 0, 1));
     await kv.put("a", "1", { ttlMs: HOUR });
@@ -151,6 +163,18 @@ module.exports = function register(test, timers, server) {
       await timers.advanceAsync(30 * DAY);
       assert.deepEqual(lateness, Array(30).fill(0));
       assert.deepEqual(seen, ["delete", HOUR]);
+    });
+
+    scenario("the job of a store that an earlier test left open does not stop the timers", async (kv) => {
+      kv.every("left", MINUTE, () => kv.increment("runs"));
+      await kv.get("runs");
+      timers.off();
+      const waitForHeartbeat = new Promise((resolve) => setTimeout(resolve, 200));
+      timers.on();
+      await waitForHeartbeat;
+      const began = Date.now();
+      await timers.runAllAsync();
+      assert.equal(Date.now(), began);
     });
   }
 

@@ -56,6 +56,21 @@ test("a store has every call of a clerk, and takes a default timeout", async () 
   await expect(stuck).rejects.toThrow("did not finish within 20 ms");
 });
 
+test("the default timeout keeps the options that an object inherits", async () => {
+  await using kv = await openStore({ timeoutMs: 5000 });
+  class Options {
+    readonly #ttlMs = 60_000;
+    get ttlMs(): number {
+      return this.#ttlMs;
+    }
+  }
+  for (const options of [new Options(), Object.create({ ttlMs: 60_000 })]) {
+    await kv.put("a", "1", options);
+    expect(await kv.entry("a")).toMatchObject({ ttlMs: 60_000 });
+  }
+  await expect(kv.put("a", "1", Object.create({ ttl: 60 }))).rejects.toThrow("did you mean ttlMs");
+});
+
 test.each([0, -1, Number.NaN, "5s", null])("the default timeout %j is refused", async (timeoutMs) => {
   const refusal = "timeoutMs must be a positive number";
   await expect(openStore({ timeoutMs })).rejects.toThrow(refusal);
