@@ -12,7 +12,7 @@ test("the bundler's hooks recognize paths with backslashes", () => {
   expect(shim.transform("export class Buffer {}", at("tools/inspector/page/shims/buffer.ts"))).toBeNull();
   expect(shim.transform("", at("sim/simulate.ts"))).toContain("setImmediate");
   expect(shim.resolveId(at("storage/node-disk.ts"))).toMatch(/shims.node-disk\.ts$/);
-  const isExternal = configurations[2]?.external as (id: string, importer: string) => boolean;
+  const isExternal = configurations.cli.external as (id: string, importer: string) => boolean;
   expect(["./lab.js", "./store.js"].map((id) => isExternal(id, at("tools/cli/index.ts")))).toEqual([true, false]);
   expect(output.postFooter({ moduleIds: [at("node_modules/commander/index.js")] })).toContain("MIT");
 });
