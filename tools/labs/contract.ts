@@ -32,6 +32,16 @@ export interface RaftOptions {
   readonly runtime: Runtime;
 }
 
+/**
+ * Your names for the RPCs and fields of Figures 2 and 13, by the paper's name. If they differ from the paper's, export them from
+ * raft.ts as `paperNames`, so that the rule tests can send and read your messages. A plain field name applies to all messages.
+ * A name such as "RequestVoteArgs.term", "AppendEntriesReply.term" or "LogEntry.term" applies to one.
+ *
+ * @example
+ * export const paperNames: PaperNames = { RequestVote: "Vote", voteGranted: "yes", "LogEntry.term": "createdIn" };
+ */
+export type PaperNames = Readonly<Record<string, string>>;
+
 /** Storage that survives a crash. */
 export interface Persister {
   /** Replaces the stored state with a copy of `state`, which may be any plain value. Without `snapshot`, the old snapshot stays. */

@@ -9,7 +9,16 @@ export { makeService } from "../../labrpc/internal.js";
 export type { ClientEnd, Service } from "../../labrpc/internal.js";
 export type { ApplyMsg } from "../../consensus/index.js";
 export { Channel } from "./channel.js";
-export type { Clerk, ClerkOptions, KVServer, KVServerOptions, Persister, Raft, RaftOptions } from "./contract.js";
+export type {
+  Clerk,
+  ClerkOptions,
+  KVServer,
+  KVServerOptions,
+  PaperNames,
+  Persister,
+  Raft,
+  RaftOptions,
+} from "./contract.js";
 export type {
   GetResult,
   KVSrv,

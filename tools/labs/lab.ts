@@ -57,6 +57,8 @@ export class Lab {
   /** Functions that return the `details` of a failure. */
   readonly describers: ((error: LabError) => string[])[] = [];
   readonly figures: Figures[] = [];
+  /** A test that cannot judge this subject sets the reason here, and returns. */
+  skipped: string | null = null;
   /** Of the cluster that was started last; null unless the run is to be told. */
   journal: Journal | null = null;
   readonly #keepsJournal: boolean;

@@ -21,6 +21,8 @@ export interface Outcome {
   /** As the labs print a passed test, with what the test had to remark. */
   readonly lines: readonly string[];
   readonly figures: readonly Figures[];
+  /** Set if the test has neither passed nor failed. It says why, and what to do. Tests in a row often share one reason. */
+  readonly skipped?: string;
 }
 
 /**
@@ -54,6 +56,9 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
   } finally {
     clearTimeout(guard);
   }
+  const { skipped } = lab!;
+  if (skipped !== null) return { lines: [`Test: ${test.title} ... skipped`], figures: [], skipped };
+  if (test.isRule) return { lines: [`Test: ${test.title} ... Passed`], figures: lab!.figures };
   return { lines: [...headed(lab!), ...lab!.remarks.map((line) => `  ${line}`)], figures: lab!.figures };
 }
 

@@ -5,7 +5,7 @@ import { makePaxos } from "../../paxos/internal.js";
 import { makeRaft } from "../../raft/internal.js";
 import type { Persister } from "../../storage/index.js";
 import type { KVSrv, Lock, Rsm, RuntimeOptions, StateMachine, VersionedClerk } from "./contract-2025.js";
-import type { Clerk, ClerkOptions, KVServer, KVServerOptions, Raft, RaftOptions } from "./contract.js";
+import type { Clerk, ClerkOptions, KVServer, KVServerOptions, PaperNames, Raft, RaftOptions } from "./contract.js";
 import type { ShardSolutions } from "./shards/solutions.js";
 import { adaptClerk } from "./shipped/kv.js";
 import { makeKVSrvClerk, startKVSrv } from "./shipped/kvsrv.js";
@@ -29,6 +29,8 @@ export interface Subject {
   readonly isRaft: boolean;
   readonly sizes: Sizes;
   make(options: RaftOptions & Extras): Raft;
+  /** The names in its messages that differ from the paper's. */
+  readonly paperNames?: PaperNames | undefined;
   startKVServer(options: KVServerOptions & Extras): KVServer;
   makeClerk(servers: KVServerOptions["servers"], options: ClerkOptions): Clerk;
   readonly solutions: Solutions;

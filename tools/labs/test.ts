@@ -8,6 +8,8 @@ export interface LabTest {
   readonly body: (lab: Lab) => Promise<void>;
   /** It follows rules that only Raft has. */
   readonly isRaftOnly: boolean;
+  /** A rule test checks one server against scripted peers. It has no figures worth printing, and it may be skipped. */
+  readonly isRule?: boolean;
 }
 
 /** The label of a suite. 2A to 4B are the course's labels of 2023; the others stand for the labs of 2025. */

@@ -11,8 +11,11 @@ import {
 } from "../index.js";
 
 // Keep the Raft paper beside you (https://raft.github.io/raft.pdf): Figure 2 is the specification of everything here.
-// The tests check Raft's safety rules after every message. You may rename the RPCs and their fields.
 // Parts: 2A elections, 2B the log, 2C persistence, 2D snapshots. Run `npx kvraft lab 2A` after each change.
+//
+// Keep the paper's names of the RPCs and their fields, because the rule tests send and read these messages themselves.
+// You may add fields and RPCs. If you do rename something, export your names, or the rule tests are skipped:
+//   export const paperNames = { RequestVote: "Vote", voteGranted: "yes", "LogEntry.term": "createdIn" };
 
 /** One entry of the log. */
 interface LogEntry {
@@ -20,12 +23,14 @@ interface LogEntry {
   command: unknown;
 }
 
-// The messages, as in Figure 2. They travel as copies: plain values only, no classes and no undefined.
+// The messages, as in Figures 2 and 13. They travel as copies: plain values only, no classes and no undefined.
+// In 2A the log is empty, so send 0 for its indexes and terms, and no entries.
 
 interface RequestVoteArgs {
   term: number;
   candidateId: number;
-  // TODO 2B: lastLogIndex, lastLogTerm
+  lastLogIndex: number;
+  lastLogTerm: number;
 }
 
 interface RequestVoteReply {
@@ -36,7 +41,10 @@ interface RequestVoteReply {
 interface AppendEntriesArgs {
   term: number;
   leaderId: number;
-  // TODO 2B: prevLogIndex, prevLogTerm, entries, leaderCommit
+  prevLogIndex: number;
+  prevLogTerm: number;
+  entries: LogEntry[];
+  leaderCommit: number;
 }
 
 interface AppendEntriesReply {
@@ -45,7 +53,18 @@ interface AppendEntriesReply {
   // TODO 2C: where the logs differ, so that the leader need not go back entry by entry (end of §5.3)
 }
 
-// TODO 2D: InstallSnapshotArgs and InstallSnapshotReply (Figure 13; send the snapshot whole, without offset and done)
+/** The snapshot travels whole, so Figure 13's `offset` and `done` are not needed. */
+interface InstallSnapshotArgs {
+  term: number;
+  leaderId: number;
+  lastIncludedIndex: number;
+  lastIncludedTerm: number;
+  data: Uint8Array;
+}
+
+interface InstallSnapshotReply {
+  term: number;
+}
 
 class RaftServer implements Raft {
   readonly peers: readonly ClientEnd[];
@@ -73,6 +92,7 @@ class RaftServer implements Raft {
     this.service = makeService("Raft", {
       RequestVote: (args: RequestVoteArgs) => this.requestVote(args),
       AppendEntries: (args: AppendEntriesArgs) => this.appendEntries(args),
+      InstallSnapshot: (args: InstallSnapshotArgs) => this.installSnapshot(args),
     });
     // TODO 2C: go on with what `persister.readState()` returns; null on the first start
     void this.ticker();
@@ -121,8 +141,14 @@ class RaftServer implements Raft {
 
   snapshot(_index: number, _snapshot: Uint8Array): void {
     // TODO 2D: drop the log up to `index`, and save the snapshot with the state: persister.save(state, snapshot)
-    // A follower that needs dropped entries gets the snapshot, and hands it on (§7):
+    // The leader sends the snapshot to a follower that needs dropped entries (§7).
+  }
+
+  /** "InstallSnapshot RPC, receiver implementation" in Figure 13. */
+  installSnapshot(_args: InstallSnapshotArgs): InstallSnapshotReply {
+    // TODO 2D: save the snapshot, and hand it to the service:
     //   this.applyCh.send({ type: "snapshot", index, term, snapshot });
+    return { term: this.currentTerm };
   }
 
   kill(): void {

@@ -44,13 +44,16 @@ export function subjectOf(exports: Readonly<Record<string, unknown>>, file: stri
       `${file} must export the function ${missing.join(" and ")} for ${part}; it exports ${found}`,
     );
   }
-  const { makeRaft, startKVServer, makeClerk } = exports as unknown as Subject & { makeRaft: Subject["make"] };
+  const { makeRaft, startKVServer, makeClerk, paperNames } = exports as unknown as Subject & {
+    makeRaft: Subject["make"];
+  };
   return {
     name: file,
     isRaft: true,
     fillsHoles: false,
     sizes: LAB_SIZES,
     make: makeRaft,
+    paperNames,
     startKVServer,
     makeClerk,
     solutions: exports as unknown as Solutions,
