@@ -57,6 +57,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./engines.js", import.meta.url)],
   },
   groups: { about: "many Paxos groups in one node", programs: [new URL("./groups.js", import.meta.url)] },
+  labs: {
+    about: "the CPU time in which an ordinary solution passes a lab: 3A, or the parts that are named",
+    programs: [new URL("./labs.js", import.meta.url)],
+  },
   parts: {
     about: "micro-benchmarks of the core, store, checker, simulator, log and transport",
     programs: [

@@ -5,7 +5,8 @@ import { type Packed, type Row, type StorageWrite } from "./types.js";
 const sizeOfNumber = (value: number): number =>
   value < 128 ? 1 : value < 256 ? 2 : value < 65_536 ? 3 : value < 2 ** 32 ? 5 : 9;
 
-const sizeOfBytes = ({ length }: PagedBytes): number => length + (length < 256 ? 2 : length < 65_536 ? 3 : 5);
+export const sizeOfBytes = ({ length }: { readonly length: number }): number =>
+  length + (length < 256 ? 2 : length < 65_536 ? 3 : 5);
 
 /** Returns the encoded size of plain data: exact for numbers and bytes, approximate for strings. */
 export function sizeOf(field: unknown): number {

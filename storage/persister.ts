@@ -1,5 +1,6 @@
-import { SnapshotBlob, concatBytes, decode, encode } from "../runtime/index.js";
-import { Contents, sizeOfRow } from "./contents.js";
+import { SnapshotBlob, concatBytes, decode } from "../runtime/index.js";
+import { Contents, sizeOf, sizeOfBytes, sizeOfRow } from "./contents.js";
+import { SavedState } from "./saved-state.js";
 import {
   fieldsOf,
   NO_CHANGE,
@@ -19,10 +20,13 @@ import {
 export class Persister implements Storage {
   readonly #contents = new Contents<Row | Packed>((row) => row, sizeOfRow);
   #snapshot: StoredSnapshot | null = null;
+  /** The state last passed to `save`. While it is set, it stands for the hard state in `#contents`. */
+  #saved: SavedState | null = null;
 
   /** Returns the size that term, vote and log would have as MessagePack records. The snapshot is not counted. */
   raftStateSize(): number {
-    return this.#contents.bytes;
+    const { bytes, head } = this.#contents;
+    return this.#saved === null ? bytes : bytes - sizeOf(head) + sizeOf([]) + sizeOfBytes({ length: this.#saved.size });
   }
 
   snapshotSize(): number {
@@ -41,12 +45,13 @@ export class Persister implements Storage {
   save(state: unknown, snapshot?: Uint8Array): void {
     const index = (this.#snapshot?.index ?? 0) + 1;
     const stored = snapshot ? { index, about: [], data: new SnapshotBlob([snapshot.slice()]) } : null;
-    this.write({ ...NO_CHANGE, head: [encode(state, "state")], snapshot: stored, isForeign: true }, () => {});
+    this.#saved = new SavedState(state, this.#saved);
+    this.write({ ...NO_CHANGE, snapshot: stored, isForeign: true }, () => {});
   }
 
   /** Returns a copy of the state last passed to `save`, or null if nothing was saved. */
   readState(): unknown {
-    const { head } = this.#contents;
+    const head = this.#head();
     return head && decode(head[0] as Uint8Array);
   }
 
@@ -58,8 +63,8 @@ export class Persister implements Storage {
   }
 
   load(): StoredState {
-    const { head, rows } = this.#contents;
-    return { head, snapshot: this.#snapshot, rows: rows.map((row) => row && fieldsOf(row)) };
+    const { rows } = this.#contents;
+    return { head: this.#head(), snapshot: this.#snapshot, rows: rows.map((row) => row && fieldsOf(row)) };
   }
 
   stateSize(): number {
@@ -68,7 +73,12 @@ export class Persister implements Storage {
 
   write(write: StorageWrite, done: (error: Error | null) => void): void {
     this.#contents.note(write);
+    if (write.head !== null) this.#saved = null;
     this.#snapshot = write.snapshot ?? this.#snapshot;
     done(null);
+  }
+
+  #head(): Row | null {
+    return this.#saved === null ? this.#contents.head : [this.#saved.encoded()];
   }
 }

@@ -1,0 +1,26 @@
+// The CPU time in which an ordinary solution passes parts of the labs: `npm run bench -- labs [PART...]`.
+// The solution saves its whole log for each entry, as the skeleton asks. The time includes compiling and the test process.
+import { spawnSync } from "node:child_process";
+
+const parts = process.argv.length > 2 ? process.argv.slice(2) : ["3A"];
+
+// The solution is copied, because it imports the labs' interfaces by a path of this repository. POSIX's `times` prints the user
+// and system time of the shell, and then that of its children.
+const SCRIPT = `
+  folder=$(mktemp -d)
+  for name in raft kv; do
+    sed 's|../../../tools/labs/index.js|kvraft/labs|; s|student-raft|raft|' "test/tools/labs/student-$name.ts" > "$folder/$name.ts"
+  done
+  (root=$PWD; cd "$folder" && "$0" "$root/dist/tools/cli/main.js" lab "$1" >&2)
+  status=$?
+  rm -r "$folder"
+  times
+  exit $status`;
+
+for (const part of parts) {
+  const { status, stdout, stderr } = spawnSync("sh", ["-c", SCRIPT, process.execPath, part], { encoding: "utf8" });
+  if (status !== 0) throw new Error(`the solution has failed ${part}:\n${stderr}`);
+  const times = [...stdout.matchAll(/(\d+)m([\d.]+)s/g)];
+  const total = times.reduce((sum, [, minutes, seconds]) => sum + Number(minutes) * 60 + Number(seconds), 0);
+  console.log(`${part}: ${total.toFixed(1)} s of CPU time`);
+}
