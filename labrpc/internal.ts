@@ -1,4 +1,5 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
+export { End } from "./call.js";
 export { carryOut, checkHint, checkMethod, encodeRequest, serve } from "./serve.js";

@@ -28,16 +28,18 @@ const HINTS: Readonly<Record<string, string>> = {
 /** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
 export function readConfigFile(given: string): RawConfig {
   const path = expandHome(given);
+  return fromFile(readJsonFile(path, "configuration file"), dirname(path));
+}
+
+/** Reads the object in a JSON file that a person has written. `what` names the file in errors. @throws ConfigError */
+export function readJsonFile(path: string, what: string): RawConfig {
   let content: string;
   try {
     content = decodeText(readFileSync(path));
   } catch (cause) {
-    throw new ConfigError(
-      "config",
-      `the configuration file ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`,
-    );
+    throw new ConfigError("config", `the ${what} ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`);
   }
-  if (content.trim() === "") throw new ConfigError("config", `the configuration file ${path} is empty`);
+  if (content.trim() === "") throw new ConfigError("config", `the ${what} ${path} is empty`);
   const errors: ParseError[] = [];
   const value: unknown = parse(content, errors, { allowTrailingComma: true });
   const [first] = errors;
@@ -51,7 +53,7 @@ export function readConfigFile(given: string): RawConfig {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw new ConfigError("config", mustBe(path, "an object", value).message);
   }
-  return fromFile(withoutSchema(value) as RawConfig, dirname(path));
+  return withoutSchema(value) as RawConfig;
 }
 
 /** Drops `$schema`, which tells an editor how to check a JSON file and is not a setting. */

@@ -3,15 +3,21 @@ import { dirname, join, resolve } from "node:path";
 
 import type { Command } from "commander";
 
-import { InvalidArgumentError, setting, integer, boolean, type Resolved, shell } from "../../runtime/index.js";
+import { flagOf, InvalidArgumentError, setting, integer, boolean, type Resolved, shell } from "../../runtime/index.js";
 import { compileProgram, CompileError } from "../labs/student/compile.js";
+import type { TestResult } from "../labs/student/job.js";
 import { TestProcess } from "../labs/student/process.js";
 import { createProject } from "../labs/student/project.js";
+import { foreignImportsOf, solves } from "../labs/student/shipped.js";
 import { NEEDS, type Needs } from "../labs/student/subject.js";
+import { supervise, type JobResult } from "../labs/student/supervise.js";
 import { chooseTests, OWN_SUITES, partsAfter, type Chosen } from "../labs/student/tests.js";
 import { SUITES } from "../labs/suites/index.js";
+import type { Part } from "../labs/test.js";
 import { addCommand, readFlags } from "./command.js";
+import { grade, gradeFlags, pointsText } from "./lab-grade.js";
 import { Exit, type Outside } from "./outside.js";
+import { visible } from "./visible.js";
 
 /** The folder for the HTML pages of failed runs. */
 const FOLDER = "kvraft-lab";
@@ -28,7 +34,7 @@ const labFlags = {
   seeds: setting(integer(1, 1e6), 1, "<number>", "run each test with this many seeds, from --seed upwards"),
   watch: setting(boolean, false, "", "run again whenever a file is saved"),
 };
-type LabFlags = Resolved<typeof labFlags>;
+type LabFlags = Resolved<typeof labFlags> & { readonly json: boolean };
 
 const footer = `
   kvraft lab init my-raft     create a project: a skeleton for each lab
@@ -37,31 +43,49 @@ const footer = `
   kvraft lab kvsrv            a lab of 2025: kvsrv, lock, rsm, kv, 5A, 5B or 5C
   kvraft lab 2A src/raft.ts   test another file
   kvraft lab "basic agree"    run the tests whose name contains this
+  kvraft lab grade hand-ins   grade one hand-in, or a folder of them
+  kvraft lab points           print the default points, to edit for --points
 
-Exit codes: 0 all tests passed, 1 one failed, 2 invalid command line`;
+Exit codes: 0 no test failed, 1 one failed, 2 invalid command line
+With grade: 0 all hand-ins were graded, 3 one was not, 6 --out cannot be written`;
 
 /** Adds `kvraft lab`, which runs the test suites of MIT 6.824 on a student's own Raft. */
 export function labCommand(program: Command, outside: Outside): void {
   const description = "test your own Raft with the suites of MIT 6.824";
-  const usage = "lab [part|test|init] [file|folder]";
-  addCommand(program, outside, { usage, description, flags: labFlags, footer }, async (texts, [what, target]) => {
+  const usage = "lab [part|test|init|grade|points] [file|folder...]";
+  const flags = { ...labFlags, ...gradeFlags };
+  addCommand(program, outside, { usage, description, flags, footer }, async (texts, [what, ...targets]) => {
     const { out } = outside;
-    if (what === undefined) {
-      out(`${listTests()}\n`);
-      return Exit.ok;
+    const given = { ...readFlags(flags, texts), json: texts["json"] !== undefined };
+    if (what === "grade") {
+      if (given.watch) throw new InvalidArgumentError("kvraft lab grade has no --watch");
+      return grade(targets, seedsOf(given), given, outside);
     }
-    if (what === "init") {
-      out(`${createProject(target)}\n`);
-      return Exit.ok;
+    const misplaced = Object.keys(gradeFlags).find((name) => name in texts && !(what === "points" && name === "parts"));
+    if (misplaced !== undefined) throw new InvalidArgumentError(`${flagOf(misplaced)} is a flag of kvraft lab grade`);
+    if (targets.length > (what === "points" ? 0 : 1)) {
+      throw new InvalidArgumentError(`too many arguments: ${targets.at(-1)}; see kvraft lab --help`);
     }
-    const chosen = chooseTests(what);
-    const run = new LabRun(chosen, target, readFlags(labFlags, texts), outside);
-    return texts["watch"] === undefined ? run.once() : run.again();
+    const [target] = targets;
+    if (what === undefined) out(`${listTests(given.json)}\n`);
+    else if (what === "points") out(pointsText(given.parts));
+    else if (what === "init") {
+      const advice = createProject(target);
+      out(`${given.json ? JSON.stringify({ created: resolve(target!) }) : advice}\n`);
+    } else {
+      const run = new LabRun(chooseTests(what), target, given, outside);
+      return given.watch ? run.again() : run.once();
+    }
+    return Exit.ok;
   });
 }
 
-function listTests(): string {
-  return OWN_SUITES.map(({ part, tests }) => [part, ...tests.map(({ title }) => `  ${title}`)].join("\n")).join("\n");
+const seedsOf = ({ seed, seeds }: LabFlags): number[] => Array.from({ length: seeds }, (_, i) => seed + i);
+
+function listTests(json: boolean): string {
+  const parts = OWN_SUITES.map(({ part, tests }) => ({ part, tests: tests.map(({ title }) => title) }));
+  if (json) return JSON.stringify({ parts });
+  return parts.map(({ part, tests }) => [part, ...tests].join("\n  ")).join("\n");
 }
 
 class LabRun {
@@ -86,48 +110,51 @@ class LabRun {
     throw new InvalidArgumentError(`there is no file ${file ?? `${usual} in this folder`}${advice}`);
   }
 
-  async once(child = new TestProcess(this.#outside.out)): Promise<number> {
-    const { out } = this.#outside;
-    const { seed, seeds } = this.#flags;
-    const { tests } = this.#chosen;
+  async once(first = new TestProcess(), signal?: AbortSignal): Promise<number> {
+    const { out, err } = this.#outside;
+    const { json } = this.#flags;
+    const { part } = this.#chosen;
+    const titles = this.#chosen.tests.map(({ title }) => title);
+    const seeds = seedsOf(this.#flags);
+    let result: JobResult;
+    let foreign: readonly string[] = [];
     try {
       const program = compileProgram(this.#entry);
       this.#paths = Object.keys(program.files);
-      const verdict = await child.run({
-        program,
-        titles: tests.map(({ title }) => title),
-        seeds: Array.from({ length: seeds }, (_, i) => seed + i),
-        file: this.#file,
-        folder: join(process.cwd(), FOLDER),
-      });
-      const { passed, isOver } = verdict;
-      if (!isOver) out("The process that ran the tests has ended; the tests after this one did not run.\n");
-      out(`\n${verdictLine(passed, this.#chosen, this.#file)}\n`);
-      return passed === tests.length ? Exit.ok : Exit.no;
+      foreign = foreignImportsOf(program);
+      const job = { program, part, titles, seeds, file: this.#file, folder: join(process.cwd(), FOLDER) };
+      const printing = json ? { onOutput: err } : { onOutput: out, onText: out };
+      result = await supervise(job, { first, ...printing, ...(signal && { signal }) });
     } catch (error) {
-      child.kill();
+      first.stop("the files cannot be compiled");
       if (!(error instanceof CompileError)) throw error;
-      out(`${error.message}\n`);
-      return Exit.no;
+      const { message } = error;
+      if (!json) {
+        out(`${message}\n`);
+        return Exit.no;
+      }
+      result = { tests: titles.map((title) => ({ title, status: "failed", message })), shipped: [] };
     }
+    const { tests, shipped } = result;
+    const ok = tests.every(({ status }) => status === "passed" || status === "skipped");
+    const notes = notesOf(part, shipped, foreign);
+    if (json) out(`${visible(JSON.stringify({ part, seeds, ok, tests, shipped, notes }))}\n`);
+    else out(`\n${[verdictLine(tests, part, this.#file), ...notes.map((note) => `Note: ${note}`)].join("\n")}\n`);
+    return ok ? Exit.ok : Exit.no;
   }
 
   /** Runs after each change until the process is interrupted. */
   async again(): Promise<number> {
-    const { out } = this.#outside;
-    let next = new TestProcess(out);
+    const out = this.#flags.json ? this.#outside.err : this.#outside.out;
+    let next = new TestProcess();
     for (;;) {
-      const child = next;
-      const running = this.once(child);
-      let isOver = false;
-      const changed = this.#untilChanged().then(() => {
-        // A save makes the results of the running tests obsolete.
-        if (!isOver) child.kill();
-      });
+      const obsolete = new AbortController();
+      const running = this.once(next, obsolete.signal);
+      // A save makes the results of the running tests obsolete.
+      const changed = this.#untilChanged().then(() => obsolete.abort());
       await running;
-      isOver = true;
       // Start the next test process early, so that it loads while the student edits.
-      next = new TestProcess(out);
+      next = new TestProcess();
       out("Waiting for a change. Press Ctrl-C to stop.\n");
       await changed;
       out(`\n--- ${new Date().toLocaleTimeString()}\n`);
@@ -149,8 +176,22 @@ class LabRun {
   }
 }
 
-function verdictLine(passed: number, { part, tests }: Chosen, file: string): string {
+/** Says which code of the run was not the student's own, and whether grading accepts that. */
+function notesOf(part: Part, shipped: readonly string[], foreign: readonly string[]): string[] {
+  return [
+    ...shipped.map((name) => {
+      const verdict = solves(name, part) ? `; grading refuses it in ${part}` : "";
+      return `this run used the shipped ${name} of "kvraft/labs"${verdict}.`;
+    }),
+    ...foreign.map((problem) => `${problem}.`),
+  ];
+}
+
+function verdictLine(tests: readonly TestResult[], part: Part, file: string): string {
   const count = tests.length;
+  const passed = tests.filter(({ status }) => status === "passed").length;
+  const skipped = tests.filter(({ status }) => status === "skipped").length;
+  if (skipped > 0) return `${passed} of ${count} tests passed; ${skipped} skipped, which earn no points`;
   if (passed < count) return `${passed} of ${count} tests passed`;
   if (count < SUITES[part].tests.length) return count === 1 ? "passed" : `all ${count} tests passed`;
   // A project that an earlier release has created lacks the skeletons of some parts.

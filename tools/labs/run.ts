@@ -11,8 +11,8 @@ export interface RunOptions {
   readonly seed: number;
   /** `virtual`: in a simulation, minutes in seconds. `real`: on the wall clock. */
   readonly time: "virtual" | "real";
-  /** Real time that the run may take. */
-  readonly realLimitMs: number;
+  /** Real time that the run may take. A student's run has no such limit, because its verdict must not depend on the machine. */
+  readonly realLimitMs?: number;
   /** Called with the lab before the test begins; its journal will tell what happened. */
   readonly onLab?: (lab: Lab) => void;
 }
@@ -25,23 +25,19 @@ export interface Outcome {
   readonly skipped?: string;
 }
 
-/**
- * Between two pauses nothing else in the process gets its turn: neither a watchdog that is to be told that all is well, nor
- * Node's report of errors that nobody caught.
- */
+/** Node reports the errors that nobody caught only during a pause. */
 const BREATHE: Pace = { everyMs: 50, pause: async () => {} };
 
 /**
- * Runs a test once, and makes sure that it ends in real time too, as long as other code gets its turn.
+ * Runs a test once.
  * @throws what went wrong first: a LabError, or what the subject threw
  */
 export async function runTest(test: LabTest, subject: Subject, options: RunOptions): Promise<Outcome> {
   const { seed, time, realLimitMs, onLab } = options;
   let lab: Lab | undefined;
-  const guard = realSetTimeout(
-    () => lab?.fail(new LabError(`ran for more than ${realLimitMs / 1000} s of real time; look for an infinite loop`)),
-    realLimitMs,
-  );
+  const expire = (ms: number): void =>
+    lab?.fail(new LabError(`ran for more than ${ms / 1000} s of real time; look for an infinite loop`));
+  const guard = realLimitMs === undefined ? undefined : realSetTimeout(expire, realLimitMs, realLimitMs);
   const main = (runtime: Runtime): Promise<void> => {
     lab = new Lab(runtime, test.title, subject, onLab !== undefined);
     onLab?.(lab);

@@ -6,8 +6,8 @@ import { LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
 import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
 import { ENGINES, titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
-import { unwatch, watch } from "../../../tools/labs/watchdog.js";
 import { parseLabSettings } from "./settings.js";
+import { unwatch, watch } from "./watchdog.js";
 
 const settings = parseLabSettings(process.env);
 

@@ -1,151 +1,182 @@
-import { mkdirSync } from "node:fs";
-import { dirname, join } from "node:path";
+// The student's code runs in this child process, so that the command line survives whatever it does.
+import { writeSync } from "node:fs";
+import { text as readAll } from "node:stream/consumers";
 
-import { shellWord } from "../../../runtime/index.js";
-import { writeInspector } from "../../inspector/index.js";
-import type { RunRecord } from "../../../sim/internal.js";
-import type { Lab } from "../lab.js";
-import { recordOf } from "../recording.js";
+import { SeededRandom } from "../../../runtime/index.js";
+import { keepGuard, simulate, type SimRuntime } from "../../../sim/internal.js";
+import { LabError, type Lab } from "../lab.js";
 import { explain, messageOf } from "../report.js";
 import { runTest, summary, type Outcome } from "../run.js";
 import type { Subject } from "../subjects.js";
 import { SUITES } from "../suites/index.js";
 import type { LabTest } from "../test.js";
-import { unwatch, watch } from "../watchdog.js";
-import { evaluate, placesOf } from "./evaluate.js";
-import type { Job, Verdict } from "./job.js";
+import { link, placesOf } from "./evaluate.js";
+import { behindFacades } from "./facades.js";
+import { replayOf, reportOf, type Failure } from "./failure.js";
+import { MESSAGE_FD, type Message, type Order } from "./job.js";
+import { solves, watchedLabs } from "./shipped.js";
 import { subjectOf } from "./subject.js";
+import { openBudget, PRICE, spend } from "./work.js";
 
-// The student's code runs in a child process, so that the command line survives whatever it does.
-
-/** Code that blocks the event loop for this long counts as an infinite loop. */
-const STUCK_MS = 5000;
-/** A minute of cluster life takes a second or ten, by how much the code writes at a time. */
-const REAL_LIMIT_MS = 180_000;
-
-const print = (lines: readonly string[]): void => void process.stdout.write(`${lines.join("\n")}\n`);
 const realNow = performance.now.bind(performance);
 const realSetImmediate = setImmediate;
+const exit = process.exit.bind(process);
 
-/** Errors that nobody caught, in the order in which they came. */
-const uncaught: unknown[] = [];
-let lab: Lab | undefined;
-for (const event of ["unhandledRejection", "uncaughtException"]) {
-  process.on(event, (error: unknown) => {
-    uncaught.push(error);
-    lab?.fail(error);
-  });
-}
+class Tester {
+  readonly #order: Order;
+  /** The errors of this run that no test has awaited, in the order in which they came. */
+  #errors: unknown[] = [];
+  #lab: Lab | undefined;
+  /** The source of Math.random() while the student's file loads. */
+  #random = new SeededRandom(0);
+  readonly #shipped = new Set<string>();
+  #isExplained: boolean;
+  #lastNotice = "";
 
-// The command line is gone.
-process.once("disconnect", () => process.exit());
-
-process.once("message", (job: Job) => {
-  void work(job).then((passed) => {
-    unwatch();
-    process.send?.({ passed, isOver: true } satisfies Verdict, () => process.stdout.write("", () => process.exit()));
-  });
-});
-
-/** Returns how many tests have passed. */
-async function work(job: Job): Promise<number> {
-  const tests = Object.values(SUITES).flatMap(({ part, tests: all }) => {
-    return all.filter(({ title }) => job.titles.includes(title)).map((test) => ({ part, test }));
-  });
-  const keepWatch = watchOver(job);
-  let passed = 0;
-  let isExplained = false;
-  try {
-    keepWatch("loading the file");
-    const exports = await evaluate(job.program);
-    for (const { part, test } of tests) {
-      const isGood = await runSeeds(
-        test,
-        subjectOf(exports, job.file || job.program.entry, part),
-        job,
-        keepWatch,
-        isExplained,
-      );
-      if (isGood) passed++;
-      else isExplained = true;
-      process.send?.({ passed, isOver: false } satisfies Verdict);
-    }
-  } catch (error) {
-    // The file itself cannot be run.
-    print([messageOf(error), ...explain(error, placesOf(error), null)]);
+  constructor(order: Order) {
+    this.#order = order;
+    this.#isExplained = order.isExplained;
   }
-  return passed;
-}
 
-/** Ends this process where the student's code keeps the thread; each turn of the event loop shows that it does not. */
-function watchOver({ program }: Job): (what: string) => void {
-  const maps = Object.fromEntries(Object.entries(program.files).map(([path, { map }]) => [path, map]));
-  let complaint = "";
-  const alive = (): void => watch(STUCK_MS, complaint, maps);
-  setInterval(alive, 500).unref();
-  return (what) => {
-    const seconds = STUCK_MS / 1000;
-    complaint = `  ... FAILED: ${what}: an endless loop? Nothing else has had its turn for ${seconds} s. Your code was here:`;
-    alive();
-  };
-}
-
-async function runSeeds(
-  test: LabTest,
-  subject: Subject,
-  job: Job,
-  keepWatch: (what: string) => void,
-  isBrief: boolean,
-): Promise<boolean> {
-  const outcomes: Outcome[] = [];
-  const heading = `Test: ${test.title} ...`;
-  // At once: a test of lab 3 may take ten seconds, and what the code prints belongs below.
-  print([heading]);
-  const started = realNow();
-  for (const seed of job.seeds) {
-    keepWatch(`"${test.title}" with seed ${seed}`);
-    let failure: { readonly error: unknown } | undefined;
-    uncaught.length = 0;
+  async run(): Promise<void> {
+    const { program, part, titles, isGraded } = this.#order;
+    await this.#takeOverProcess();
     try {
-      const options = { seed, time: "virtual", realLimitMs: REAL_LIMIT_MS, onLab: (its: Lab) => (lab = its) } as const;
-      outcomes.push(await runTest(test, subject, options));
+      const labs = watchedLabs((name) => this.#noteShipped(name));
+      const evaluate = await link(program, labs, isGraded);
+      for (const title of titles) {
+        const test = SUITES[part].tests.find((each) => each.title === title)!;
+        await this.#runSeeds(test, evaluate);
+      }
     } catch (error) {
-      failure = { error };
+      // The file itself cannot be run.
+      this.#send({ type: "broken", message: messageOf(error) });
+      this.#print([messageOf(error), ...explain(error, placesOf(error), null)]);
+    }
+  }
+
+  async #takeOverProcess(): Promise<void> {
+    for (const event of ["unhandledRejection", "uncaughtException"]) process.on(event, (error) => this.#fail(error));
+    // With one channel for the student's output and the tester's, the two stay in order.
+    for (const stream of [process.stdout, process.stderr]) {
+      stream.write = (chunk: string | Uint8Array): boolean => {
+        spend(PRICE.print);
+        this.#send({ type: "output", text: Buffer.from(chunk).toString() });
+        return true;
+      };
+    }
+    // These two throw only inside a simulation. At the top level of a file they must not make runs differ.
+    Math.random = () => this.#random.next();
+    Date.now = () => 0;
+    // A first simulation installs the guard for good, before the globals are frozen or the student's code can keep a copy.
+    keepGuard();
+    await simulate({ seed: 0 }, async () => {});
+  }
+
+  async #runSeeds(test: LabTest, evaluate: () => Record<string, unknown>): Promise<void> {
+    const { title } = test;
+    const heading = `Test: ${title} ...`;
+    const outcomes: Outcome[] = [];
+    const started = realNow();
+    for (const seed of this.#order.seeds) {
+      const subject = this.#load(evaluate, seed);
+      if (outcomes.length === 0) {
+        this.#send({ type: "started" });
+        // A long test shows its heading at once, and what the code prints belongs below.
+        if (!test.isRule) this.#print([heading]);
+      }
+      const outcome = await this.#runOnce(test, subject, seed);
+      if ("error" in outcome) return this.#tellFailure(outcome, test.isRule ? [heading] : []);
+      if (outcome.skipped !== undefined) return this.#tellSkip(test, outcome.skipped);
+      outcomes.push(outcome);
+    }
+    const [first] = outcomes as [Outcome];
+    const isSingle = outcomes.length === 1;
+    this.#send({ type: "result", result: { title, status: "passed", ...(isSingle && { figures: first.figures }) } });
+    if (test.isRule) return this.#print(first.lines);
+    const lines = isSingle ? first.lines : summary(title, outcomes, realNow() - started);
+    this.#print(lines.filter((line) => line !== heading).map((line) => line.replace(heading, "  ...")));
+  }
+
+  /** Each run evaluates the files anew, so that their variables cannot carry anything over from an earlier run. */
+  #load(evaluate: () => Record<string, unknown>, seed: number): Subject {
+    const { program, part, file } = this.#order;
+    this.#errors = [];
+    this.#lab = undefined;
+    this.#random = new SeededRandom(seed);
+    openBudget({
+      events: () => (this.#lab?.runtime as SimRuntime | undefined)?.trace.events ?? 0,
+      isOwn: (path) => path in program.files,
+      onExceeded: (error) => this.#fail(error),
+    });
+    return subjectOf(behindFacades(evaluate()), file || program.entry, part);
+  }
+
+  async #runOnce(test: LabTest, subject: Subject, seed: number): Promise<Outcome | Failure> {
+    let outcome: Outcome | undefined;
+    let thrown: unknown;
+    try {
+      outcome = await runTest(test, subject, { seed, time: "virtual", onLab: (lab) => (this.#lab = lab) });
+    } catch (error) {
+      thrown = error;
     }
     // Node reports what nobody caught only now and then; it is the reason for what a test finds later.
     await new Promise((resolve) => realSetImmediate(resolve));
-    if (uncaught.length > 0) failure = { error: uncaught[0] };
-    if (failure === undefined) continue;
-    tellFailure(test, seed, failure.error, job, isBrief);
-    return false;
+    if (outcome !== undefined && this.#errors.length === 0) return outcome;
+    const [error = thrown] = this.#errors;
+    return { title: test.title, seed, error, journal: this.#lab?.journal ?? null };
   }
-  const lines = outcomes.length === 1 ? outcomes[0]!.lines : summary(test.title, outcomes, realNow() - started);
-  print(lines.filter((line) => line !== heading).map((line) => line.replace(heading, "  ...")));
-  return true;
+
+  #fail(error: unknown): void {
+    this.#errors.push(error);
+    this.#lab?.fail(error);
+  }
+
+  #noteShipped(name: string): void {
+    const { part, isGraded } = this.#order;
+    if (!this.#shipped.has(name)) this.#send({ type: "shipped", name });
+    this.#shipped.add(name);
+    if (!isGraded || !solves(name, part)) return;
+    const error = new LabError(`${name} of "kvraft/labs" is the shipped solution of ${part}, which earns no points`);
+    this.#fail(error);
+    throw error;
+  }
+
+  /** The first failure is explained in full; the others often have the same reason. */
+  #tellFailure(failure: Failure, heading: readonly string[]): void {
+    const { title, seed, error } = failure;
+    const message = messageOf(error);
+    this.#send({ type: "result", result: { title, status: "failed", message, seed } });
+    this.#print([...heading, `  ... FAILED: ${message}`]);
+    if (this.#isExplained) return this.#print([`  Explain it: ${replayOf(failure, this.#order)}`]);
+    this.#isExplained = true;
+    this.#send({ type: "report", text: `${reportOf(failure, this.#order).join("\n")}\n` });
+  }
+
+  #tellSkip({ title, isRule }: LabTest, reason: string): void {
+    this.#send({ type: "result", result: { title, status: "skipped", message: reason } });
+    this.#print([isRule ? `Test: ${title} ... skipped` : "  ... skipped"]);
+    if (reason !== this.#lastNotice) this.#print(reason.split("\n").map((line) => `  ${line}`));
+    this.#lastNotice = reason;
+  }
+
+  #print(lines: readonly string[]): void {
+    this.#send({ type: "text", text: `${lines.join("\n")}\n` });
+  }
+
+  /** Writes synchronously, so that a verdict has left the process before anything else can crash it. */
+  #send(message: Message): void {
+    const bytes = Buffer.from(`\n${this.#order.token}${JSON.stringify(message)}\n`);
+    try {
+      for (let written = 0; written < bytes.length;) written += writeSync(MESSAGE_FD, bytes, written);
+    } catch {
+      // The command line is gone.
+      exit(1);
+    }
+  }
 }
 
-/** The first failure is explained in full; the others often have the same reason. */
-function tellFailure(test: LabTest, seed: number, error: unknown, job: Job, isBrief: boolean): void {
-  const text = messageOf(error);
-  const replay = `npx kvraft lab "${test.title}"${job.file && ` ${shellWord(job.file)}`} --seed ${seed}`;
-  print([`  ... FAILED: ${text}`]);
-  if (isBrief) {
-    print([`  Explain it: ${replay}`]);
-    return;
-  }
-  const journal = lab?.journal ?? null;
-  const page = join(job.folder, `${test.title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
-  print([...explain(error, placesOf(error), journal), ""]);
-  if (journal !== null) print([writePage(page, recordOf(journal, { title: test.title, seed, replay, text }))]);
-  print([`  Run this test alone: ${replay}`, ""]);
-}
-
-function writePage(page: string, record: RunRecord): string {
-  try {
-    mkdirSync(dirname(page), { recursive: true });
-    writeInspector(page, record);
-    return `  See the whole run in a browser: ${page}`;
-  } catch (error) {
-    return `  There is no page of this run: ${messageOf(error)}`;
-  }
-}
+const input = await readAll(process.stdin);
+// The input is empty if the command line has ended before it had a job for this process.
+if (input !== "") await new Tester(JSON.parse(input) as Order).run();
+exit(0);

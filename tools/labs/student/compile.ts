@@ -3,18 +3,24 @@ import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 
 import { errorOf, InvalidArgumentError } from "../../../runtime/index.js";
+import { countingWork, type Rewriter } from "./instrument.js";
 import type { CompiledFile, Program } from "./program.js";
 
 /** A file cannot be read as TypeScript; the message gives the lines. Code `SYNTAX`. */
 export class CompileError extends errorOf("SYNTAX") {}
 
 /** What is used of the package "typescript", which students have and others need not. */
-interface Compiler {
+interface Compiler extends Rewriter {
   readonly ModuleKind: { readonly CommonJS: number };
   readonly ScriptTarget: { readonly ES2023: number };
   transpileModule(
     text: string,
-    options: { fileName: string; reportDiagnostics: boolean; compilerOptions: Readonly<Record<string, unknown>> },
+    options: {
+      fileName: string;
+      reportDiagnostics: boolean;
+      compilerOptions: Readonly<Record<string, unknown>>;
+      transformers: { after: unknown[] };
+    },
   ): { readonly outputText: string; readonly sourceMapText?: string; readonly diagnostics?: readonly Diagnostic[] };
   flattenDiagnosticMessageText(text: unknown, newLine: string): string;
 }
@@ -30,17 +36,25 @@ const COMPILERS = ["typescript", "@typescript/typescript6"];
 
 const compiled = new Map<string, { readonly text: string; readonly file: CompiledFile }>();
 
+/** The terms on which a hand-in is compiled for grading. */
+export interface Terms {
+  /** Is called before a file is read. @throws CompileError if the hand-in may not use it. */
+  admit(path: string): void;
+}
+
 /**
  * Compiles a file and its relative imports to JavaScript. Types are not checked: that takes longer than
  * the tests, and editors do it. What has not changed since the last call is not compiled again.
+ * With `terms`, the compiler is never the one in the file's own project.
  * @throws CompileError, InvalidArgumentError where a file or the compiler is missing.
  */
-export function compileProgram(entry: string): Program {
-  const ts = findCompiler(entry);
+export function compileProgram(entry: string, terms?: Terms): Program {
+  const ts = findCompiler(basenameOf(entry), terms ? [] : [entry]);
   const files: Record<string, CompiledFile> = {};
   const queue = [entry];
   for (let path = queue.pop(); path !== undefined; path = queue.pop()) {
     if (path in files) continue;
+    terms?.admit(path);
     const text = readFileSync(path, "utf8");
     const known = compiled.get(path);
     const file = known?.text === text ? known.file : compileFile(ts, path, text);
@@ -51,10 +65,13 @@ export function compileProgram(entry: string): Program {
   return { entry, files };
 }
 
-/** The project's own compiler, or the one that is installed beside this package. */
-function findCompiler(entry: string): Compiler {
+/**
+ * Returns the compiler of one of these projects, or else the one that is installed beside this package.
+ * @throws InvalidArgumentError that says what `file` needs.
+ */
+export function findCompiler(file: string, projects: readonly string[] = []): Compiler {
   let isTooNew = false;
-  for (const from of [entry, import.meta.url]) {
+  for (const from of [...projects, import.meta.url]) {
     for (const name of COMPILERS) {
       try {
         const ts = createRequire(from)(name) as Partial<Compiler>;
@@ -65,7 +82,6 @@ function findCompiler(entry: string): Compiler {
       }
     }
   }
-  const file = basenameOf(entry);
   throw new InvalidArgumentError(
     isTooNew
       ? `${file} cannot be run with TypeScript 7; install version 6 beside it: npm install --save-dev @typescript/typescript6`
@@ -77,6 +93,7 @@ function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
   const { outputText, sourceMapText, diagnostics } = ts.transpileModule(text, {
     fileName: path,
     reportDiagnostics: true,
+    transformers: { after: [countingWork(ts)] },
     compilerOptions: {
       module: ts.ModuleKind.CommonJS,
       target: ts.ScriptTarget.ES2023,

@@ -3,42 +3,68 @@ import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 
-import * as door from "../index.js";
+import { SeededRandom, SnapshotBlob } from "../../../runtime/index.js";
+import { Persister } from "../../../storage/index.js";
+import { SPEND } from "./instrument.js";
+import { lockDown } from "./lockdown.js";
 import type { Program } from "./program.js";
+import { GRADED_PACKAGES } from "./shipped.js";
+import { spend } from "./work.js";
 
 type Exports = Record<string, unknown>;
+type Body = (exports: Exports, require: (specifier: string) => unknown, module: object) => void;
 
-/** Runs a compiled program and returns what its entry exports. Stack traces then name the lines of the sources. */
-export async function evaluate(program: Program): Promise<Exports> {
-  const packages = await loadPackages(program);
-  const modules = new Map<string, { exports: Exports }>();
-  const load = (path: string): Exports => {
-    const known = modules.get(path);
-    if (known) return known.exports;
-    const module = { exports: {} };
-    modules.set(path, module);
-    const { code, imports } = program.files[path]!;
-    const require = (specifier: string): Exports => {
-      const target = imports[specifier];
-      return target ? load(target) : packages.get(`${path}\n${specifier}`)!;
-    };
-    const run = compileFunction(code, ["exports", "require", "module"], { filename: path });
-    run(module.exports, require, module);
-    return module.exports;
-  };
+/** The methods of the facades return instances of these classes, which the tester uses too. */
+const BEHIND_FACADES = [Persister, SeededRandom, SnapshotBlob];
+
+/**
+ * Links a compiled program, with `labs` as its "kvraft/labs". Returns a function that evaluates the files anew, and returns what
+ * the entry exports. Stack traces then name the lines of the sources. If `isGraded` is set, this locks the process down.
+ */
+export async function link(program: Program, labs: object, isGraded: boolean): Promise<() => Exports> {
+  const packages = await loadPackages(program, labs, isGraded);
   traceSources(program);
-  return load(program.entry);
+  const shared = [spend, ...BEHIND_FACADES, ...[...packages.values()].flatMap((each) => Object.values(each))];
+  const scope = { ...(isGraded && lockDown(shared)), [SPEND]: spend };
+  const bodies = new Map(Object.entries(program.files).map(([path, { code }]) => [path, bodyOf(path, code, scope)]));
+  return () => {
+    const modules = new Map<string, { exports: Exports }>();
+    const load = (path: string): Exports => {
+      const known = modules.get(path);
+      if (known) return known.exports;
+      const module = { exports: {} };
+      modules.set(path, module);
+      const { imports } = program.files[path]!;
+      const require = (specifier: string): Exports => {
+        const target = imports[specifier];
+        if (target) return load(target);
+        const found = packages.get(`${path}\n${specifier}`);
+        if (found === undefined) throw new Error(`"${specifier}" cannot be loaded this way; use an import statement`);
+        // The compiler's marker of an ES module stands before the module itself, whose exports may change.
+        return Object.create(found, { __esModule: { value: true } }) as Exports;
+      };
+      bodies.get(path)!.call(undefined, module.exports, require, module);
+      return module.exports;
+    };
+    return load(program.entry);
+  };
+}
+
+/** The names of `scope` hide globals. The code stands in an inner function, so that it may declare these names itself. */
+function bodyOf(path: string, code: string, scope: Readonly<Record<string, unknown>>): Body {
+  const source = `"use strict"; return function (exports, require, module) {\n${code}\n};`;
+  return compileFunction(source, Object.keys(scope), { filename: path, lineOffset: -1 })(
+    ...Object.values(scope),
+  ) as Body;
 }
 
 /** Packages are looked up from the file that imports them, except for this one: there must be only one of it. */
-async function loadPackages(program: Program): Promise<Map<string, Exports>> {
-  const packages = new Map<string, Exports>();
+async function loadPackages(program: Program, labs: object, isGraded: boolean): Promise<Map<string, object>> {
+  const packages = new Map<string, object>();
   for (const [path, { imports }] of Object.entries(program.files)) {
     for (const [specifier, target] of Object.entries(imports)) {
-      if (target !== null) continue;
-      const module = specifier === "kvraft/labs" ? door : await importFrom(path, specifier);
-      // The compiler's marker of an ES module, before the module itself, whose exports may change.
-      packages.set(`${path}\n${specifier}`, Object.create(module, { __esModule: { value: true } }) as Exports);
+      if (target !== null || (isGraded && !GRADED_PACKAGES.includes(specifier))) continue;
+      packages.set(`${path}\n${specifier}`, specifier === "kvraft/labs" ? labs : await importFrom(path, specifier));
     }
   }
   return packages;

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -78,6 +78,8 @@ export function createProject(folder: string | undefined): string {
   };
   writeFileSync(join(target, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, "tsconfig.json"), `${JSON.stringify(TSCONFIG, null, 2)}\n`);
+  mkdirSync(join(target, ".github/workflows"), { recursive: true });
+  copyFileSync(join(home, "tools/labs/project/classroom.yml"), join(target, ".github/workflows/classroom.yml"));
   writeFileSync(join(target, ".npmrc"), NPMRC);
   writeFileSync(join(target, ".gitignore"), "node_modules/\nkvraft-lab/\n");
   return `Created ${folder}. Next:\n\n  cd ${shellWord(folder)}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; README.md says how.`;

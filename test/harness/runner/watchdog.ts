@@ -1,0 +1,37 @@
+import { Worker } from "node:worker_threads";
+
+/* eslint-disable unicorn/require-post-message-target-origin -- a thread of Node has no origin */
+
+// A loop that never lets go of the thread (promises that feed promises, for instance) cannot be ended from inside, and
+// vitest's own time limit never fires. So a second thread watches: it says which run is stuck, and ends the process.
+const WATCH = `
+  const { parentPort } = require("node:worker_threads");
+  const { writeSync } = require("node:fs");
+  const end = (complaint) => {
+    writeSync(2, complaint + "\\n");
+    process.kill(process.pid, "SIGKILL");
+  };
+  let timer;
+  parentPort.on("message", (run) => {
+    clearTimeout(timer);
+    if (run !== null) timer = setTimeout(end, run.limitMs, run.complaint);
+  });
+`;
+
+let worker: Worker | undefined;
+
+/**
+ * Ends the whole process with `complaint` on stderr unless `unwatch`, or another `watch`, is called within `limitMs` of
+ * real time.
+ */
+export function watch(limitMs: number, complaint: string): void {
+  if (!worker) {
+    worker = new Worker(WATCH, { eval: true });
+    worker.unref();
+  }
+  worker.postMessage({ limitMs, complaint });
+}
+
+export function unwatch(): void {
+  worker?.postMessage(null);
+}

@@ -1,0 +1,112 @@
+// Finds hand-ins and their source files. Nothing else of a hand-in is read: not its package.json, its tsconfig.json or its kvraft.
+import { readdirSync, realpathSync, statSync, type Dirent } from "node:fs";
+import { basename, isAbsolute, join, relative, resolve, sep } from "node:path";
+import { runInNewContext } from "node:vm";
+
+import { InvalidArgumentError } from "../../../runtime/index.js";
+import { basenameOf, CompileError, compileProgram } from "../student/compile.js";
+import type { Program } from "../student/program.js";
+import { foreignImportsOf, isInPackage } from "../student/shipped.js";
+import { NEEDS } from "../student/subject.js";
+
+export interface HandIn {
+  /** The name of its folder, or its path if two folders have that name. */
+  readonly name: string;
+  readonly path: string;
+}
+
+/** The hand-in needs a person's attention, and its points would mean nothing. */
+export class NotGradable extends Error {}
+
+const LAB_FILES = new Set(Object.values(NEEDS).map(({ file }) => file));
+const IGNORED = /^(\..*|node_modules|__MACOSX)$/;
+const ARCHIVE = /\.(zip|tar|tgz|gz|bz2|xz|7z|rar)$/i;
+/** How many levels of folders may lie above a lab's file. */
+const MAX_NESTING = 6;
+const MAX_SOURCE_BYTES = 2 << 20;
+/** Some nested expressions take the compiler exponential time. */
+const MAX_COMPILE_MS = 60_000;
+
+/**
+ * Lists the hand-ins in these folders. A folder is one hand-in if `isSingle` is set, or if it or its src/ holds a lab's file.
+ * Otherwise each folder and archive in it is one, and `onStray` gets the other files.
+ * @throws InvalidArgumentError
+ */
+export function findHandIns(folders: readonly string[], isSingle: boolean, onStray: (path: string) => void): HandIn[] {
+  if (folders.length === 0) throw new InvalidArgumentError("name a hand-in or a folder of them: kvraft lab grade DIR");
+  const found = folders.flatMap((folder) => {
+    if (!isFolder(folder)) throw new InvalidArgumentError(`${folder} is not a folder; name the folder of a hand-in`);
+    const entries = [...entriesOf(folder), ...entriesOf(join(folder, "src"))];
+    if (isSingle || entries.some(({ name }) => LAB_FILES.has(name))) return [folder];
+    const paths = entriesOf(folder).map(({ name }) => join(folder, name));
+    const inside = paths.filter((path) => isFolder(path) || ARCHIVE.test(path));
+    if (inside.length === 0) throw new InvalidArgumentError(`${folder} holds no lab's file and no folder`);
+    for (const path of paths) if (!inside.includes(path)) onStray(path);
+    return inside;
+  });
+  const paths = [...new Set(found.map((path) => resolve(path)))];
+  const names = paths.map((path) => basename(path));
+  return paths.map((path) => {
+    const name = basename(path);
+    return { name: names.indexOf(name) === names.lastIndexOf(name) ? name : basenameOf(path), path };
+  });
+}
+
+/** Compiles the hand-in's file of this name. @throws CompileError if that is the student's fault, or else NotGradable. */
+export function compileHandIn({ path: folder }: HandIn, file: string): Program {
+  if (!isFolder(folder)) throw new NotGradable("it is an archive; unpack it into a folder");
+  let program: Program;
+  try {
+    const root = realpathSync(folder);
+    const entry = findFile(folder, file);
+    const compile = (): Program => compileProgram(entry, { admit: admitting(root) });
+    program = runInNewContext("compile()", { compile }, { timeout: MAX_COMPILE_MS }) as Program;
+  } catch (error) {
+    if (error instanceof CompileError || error instanceof NotGradable) throw error;
+    throw new NotGradable(`${file} cannot be compiled: ${(error as Error).message}`);
+  }
+  const foreign = foreignImportsOf(program);
+  if (foreign.length > 0) throw new CompileError(foreign.join("\n"));
+  return program;
+}
+
+/** Returns a check that each file is the hand-in's own, also behind symbolic links. */
+function admitting(root: string): (path: string) => void {
+  let bytes = 0;
+  return (path) => {
+    const inside = relative(root, realpathSync(path));
+    if (inside.startsWith(`..${sep}`) || isAbsolute(inside) || isInPackage(inside)) {
+      throw new CompileError(`${basenameOf(path)} is not one of the hand-in's own files, so grading refuses it`);
+    }
+    bytes += statSync(path).size;
+    if (bytes > MAX_SOURCE_BYTES)
+      throw new NotGradable(`its source files have more than ${MAX_SOURCE_BYTES >> 20} MiB`);
+  };
+}
+
+/** Searches level by level, because an unpacked archive often adds a folder or two. */
+function findFile(root: string, file: string): string {
+  let level = [root];
+  for (let depth = 0; depth <= MAX_NESTING; depth++) {
+    const [first, second] = level.map((folder) => join(folder, file)).filter((path) => isFile(path));
+    if (second !== undefined) {
+      throw new NotGradable(`it has both ${relative(root, first!)} and ${relative(root, second)}; remove one`);
+    }
+    if (first !== undefined) return first;
+    level = level.flatMap((folder) =>
+      entriesOf(folder).flatMap((entry) => (entry.isDirectory() ? [join(folder, entry.name)] : [])),
+    );
+  }
+  const archive = entriesOf(root).find(({ name }) => ARCHIVE.test(name));
+  if (archive) throw new NotGradable(`it has no ${file}, but the archive ${archive.name}; unpack that`);
+  throw new CompileError(`the hand-in has no file ${file}`);
+}
+
+const isFolder = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
+const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
+
+function entriesOf(folder: string): Dirent[] {
+  if (!isFolder(folder)) return [];
+  const entries = readdirSync(folder, { withFileTypes: true }).filter(({ name }) => !IGNORED.test(name));
+  return entries.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+}

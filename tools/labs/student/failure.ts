@@ -1,0 +1,52 @@
+import { mkdirSync } from "node:fs";
+import { dirname, join } from "node:path";
+
+import { shellWord } from "../../../runtime/index.js";
+import { writeInspector } from "../../inspector/index.js";
+import type { Journal } from "../journal.js";
+import { recordOf } from "../recording.js";
+import { explain, messageOf } from "../report.js";
+import { placesOf } from "./evaluate.js";
+import type { Job } from "./job.js";
+
+/** A run of a test that has failed. */
+export interface Failure {
+  readonly title: string;
+  readonly seed: number;
+  readonly error: unknown;
+  readonly journal: Journal | null;
+}
+
+/** Returns the command that repeats the run. */
+export function replayOf({ title, seed }: Failure, { file }: Job): string {
+  return `npx kvraft lab "${title}"${file && ` ${shellWord(file)}`} --seed ${seed}`;
+}
+
+/** Explains a failure in full, and writes its page. It never throws, because the verdict is already given. */
+export function reportOf(failure: Failure, job: Job): string[] {
+  const { error, journal } = failure;
+  return [
+    ...attempt("explanation", () => explain(error, placesOf(error), journal)),
+    "",
+    ...attempt("page", () => writePage(failure, job)),
+    `  Run this test alone: ${replayOf(failure, job)}`,
+    "",
+  ];
+}
+
+function attempt(what: string, linesOf: () => string[]): string[] {
+  try {
+    return linesOf();
+  } catch (error) {
+    return [`  There is no ${what} of this run: ${messageOf(error)}`];
+  }
+}
+
+function writePage(failure: Failure, job: Job): string[] {
+  const { title, seed, error, journal } = failure;
+  if (journal === null || job.folder === null) return [];
+  const page = join(job.folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
+  mkdirSync(dirname(page), { recursive: true });
+  writeInspector(page, recordOf(journal, { title, seed, replay: replayOf(failure, job), text: messageOf(error) }));
+  return [`  See the whole run in a browser: ${page}`];
+}
