@@ -39,6 +39,10 @@ test("a new project fails, with instructions on how to begin", () => {
   expect(Object.keys(manifest["devDependencies"]!)).toEqual(["@types/node", "kvraft", "typescript"]);
   // Version 7 cannot be called from JavaScript: the first `kvraft lab` would fail.
   expect(manifest["devDependencies"]).toMatchObject({ typescript: expect.stringMatching(/^\^6\./) });
+  // CI checks this template with actionlint.
+  expect(readFileSync(join(folder, "my-raft/.github/workflows/classroom.yml"))).toEqual(
+    readFileSync(join(ROOT, "tools/labs/project/classroom.yml")),
+  );
   const { status, output } = lab("2A", "my-raft/raft.ts");
   expect(status).toBe(1);
   expect(output).toContain("expected one leader, got none in 5 s");
@@ -75,7 +79,7 @@ test("an infinite loop is stopped, and its line is reported", () => {
   const { status, output } = labOf("initial election", "// TODO 2A: no word", "for (;;) this.isKilled = false;\n//");
   expect(status).toBe(1);
   expect(output).toContain("an endless loop?");
-  expect(output).toMatch(/at .*ticker \(.*raft\.ts:\d+\)/);
+  expect(output).toMatch(/raft\.ts:\d+:\d+ {2}in ticker\n[^>]*>\s+\d+ \|\s+for \(;;\)/);
 });
 
 test("a syntax error, a missing function, a missing file, and an unknown test", () => {
