@@ -1,5 +1,5 @@
 // Finds hand-ins and their source files. Nothing else of a hand-in is read: not its package.json, its tsconfig.json or its kvraft.
-import { readdirSync, realpathSync, statSync, type Dirent } from "node:fs";
+import { readdirSync, realpathSync, statSync, type Dirent, type Stats } from "node:fs";
 import { basename, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { runInNewContext } from "node:vm";
 
@@ -25,7 +25,7 @@ const ARCHIVE = /\.(zip|tar|tgz|gz|bz2|xz|7z|rar)$/i;
 const MAX_NESTING = 6;
 const MAX_SOURCE_BYTES = 2 << 20;
 /** Some nested expressions take the compiler exponential time. */
-const MAX_COMPILE_MS = 60_000;
+const MAX_COMPILE_MS = 20_000;
 
 /**
  * Lists the hand-ins in these folders. A folder is one hand-in if `isSingle` is set, or if it or its src/ holds a lab's file.
@@ -102,11 +102,25 @@ function findFile(root: string, file: string): string {
   throw new CompileError(`the hand-in has no file ${file}`);
 }
 
-const isFolder = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
-const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
+const isFolder = (path: string): boolean => statOf(path)?.isDirectory() ?? false;
+const isFile = (path: string): boolean => statOf(path)?.isFile() ?? false;
+
+/** Returns null for a path that leads nowhere, such as a symbolic link to itself. */
+function statOf(path: string): Stats | null {
+  try {
+    return statSync(path);
+  } catch {
+    return null;
+  }
+}
 
 function entriesOf(folder: string): Dirent[] {
   if (!isFolder(folder)) return [];
-  const entries = readdirSync(folder, { withFileTypes: true }).filter(({ name }) => !IGNORED.test(name));
-  return entries.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  try {
+    const entries = readdirSync(folder, { withFileTypes: true }).filter(({ name }) => !IGNORED.test(name));
+    return entries.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new InvalidArgumentError(`${folder} cannot be read (${code}); check its permissions`);
+  }
 }
