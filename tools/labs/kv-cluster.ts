@@ -4,7 +4,10 @@ import { forkRandom, type Random } from "../../runtime/index.js";
 import { HistoryRecorder } from "../../sim/internal.js";
 import { shuffled } from "../sweep/index.js";
 import { Channel } from "./channel.js";
+import { ClerkLink } from "./clerk-link.js";
+import type { VersionedClerk } from "./contract-2025.js";
 import type { Clerk, KVServer, Raft } from "./contract.js";
+import { checkingDoubts } from "./doubts.js";
 import type { Journal } from "./journal.js";
 import { checkValue } from "./kv-checks.js";
 import { type Lab, LabError, type Meter } from "./lab.js";
@@ -93,6 +96,8 @@ export function journalApplied(
 export abstract class StoreCluster<C> implements Meter {
   readonly servers: number;
   protected readonly lab: Lab;
+  /** Whether a message may have been lost so far. */
+  protected hasFaults: boolean;
   readonly #random: Random;
   readonly #cluster: ServiceCluster<KVServer>;
 
@@ -102,6 +107,7 @@ export abstract class StoreCluster<C> implements Meter {
     const onFailure = (error: Error): void => lab.fail(error);
     this.servers = size;
     this.lab = lab;
+    this.hasFaults = unreliable === true;
     this.#random = forkRandom(runtime.random, "clerk ends");
     this.#cluster = new ServiceCluster(runtime, size, (context) => {
       const kv = start({ ...context, maxRaftState, runtime, onFailure });
@@ -126,6 +132,10 @@ export abstract class StoreCluster<C> implements Meter {
     return this.#cluster.all;
   }
 
+  protected get highestTerm(): number {
+    return Math.max(...this.#cluster.nodes.map((node) => node?.raft.getState().term ?? 0));
+  }
+
   // ---- servers and links
 
   /** Starts server i from what it left on disk. Does not connect it. */
@@ -134,6 +144,7 @@ export abstract class StoreCluster<C> implements Meter {
   }
 
   shutdownServer(i: number): void {
+    this.hasFaults = true;
     this.#cluster.connect(i, false);
     this.#cluster.shutdown(i);
   }
@@ -144,6 +155,7 @@ export abstract class StoreCluster<C> implements Meter {
 
   /** Servers reach those on their own side only. Each server is on one of the two. */
   partition(one: readonly number[], other: readonly number[]): void {
+    this.hasFaults = true;
     this.#cluster.partition(one, other);
   }
 
@@ -159,9 +171,11 @@ export abstract class StoreCluster<C> implements Meter {
   // ---- clerks
 
   /** A clerk with ends of its own to every server, in random order, of which those to `reachable` work. */
-  makeClerk(reachable: readonly number[] = this.all): C {
+  makeClerk(reachable: readonly number[] = this.all, link?: ClerkLink): C {
+    if (link !== undefined) this.hasFaults = true;
     // The order is shuffled, so that no clerk can take a position for the number of a server.
-    return this.clerkOn(this.#cluster.clientEnds(shuffled(this.#random, this.servers), reachable));
+    const ends = this.#cluster.clientEnds(shuffled(this.#random, this.servers), reachable);
+    return this.clerkOn(link?.wrap(ends) ?? ends);
   }
 
   /** Lets all clerks reach every server. */
@@ -234,7 +248,18 @@ export class VersionedCluster extends StoreCluster<RecordedClerk> {
 
   protected clerkOn(ends: readonly ClientEnd[]): RecordedClerk {
     const { subject, runtime } = this.lab;
-    return this.history.record(subject.solutions.makeKVRsmClerk(ends, { runtime }));
+    const link = new ClerkLink(runtime.clock);
+    const clerk = subject.solutions.makeKVRsmClerk(link.wrap(ends), { runtime });
+    // A clerk knows the leader once a get has returned. Before that, a follower's refusal can make it resend a put.
+    let knownTerm: number | undefined;
+    const get: VersionedClerk["get"] = async (key) => {
+      const term = this.highestTerm;
+      const result = await clerk.get(key);
+      knownTerm = term;
+      return result;
+    };
+    const isCalm = (): boolean => !this.hasFaults && knownTerm === this.highestTerm;
+    return this.history.record({ ...checkingDoubts(clerk, link, isCalm), get });
   }
 
   operations(): number {

@@ -1,5 +1,7 @@
 import { Network, Server } from "../../labrpc/internal.js";
+import { ClerkLink } from "./clerk-link.js";
 import type { KVSrv, VersionedClerk } from "./contract-2025.js";
+import { checkingDoubts } from "./doubts.js";
 import type { Lab, Meter } from "./lab.js";
 
 /** The single server of the versioned store on the labs' network, with any number of clerks. */
@@ -8,11 +10,13 @@ export class KVSrvCluster implements Meter {
   readonly net: Network;
   readonly server: KVSrv;
   readonly #lab: Lab;
+  readonly #isReliable: boolean;
   #clerks = 0;
   #operations = 0;
 
   constructor(lab: Lab, { unreliable = false } = {}) {
     this.#lab = lab;
+    this.#isReliable = !unreliable;
     this.net = new Network(lab.runtime);
     this.net.reliable(!unreliable);
     this.server = lab.subject.solutions.startKVSrv({ runtime: lab.runtime });
@@ -20,11 +24,13 @@ export class KVSrvCluster implements Meter {
     lab.addMeter(this);
   }
 
-  /** Creates a clerk with its own endpoint. Its calls count as operations. */
-  makeClerk(): VersionedClerk {
+  /** Creates a clerk with its own endpoint. Its calls count as operations, and its ErrMaybe must have a reason. */
+  makeClerk(link?: ClerkLink): VersionedClerk {
     const { subject, runtime } = this.#lab;
     const end = this.net.makeEnd(`c${this.#clerks++}>0`, "server-0");
-    const clerk = subject.solutions.makeKVSrvClerk(end, { runtime });
+    const counter = link ?? new ClerkLink(runtime.clock);
+    const own = subject.solutions.makeKVSrvClerk(counter.wrap([end])[0]!, { runtime });
+    const clerk = checkingDoubts(own, counter, () => this.#isReliable && link === undefined);
     return {
       get: (key) => this.#counted(clerk.get(key)),
       put: (key, value, version) => this.#counted(clerk.put(key, value, version)),

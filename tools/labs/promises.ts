@@ -21,9 +21,10 @@ export const PROMISES = {
   exactlyOnce: "Each write takes effect exactly once, however often a clerk sends it (§8).",
   linearizable: "A read returns what the latest completed write left, whichever server answers (§8).",
   answers: "The store answers while a majority of its servers reach each other, and only then (§8).",
+  resends: "A clerk resends a request until a server has answered it, and the leader answers each one (§8).",
   versions: "A put takes effect only at the key's current version, and raises that version by one (lab kvsrv).",
   maybe:
-    "A put returns ErrMaybe if it was resent and then refused, and ErrVersion only if it had no effect (lab kvsrv).",
+    "A put returns ErrMaybe only if it was resent and then refused, and ErrVersion only if it had no effect (lab kvsrv).",
   noSessions:
     "The versioned store keeps nothing for each client: the version alone makes a put apply at most once (lab kvsrv).",
   excludes: "Mutual exclusion: at most one client holds a lock at a time (lab lock).",

@@ -57,7 +57,7 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
     [
       "reports ErrMaybe without a resend",
       "one client and",
-      /returned ErrMaybe, expected ErrVersion/,
+      /returned ErrMaybe although it was sent only once/,
       ["isResent && ", ""],
     ],
     [
@@ -92,8 +92,54 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
       /resend a put until the server replies/,
       ["const err = reply?.err;", 'const err = reply?.err ?? "ErrMaybe";'],
     ],
+    ["never reports ErrMaybe, by the rule test", "rule: a put whose reply", /but it took effect/, NEVER_MAYBE],
+    [
+      "gives up on a put, by the rule test",
+      "rule: a put is resent",
+      /no server has applied it/,
+      ["const err = reply?.err;", 'const err = reply?.err ?? (isResent ? "ErrMaybe" : undefined);'],
+    ],
+    [
+      "gives up on a get",
+      "rule: a get is resent",
+      /although no server had replied/,
+      ["if (reply !== null) return reply;", 'return reply ?? { err: "ErrNoKey", value: "", version: 0 };'],
+    ],
+    [
+      "keeps its doubt for the next put",
+      "rule: a put that is refused",
+      /sent only once/,
+      ["let isResent = false; ; isResent = true", "let isResent = this.doubt; ; isResent = this.doubt = true"],
+    ],
+    [
+      "sends each put twice",
+      "many clients",
+      /although no message was lost/,
+      ["const err = reply?.err;", 'const err = isResent || reply?.err === "OK" ? reply?.err : undefined;'],
+    ],
   ],
   lock: [
+    [
+      "takes ErrMaybe for a refusal, by the rule test",
+      "rule: an acquire in doubt that took",
+      /no acquire/,
+      ["if (value === this.id) return;", ""],
+    ],
+    [
+      "takes ErrMaybe for a success, by the rule test",
+      "rule: an acquire in doubt that was",
+      /while client 1 holds it/,
+      ['=== "OK"', '!== "ErrVersion"'],
+    ],
+    [
+      "releases twice after ErrMaybe",
+      "rule: a release",
+      /client 2 acquired the lock "l" while client 1 holds it/,
+      [
+        'await this.clerk.put(this.name, "", version);',
+        'if ((await this.clerk.put(this.name, "", version)) !== "OK") await this.clerk.put(this.name, "", (await this.clerk.get(this.name)).version);',
+      ],
+    ],
     [
       "shares one id among all clients",
       "acquire and release",
@@ -175,6 +221,12 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
   ],
   kv: [
     [
+      "forgets the leader",
+      "many clients",
+      /ErrMaybe after \d requests, although no message was lost/,
+      ["for (let tries = 0; ; tries++) {", "this.leader = 0; for (let tries = 0; ; tries++) {"],
+    ],
+    [
       "never reports ErrMaybe",
       "unreliable net, many",
       /returned ErrVersion, but it took effect.*return ErrMaybe/,
@@ -244,7 +296,7 @@ test("a client that polls without sleeping does not stop virtual time", async ()
 });
 
 test("a label selects its own suite, and a label without a skeleton says what to run instead", () => {
-  expect(chooseTests("kv").tests).toHaveLength(22);
-  expect(chooseTests("KVSRV").tests).toHaveLength(4);
+  expect(chooseTests("kv").tests).toHaveLength(27);
+  expect(chooseTests("KVSRV").tests).toHaveLength(9);
   expect(() => chooseTests("4A")).toThrow(/has no skeleton.*run rsm and kv/);
 });

@@ -45,14 +45,14 @@ test("a student completes the four skeletons, and passes their suites", () => {
   );
   writeFileSync(join(folder, "raft.ts"), raft);
   expect(lab("kvsrv")).toMatchObject(passed("The next part:                   npx kvraft lab lock"));
-  expect(lab("lock")).toMatchObject(passed("lock is done: all 6 tests passed."));
+  expect(lab("lock")).toMatchObject(passed("lock is done: all 9 tests passed."));
   expect(lab("rsm")).toMatchObject(passed("rsm is done: all 8 tests passed."));
   expect(lab("unreliable net, restarts, partitions, snapshots, many clients (kv)")).toMatchObject(
     passed("... Passed --"),
   );
   // The student's Raft encodes its whole log for each entry, which triples the time of the tests without snapshots.
   complete({ "rsm.ts": ON_SHIPPED["rsm.ts"], "kvrsm.ts": [] });
-  expect(lab("kv")).toMatchObject(passed("kv is done: all 22 tests passed."));
+  expect(lab("kv")).toMatchObject(passed("kv is done: all 27 tests passed."));
 });
 
 test.each([

@@ -1,11 +1,14 @@
 import { checkAppends, marker } from "../kv-checks.js";
 import { KVCluster } from "../kv-cluster.js";
 import { Suite } from "../test.js";
+import { sessionRules } from "./clerk-rules.js";
 import { onePartitionTest } from "./kv-directed.js";
 import { faultTests, genericTest, speedTest } from "./kv-generic.js";
 import { APPENDS } from "./kv-workloads.js";
 
 export const suite3A = new Suite("3A");
+
+sessionRules(suite3A);
 
 genericTest(suite3A, APPENDS, { clients: 1, servers: 5 });
 

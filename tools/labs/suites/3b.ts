@@ -1,4 +1,5 @@
 import { Suite } from "../test.js";
+import { snapshotRules } from "./clerk-rules.js";
 import { installSnapshotTest, snapshotSizeTest } from "./kv-directed.js";
 import { snapshotFaultTests, speedTest } from "./kv-generic.js";
 import { APPENDS } from "./kv-workloads.js";
@@ -7,6 +8,7 @@ export const suite3B = new Suite("3B");
 
 const maxRaftState = 1000;
 
+snapshotRules(suite3B, maxRaftState);
 installSnapshotTest(suite3B, APPENDS, maxRaftState);
 snapshotSizeTest(suite3B, APPENDS, maxRaftState);
 speedTest(suite3B, APPENDS, "ops complete fast enough", maxRaftState);

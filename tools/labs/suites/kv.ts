@@ -1,4 +1,6 @@
+import { VersionedCluster } from "../kv-cluster.js";
 import { Suite } from "../test.js";
+import { versionedRules } from "./clerk-rules.js";
 import { faultTests, genericTest, snapshotFaultTests, speedTest } from "./kv-generic.js";
 import { installSnapshotTest, onePartitionTest, snapshotSizeTest } from "./kv-directed.js";
 import { VERSIONED_PUTS } from "./kv-workloads.js";
@@ -7,6 +9,11 @@ import { VERSIONED_PUTS } from "./kv-workloads.js";
 export const suiteKv = new Suite("kv");
 
 const maxRaftState = 1000;
+
+versionedRules(suiteKv, (lab) => {
+  const cluster = new VersionedCluster(lab, { servers: 3 });
+  return (link) => cluster.makeClerk(cluster.all, link);
+});
 
 genericTest(suiteKv, VERSIONED_PUTS, { clients: 1, servers: 5 });
 speedTest(suiteKv, VERSIONED_PUTS, "ops complete fast enough", -1);

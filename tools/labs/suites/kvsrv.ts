@@ -4,6 +4,7 @@ import { Race } from "../racing.js";
 import { Suite } from "../test.js";
 import { randomText } from "../values.js";
 import { VersionedHistory } from "../versioned-history.js";
+import { versionedRules } from "./clerk-rules.js";
 
 export const suiteKvsrv = new Suite("kvsrv");
 
@@ -19,6 +20,12 @@ suiteKvsrv.test("one client and reliable put (kvsrv)", async (lab) => {
   // A key with an empty value exists. The lock of the next lab depends on that.
   await clerk.expectPut("k", "", 1, "OK");
   await clerk.check("k", "", 2);
+});
+
+versionedRules(suiteKvsrv, (lab) => {
+  const cluster = new KVSrvCluster(lab);
+  const history = new VersionedHistory(lab);
+  return (link) => history.record(cluster.makeClerk(link));
 });
 
 suiteKvsrv.test("many clients racing to put values to the same key (kvsrv)", async (lab) => {

@@ -109,6 +109,53 @@ suiteLock.test("one client holds two locks (lock)", async (lab) => {
   await a.whileFree(waitingForA);
 });
 
+/** Returns a clerk whose puts all seem to have been resent. `before` and `after` run around each, as if messages were slow. */
+function doubting(
+  clerk: VersionedClerk,
+  { before, after }: { before?: () => Promise<void>; after?: () => Promise<void> },
+): VersionedClerk {
+  return {
+    get: (key) => clerk.get(key),
+    put: async (key, value, version) => {
+      await before?.();
+      const result = await clerk.put(key, value, version);
+      await after?.();
+      return result === "ErrNoKey" ? result : "ErrMaybe";
+    },
+  };
+}
+
+suiteLock.test("rule: an acquire in doubt that took effect holds the lock (lock)", async (lab) => {
+  const lock = new WatchedLock(lab, "l");
+  await lock.whileFree(lock.handle(0, doubting(new KVSrvCluster(lab).makeClerk(), {})).acquire());
+});
+
+suiteLock.test("rule: an acquire in doubt that was refused waits (lock)", async (lab) => {
+  const cluster = new KVSrvCluster(lab);
+  const lock = new WatchedLock(lab, "l");
+  const rival = lock.handle(1, cluster.makeClerk());
+  let overtaken: Promise<void> | undefined;
+  const before = (): Promise<void> => (overtaken ??= lock.whileFree(rival.acquire()));
+  const waiting = lab.spawn(() => lock.handle(0, doubting(cluster.makeClerk(), { before })).acquire());
+  await lab.sleep(1000);
+  await before();
+  await rival.release();
+  await lock.whileFree(waiting);
+});
+
+suiteLock.test("rule: a release in doubt does not free the next holder's lock (lock)", async (lab) => {
+  const cluster = new KVSrvCluster(lab);
+  const lock = new WatchedLock(lab, "l");
+  const first = lock.handle(0, doubting(cluster.makeClerk(), { after: () => lab.sleep(1000) }));
+  await lock.whileFree(first.acquire());
+  // The second client acquires the lock before the first learns the outcome of its release.
+  const acquired = lab.spawn(() => lock.handle(1, cluster.makeClerk()).acquire());
+  await first.release();
+  await lock.whileFree(acquired);
+  void lab.spawn(() => lock.handle(2, cluster.makeClerk()).acquire());
+  await lab.sleep(2000);
+});
+
 function contentionTest(clients: number, unreliable: boolean): void {
   const title = `${unreliable ? "unreliable net, " : ""}${clients === 1 ? "one lock client" : `${clients} lock clients`}`;
   suiteLock.test(`${title} (lock)`, async (lab) => {

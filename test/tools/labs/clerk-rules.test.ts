@@ -1,0 +1,50 @@
+import { compileFunction } from "node:vm";
+
+import { transformSync } from "rolldown/utils";
+import { expect, test } from "vitest";
+
+import * as labs from "../../../tools/labs/index.js";
+import { subjectOf } from "../../../tools/labs/student/subject.js";
+import { SUITES } from "../../../tools/labs/suites/index.js";
+import { readText } from "../../harness/documents.js";
+import { firstFailure } from "./explained.js";
+import { edited, type Edit } from "./solutions-2025.js";
+import { makeRaft } from "./student-raft.js";
+
+const RULES = [...SUITES["3A"].tests, ...SUITES["3B"].tests].filter(({ title }) => title.startsWith("rule: "));
+
+function storeWith(...edits: Edit[]) {
+  const source = edited(readText("test/tools/labs/student-kv.ts"), edits);
+  const { code } = transformSync(
+    "kv.ts",
+    source.replaceAll(/^import .*/gm, "").replaceAll("export function", "function"),
+  );
+  const imports = { ...labs, makeRaft };
+  const load = compileFunction(`${code}\nreturn { startKVServer, makeClerk };`, Object.keys(imports));
+  return subjectOf(load(...Object.values(imports)), "kv.ts", "3A");
+}
+
+test.each([1, 2, 3])("a correct store passes the rule tests of 3A and 3B with seed %i", async (seed) => {
+  expect(await firstFailure(RULES, storeWith(), seed)).toBeNull();
+});
+
+test.each<[string, string, Edit]>([
+  ["gives all clerks one id", "two clerks", ["runtime.random.int(1, 2 ** 48)", "1"]],
+  ["applies duplicates", "a resent append", [" && op.sequence > (sequences.get(op.clerk) ?? 0)", ""]],
+  [
+    "numbers each attempt",
+    "a resent append",
+    ['"KVServer.Submit", args', '"KVServer.Submit", { ...args, sequence: ++sequence }'],
+  ],
+  [
+    "remembers requests on the leader alone",
+    "a new leader",
+    ["sequences.set(", "if (waiting.has(index)) sequences.set("],
+  ],
+  ["skips only the latest request", "a late copy", ["sequence > (sequences", "sequence !== (sequences"]],
+  ["confirms any entry at the index", "a deposed leader", ["clerk !== op.clerk || sequence !== op.sequence", "false"]],
+  ["ignores its stored snapshot", "a restarted server begins", ["restore(persister.readSnapshot());", ""]],
+  ["leaves the requests out of snapshots", "a snapshot knows", ["[...sequences]", "[]"]],
+])("a store that %s first fails the rule: %s", async (_, rule, edit) => {
+  expect((await firstFailure(RULES, storeWith(edit)))?.test).toContain(`rule: ${rule}`);
+});

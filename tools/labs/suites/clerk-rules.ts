@@ -1,0 +1,227 @@
+// Rule tests of the stores. Each loses or repeats the messages of one clerk, so that a single rule decides the result.
+
+import { ClerkLink } from "../clerk-link.js";
+import type { PutResult } from "../contract-2025.js";
+import { within } from "../deadline.js";
+import { KVCluster, type LabClerk } from "../kv-cluster.js";
+import { type Lab, LabError } from "../lab.js";
+import type { Promised } from "../promises.js";
+import type { Suite } from "../test.js";
+import type { RecordedClerk } from "../versioned-history.js";
+
+/** A store that has a majority answers well within this time. */
+const PATIENCE_MS = 20_000;
+/** Messages are lost for this long, in which a clerk tries every server several times. */
+const OUTAGE_MS = 2000;
+
+function linkOf(lab: Lab): ClerkLink {
+  const link = new ClerkLink(lab.clock);
+  lab.describers.push(() => link.describe());
+  return link;
+}
+
+/** Awaits a call that nothing holds up any longer. */
+function returned<T>(lab: Lab, what: string, call: Promise<T>): Promise<T> {
+  const complain = (): string => `${what} has not returned in ${PATIENCE_MS / 1000} s, although all messages arrive`;
+  return within(lab, PATIENCE_MS, call, complain, "resends");
+}
+
+/** Adds the rules of a versioned clerk. `start` starts the store, and returns the function that makes its clerks. */
+export function versionedRules(suite: Suite, start: (lab: Lab) => (link?: ClerkLink) => RecordedClerk): void {
+  interface Scene {
+    readonly lab: Lab;
+    readonly link: ClerkLink;
+    readonly clerk: RecordedClerk;
+    readonly other: RecordedClerk;
+  }
+  const rule = (title: string, body: (scene: Scene) => Promise<void>): void =>
+    suite.test(`rule: ${title} (${suite.part})`, async (lab) => {
+      const makeClerk = start(lab);
+      const link = linkOf(lab);
+      const clerk = makeClerk(link);
+      // A clerk that has not found the leader yet may have to resend its first put.
+      await returned(lab, "get(k)", clerk.check("k", "", 0));
+      await returned(lab, "put(k)", clerk.expectPut("k", "first", 0, "OK"));
+      await body({ lab, link, clerk, other: makeClerk() });
+    });
+
+  /** Puts "second" while messages are lost, runs `meanwhile`, and returns the result once they arrive again. */
+  const putDuring = async (
+    { lab, link, clerk }: Scene,
+    fate: "loseRequest" | "loseReply",
+    meanwhile: () => Promise<unknown>,
+  ): Promise<PutResult> => {
+    link.script(fate);
+    const put = lab.spawn(() => clerk.put("k", "second", 1));
+    await lab.sleep(OUTAGE_MS);
+    await meanwhile();
+    link.script("deliver");
+    return await returned(lab, "put(k)", put);
+  };
+
+  rule("a get is resent until a server replies", async ({ lab, link, clerk }) => {
+    link.script("loseRequest");
+    const get = lab.spawn(() => clerk.get("k"));
+    await lab.sleep(OUTAGE_MS);
+    link.script("deliver");
+    const { err, version } = await returned(lab, "get(k)", get);
+    if (version !== 1) throw new LabError(`get(k) returned ${err}, although no server had replied`, "resends");
+  });
+
+  rule("a put is resent until a server replies", async (scene) => {
+    const result = await putDuring(scene, "loseRequest", () => Promise.resolve());
+    const { version } = await scene.other.get("k");
+    if (version !== 2) throw new LabError(`put(k) returned ${result}, and no server has applied it`, "resends");
+  });
+
+  rule("a put whose reply is lost is not reported as refused", async (scene) => {
+    // The history fails the test as soon as a put that was read returns ErrVersion or ErrNoKey.
+    await putDuring(scene, "loseReply", () => scene.other.get("k"));
+    await scene.other.check("k", "second", 2);
+  });
+
+  rule("a put in doubt does not overwrite a later one", async (scene) => {
+    const { other } = scene;
+    let latest = 0;
+    await putDuring(scene, "loseReply", async () => {
+      latest = (await other.get("k")).version + 1;
+      await other.expectPut("k", "third", latest - 1, "OK");
+    });
+    await other.check("k", "third", latest);
+  });
+
+  rule("a put that is refused at once returns ErrVersion", async (scene) => {
+    // The doubt about an earlier put must not carry over.
+    await putDuring(scene, "loseReply", () => Promise.resolve());
+    await scene.clerk.get("k");
+    await scene.clerk.expectPut("k", "too old", 1, "ErrVersion");
+  });
+}
+
+interface Store {
+  readonly lab: Lab;
+  readonly cluster: KVCluster;
+  readonly link: ClerkLink;
+  readonly clerk: LabClerk;
+  /** Fails the test, for the rule `broken`, unless another clerk reads `value`. `after` says what has happened. */
+  readonly expect: (value: string, after: string, broken?: Promised) => Promise<void>;
+}
+
+function storeRule(suite: Suite, title: string, maxRaftState: number, body: (store: Store) => Promise<void>): void {
+  suite.test(`rule: ${title} (${suite.part})`, async (lab) => {
+    const cluster = new KVCluster(lab, { servers: 3, maxRaftState });
+    const link = linkOf(lab);
+    const clerk = cluster.makeClerk(cluster.all, link);
+    const reader = cluster.makeClerk();
+    await returned(lab, "put(k)", clerk.put("k", "a"));
+    const expect = async (value: string, after: string, broken: Promised = "exactlyOnce"): Promise<void> => {
+      const found = await returned(lab, "get(k)", reader.get("k"));
+      if (found !== value)
+        throw new LabError(`after ${after}, get(k) returned "${found}", expected "${value}"`, broken);
+    };
+    await expect("a", 'put(k, "a")', "linearizable");
+    await body({ lab, cluster, link, clerk, expect });
+  });
+}
+
+/** Appends "b" while its replies are lost. After `meanwhile` they arrive again, and the append must have taken effect once. */
+async function appendInDoubt(
+  { lab, link, clerk, expect }: Store,
+  what: string,
+  meanwhile: () => Promise<void>,
+): Promise<void> {
+  link.script("loseReply");
+  const append = lab.spawn(() => clerk.append("k", "b"));
+  await lab.sleep(OUTAGE_MS);
+  await meanwhile();
+  link.script("deliver");
+  await returned(lab, "append(k)", append);
+  await expect("ab", `one append(k, "b") that was resent ${what}`);
+}
+
+async function restartAll({ lab, cluster }: Store): Promise<void> {
+  for (const server of cluster.all) cluster.shutdownServer(server);
+  for (const server of cluster.all) cluster.startServer(server);
+  cluster.connectAll();
+  await lab.sleep(OUTAGE_MS);
+}
+
+/** Writes until the servers have taken a snapshot of everything before. */
+async function fillLog({ lab, cluster }: Store, maxRaftState: number): Promise<void> {
+  const writer = cluster.makeClerk();
+  const value = "x".repeat(100);
+  for (let bytes = 0; bytes < 4 * maxRaftState; bytes += value.length)
+    await returned(lab, "put(filler)", writer.put("filler", value));
+}
+
+/** Adds the rules of 3A. */
+export function sessionRules(suite: Suite): void {
+  storeRule(suite, "two clerks are not taken for each other", -1, async ({ lab, cluster, expect }) => {
+    for (const text of ["b", "c"]) await returned(lab, "append(k)", cluster.makeClerk().append("k", text));
+    await expect("abc", 'two new clerks appended "b" and "c"');
+  });
+
+  storeRule(suite, "a resent append takes effect once", -1, (store) =>
+    appendInDoubt(store, "because its replies were lost", () => Promise.resolve()),
+  );
+
+  storeRule(suite, "a new leader knows the appends that took effect", -1, (store) =>
+    appendInDoubt(store, "to a new leader", async () => {
+      const { majority, minority } = store.cluster.makePartition();
+      store.cluster.partition(majority, minority);
+      await store.lab.sleep(2 * OUTAGE_MS);
+      store.cluster.connectAll();
+    }),
+  );
+
+  storeRule(suite, "restarted servers know the appends that took effect", -1, (store) =>
+    appendInDoubt(store, "after all servers had restarted", () => restartAll(store)),
+  );
+
+  storeRule(suite, "a late copy of an earlier request has no effect", -1, async ({ lab, link, clerk, expect }) => {
+    link.script("deliver");
+    await returned(lab, "put(k)", clerk.put("k", "b"));
+    const deliverCopies = link.copies();
+    await returned(lab, "put(k)", clerk.put("k", "c"));
+    deliverCopies();
+    await lab.sleep(OUTAGE_MS);
+    await expect("c", 'put(k, "b"), put(k, "c") and a late copy of the first');
+  });
+
+  storeRule(suite, "a deposed leader does not confirm a lost append", -1, async ({ lab, cluster, clerk, expect }) => {
+    const { majority, minority } = cluster.makePartition();
+    cluster.partition(majority, minority);
+    const stranded = cluster.makeClerk(minority);
+    const append = lab.spawn(() => stranded.append("k", "b"));
+    await lab.sleep(OUTAGE_MS);
+    // These commands take the index at which the old leader has put the append.
+    const writer = cluster.makeClerk(majority);
+    for (const value of ["1", "2", "3"]) await returned(lab, "put(other)", writer.put("other", value));
+    cluster.connectAll();
+    cluster.connectClerks();
+    await returned(lab, "put(other)", clerk.put("other", "4"));
+    await returned(lab, "append(k)", append);
+    await expect("ab", `one append(k, "b") that first went to S${minority[0]}, a leader without a majority`);
+  });
+}
+
+/** Adds the rules of 3B. */
+export function snapshotRules(suite: Suite, maxRaftState: number): void {
+  storeRule(suite, "a restarted server begins with its snapshot", maxRaftState, async (store) => {
+    await fillLog(store, maxRaftState);
+    await restartAll(store);
+    await store.expect("a", 'put(k, "a"), a snapshot and a restart of all servers', "linearizable");
+  });
+
+  storeRule(suite, "a snapshot knows the appends that took effect", maxRaftState, async (store) => {
+    const { lab, link, clerk, expect } = store;
+    link.script("deliver");
+    await returned(lab, "append(k)", clerk.append("k", "b"));
+    await fillLog(store, maxRaftState);
+    await restartAll(store);
+    await expect("ab", 'append(k, "b"), a snapshot and a restart of all servers', "linearizable");
+    link.copies()();
+    await lab.sleep(OUTAGE_MS);
+    await expect("ab", 'append(k, "b"), a snapshot, a restart of all servers and a late copy of the append');
+  });
+}
