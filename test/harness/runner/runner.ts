@@ -86,8 +86,11 @@ export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[
   }
 }
 
+/** The rule tests, which are short, and the test after them. */
+const firstCount = (tests: Suite["tests"]): number => tests.findIndex(({ title }) => !title.startsWith("rule: ")) + 1;
+
 /** The part of a heavy suite that `npm test` runs. */
-export const firstTestOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(0, 1) });
+export const firstTestOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(0, firstCount(tests)) });
 
 /** The part of a heavy suite that the soak tier runs. */
-export const laterTestsOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(1) });
+export const laterTestsOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(firstCount(tests)) });

@@ -35,13 +35,16 @@ describe.each([
 test("the safety rules also hold for the Raft under a student's store", async () => {
   const make = compile(sourceOf("3 of 7 as a majority"));
   const never = () => new Promise<never>(() => {});
-  const failure = await firstFailure(suite3A.tests.slice(0, 1), {
-    ...studentOf(make),
-    startKVServer(options) {
-      const raft = make({ ...options, peers: options.servers });
-      return { raft, service: makeService("KVServer", {}), kill: () => raft.kill() };
+  const failure = await firstFailure(
+    suite3A.tests.filter(({ title }) => title.startsWith("one client")),
+    {
+      ...studentOf(make),
+      startKVServer(options) {
+        const raft = make({ ...options, peers: options.servers });
+        return { raft, service: makeService("KVServer", {}), kill: () => raft.kill() };
+      },
+      makeClerk: () => ({ get: never, put: never, append: never }),
     },
-    makeClerk: () => ({ get: never, put: never, append: never }),
-  });
+  );
   expect(failure?.message).toMatch(/leads term 1 with at most 2 of 5 votes/);
 });
