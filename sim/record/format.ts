@@ -182,6 +182,8 @@ export interface RecordedOutcome {
   readonly ok: boolean;
   /** One sentence. */
   readonly text: string;
+  /** What the reader should look at first, if the run has failed. */
+  readonly hints?: readonly string[];
 }
 
 /** The operation that cannot be linearized, and those that contradict it. */
@@ -208,6 +210,8 @@ export interface RunRecord {
   readonly hash: string | null;
   readonly outcome: RecordedOutcome;
   readonly illegal: IllegalOperation | null;
+  /** Present if the servers were seen only from outside, so that their logs, commit indexes and stores are unknown. */
+  readonly isFromOutside?: true;
   readonly texts: readonly string[];
   /** Two numbers per entry: its term, and the text of its command. */
   readonly entries: readonly number[];

@@ -1,11 +1,13 @@
-import { EntryType, makeEntry } from "../../consensus/index.js";
 import { RemoteError, type ObservedCall } from "../../labrpc/internal.js";
-import { decode, encode, getOrMake } from "../../runtime/index.js";
+import { decode, getOrMake } from "../../runtime/index.js";
 import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../sim/internal.js";
+import { hintsOf } from "./hints.js";
 import { pathOf, type Fact, type Journal } from "./journal.js";
 import { Roles } from "./roles.js";
 
 const LONGEST = 200;
+/** Stands for a snapshot among the commands that a server has applied. */
+const SNAPSHOT = "(snapshot)";
 
 /** Who reaches whom, in words: "S0 S1 | S2" is cut between the two. */
 export function describeSides(sides: readonly number[]): string {
@@ -26,10 +28,12 @@ export interface Ending {
   readonly replay: string;
   /** What went wrong, in one sentence. */
   readonly text: string;
+  /** The failure itself, from which the page gets its hints. */
+  readonly error?: unknown;
 }
 
 /** The journal of a failed run as the inspector shows it. */
-export function recordOf(journal: Journal, { title, seed, replay, text }: Ending): RunRecord {
+export function recordOf(journal: Journal, { title, seed, replay, text, error }: Ending): RunRecord {
   const clients = journal.facts.map((fact) =>
     "call" in fact && pathOf(fact.call).isClient ? pathOf(fact.call).from : -1,
   );
@@ -39,12 +43,13 @@ export function recordOf(journal: Journal, { title, seed, replay, text }: Ending
     replay,
     servers: journal.servers.length,
     clients: clients.reduce((most, client) => Math.max(most, client), -1) + 1,
-    describe: (command) => describeData(command, LONGEST),
+    describe: (command) => (command === SNAPSHOT ? SNAPSHOT : describeData(command, LONGEST)),
   });
   for (const fact of journal.facts) recording.add(fact);
   recording.recorder.at(journal.now);
   recording.recorder.violation("failed", text);
-  return recording.recorder.finish({ outcome: { ok: false, text } });
+  const outcome = { ok: false, text, hints: hintsOf(journal, error) };
+  return { ...recording.recorder.finish({ outcome }), isFromOutside: true };
 }
 
 /** Carries facts over into a record. */
@@ -56,6 +61,8 @@ class Recording {
   readonly #roles: Roles;
   /** By server, the highest index that it has applied since it started. */
   readonly #applied: number[];
+  #partitions = 0;
+  #isPartitioned = false;
 
   constructor(roles: Roles, options: ConstructorParameters<typeof RunRecorder>[0]) {
     this.recorder = new RunRecorder(options);
@@ -102,7 +109,7 @@ class Recording {
         recorder.crash(fact.server, "the test stops it");
         break;
       case "sides":
-        recorder.note(null, describeSides(fact.sides));
+        this.#partition(fact.sides);
         break;
       case "applied":
         this.#apply(fact);
@@ -123,22 +130,26 @@ class Recording {
     }
   }
 
-  /** The log of a server, as far as it can be seen from outside, is what it has applied. */
-  #apply({ server, msg }: Extract<Fact, { type: "applied" }>): void {
-    this.#applied[server] = msg.index;
-    const { index, term } = msg;
-    if (msg.type === "snapshot") {
-      this.#step(server, { snapshot: { index, term }, discardLog: true, firstIndex: 0, entries: [] });
-      return;
-    }
-    const entry = makeEntry(term, EntryType.command, encode(msg.command));
-    this.#step(server, { snapshot: null, discardLog: false, firstIndex: index, entries: [entry] });
-    this.recorder.apply(server, index, term, msg.command);
+  /** Records each partition as a fault of the servers that do not reach a majority. */
+  #partition(sides: readonly number[]): void {
+    const text = describeSides(sides);
+    if (this.#isPartitioned) this.recorder.faultEnds(this.#partitions, text);
+    this.#isPartitioned = new Set(sides).size > 1;
+    if (!this.#isPartitioned) return;
+    const isInMinority = (server: number): boolean =>
+      2 * sides.filter((side) => side === sides[server]).length <= sides.length;
+    this.recorder.faultBegins(++this.#partitions, "partition", text, [...sides.keys()].filter(isInMinority));
   }
 
-  #step(server: number, ...changes: NonNullable<Parameters<RunRecorder["step"]>[2]>): void {
-    const applied = this.#applied[server]!;
-    this.recorder.step(server, { ...this.#roles.of(server), commitIndex: applied, durableIndex: applied }, changes);
+  #apply({ server, msg }: Extract<Fact, { type: "applied" }>): void {
+    this.#applied[server] = msg.index;
+    this.#step(server);
+    this.recorder.apply(server, msg.index, msg.term, msg.type === "snapshot" ? SNAPSHOT : msg.command);
+  }
+
+  /** What a server has applied is committed. The page shows no more than that of a run that was recorded from outside. */
+  #step(server: number): void {
+    this.recorder.step(server, { ...this.#roles.of(server), commitIndex: this.#applied[server]!, durableIndex: 0 });
   }
 }
 

@@ -5,6 +5,7 @@ import { Surface } from "./draw.js";
 import { EventList } from "./event-list.js";
 import { hitTest, type Hit } from "./hit.js";
 import { GUTTER, SwimLanes } from "./lanes.js";
+import { showApplied } from "./applied.js";
 import { cellAt, drawMatrix, firstColumn, HEAD_HEIGHT, ROW_HEIGHT } from "./matrix.js";
 import { drawOverview } from "./overview.js";
 import { Run, type MarkKind, type Message } from "./run.js";
@@ -166,8 +167,9 @@ export class App {
     this.#drawPanel();
     this.#drawTimelines(scene);
     drawOverview(overview, scene);
+    showFigures(byId("figures"), run, states, this.#theme);
+    if (run.record.isFromOutside) return showApplied(byId("applied"), run, this.cursor, this.#theme);
     drawMatrix(matrix, scene, this.#firstColumn());
-    showFigures(byId("figures"), states, this.#theme);
     showStores(byId("stores"), run, states);
   }
 
@@ -265,4 +267,8 @@ export function showHeader(loaded: Loaded): void {
   verdict.className = record.outcome.ok ? "ok" : "bad";
   fill(verdict, el("b", {}, record.outcome.ok ? "passed" : "failed"), ` ${record.outcome.text}`);
   verdict.title = record.outcome.text;
+  const { hints, text } = record.outcome;
+  byId("hints").hidden = hints === undefined;
+  fill(byId("hints"), el("p", { class: "bad" }, text), ...(hints ?? []).map((hint) => el("p", {}, hint)));
+  byId("inspector").classList.toggle("from-outside", record.isFromOutside === true);
 }

@@ -19,8 +19,12 @@ const COLUMNS: readonly Column[] = [
 
 const VOTERS: Column = ["voters", "The voters in its member list", ({ voters }) => voters?.join(" ") ?? ""];
 
-export function showFigures(table: HTMLElement, states: readonly ServerState[], theme: Theme): void {
-  const columns = states.some(({ voters }) => voters !== null) ? [...COLUMNS, VOTERS] : COLUMNS;
+/** The columns that only a server itself can tell. */
+const INNER = new Set(["commit", "durable"]);
+
+export function showFigures(table: HTMLElement, run: Run, states: readonly ServerState[], theme: Theme): void {
+  const known = run.record.isFromOutside ? COLUMNS.filter(([name]) => !INNER.has(name)) : COLUMNS;
+  const columns = states.some(({ voters }) => voters !== null) ? [...known, VOTERS] : known;
   const head = columns.map(([name, title]) => el("th", { title }, name));
   const rows = states.map((state, server) => {
     const cells = columns.map(([name, , text]) => {
