@@ -1,5 +1,6 @@
-// Finds the likely reason why a group has no leader, or keeps changing it. Each function matches one usual mistake by its
-// symptom in the recent elections, and the first match wins.
+// Finds what a run shows about why a group has no leader, or keeps changing it. Each function looks for one symptom in the recent
+// elections, and the first match wins.
+import { undecided } from "./causes.js";
 import { ballotsOf, Elections, type Ballot, type Campaign } from "./elections.js";
 import { ofType, pathOf } from "./facts.js";
 import type { Journal } from "./journal.js";
@@ -11,6 +12,12 @@ const RECENT_MS = 5000;
 const FAIR_CHANCE_MS = 100;
 /** A symptom that appears in fewer elections may be chance. */
 const REPEATED = 3;
+
+const COUNTING = [
+  "Await each call. Without `await`, the reply is a promise and its fields are undefined.",
+  "Count the candidate's own vote.",
+  "Count each reply when it arrives, instead of waiting for all of them.",
+];
 
 interface Evidence {
   readonly journal: Journal;
@@ -50,7 +57,11 @@ function timelyBallots(campaign: Campaign): Ballot[] {
 
 function sameTerm({ journal, members, elections }: Evidence): string | null {
   const hasCalled = ofType(journal, "sent").some((fact) => elections.concerns(fact));
-  if (!hasCalled || members.some((i) => journal.servers[i]!.term > 0)) return null;
+  // Pre-votes leave the term alone until one succeeds.
+  const hadChance = members.some(
+    (i) => journal.servers[i]!.isLeader || (journal.ageMs >= RECENT_MS / 2 && reachesMajority(journal, i)),
+  );
+  if (!hasCalled || !hadChance || members.some((i) => journal.servers[i]!.term > 0)) return null;
   return "Every server is still in term 0. A candidate increments currentTerm before it requests votes, and getState() returns it (§5.2).";
 }
 
@@ -82,9 +93,12 @@ function deposedLeaders({ journal, elections, recent }: Evidence): string | null
     .map(({ at }) => at);
   const silence = rival.at - (heartbeats.at(-1) ?? endedAt!);
   const interval = Math.max(0, ...heartbeats.slice(1).map((at, i) => at - heartbeats[i]!));
-  return silence <= interval
-    ? `S${rival.candidate} started an election only ${Math.round(silence)} ms after a message from its leader S${leader}. Reset the election timer on each AppendEntries of the current leader (§5.2).`
-    : `The leader S${leader} sent nothing to S${rival.candidate} for ${Math.round(silence)} ms, so S${rival.candidate} started an election. Send heartbeats at once and then about every 100 ms, well below the election timeout (§5.2).`;
+  const observed = `S${rival.candidate} started an election ${Math.round(silence)} ms after the last message from its leader S${leader}.`;
+  return undecided(observed, [
+    silence > interval && "Send heartbeats at once after an election, and then about every 100 ms (§5.2).",
+    "Reset the election timer on each AppendEntries of the current leader (§5.2).",
+    "Keep the election timeout well above the heartbeat interval (§5.6).",
+  ]);
 }
 
 function oneByOne({ members, failed }: Evidence): string | null {
@@ -95,13 +109,12 @@ function oneByOne({ members, failed }: Evidence): string | null {
 }
 
 function uncountedVotes({ members, elections, failed }: Evidence): string | null {
-  const votesOf = (campaign: Campaign): number => timelyBallots(campaign).filter(({ isGranted }) => isGranted).length;
+  const votesOf = (campaign: Campaign): number =>
+    timelyBallots(campaign).filter(({ isGranted, isCertain }) => isGranted && isCertain).length;
   const best = failed.toSorted((a, b) => votesOf(a) - votesOf(b)).at(-1);
   if (best === undefined || votesOf(best) + 1 < elections.quorum) return null;
   const fact = `S${best.candidate} had ${votesOf(best) + 1} of ${members.length} votes in term ${best.term}, including its own, and did not become leader.`;
-  return votesOf(best) === members.length - 1
-    ? `${fact} Does it \`await\` each call? Without \`await\`, the reply is a promise and its fields are undefined. getState() must also report isLeader.`
-    : `${fact} Count the candidate's own vote, and count each reply when it arrives instead of waiting for all of them.`;
+  return undecided(fact, [...COUNTING, "getState() reports isLeader once the server has won."]);
 }
 
 function simultaneous({ failed }: Evidence): string | null {
@@ -121,17 +134,23 @@ function refusedVotes({ journal, elections, failed }: Evidence): string | null {
   });
   if (refused.length < REPEATED) return null;
   const { candidate, term } = refused.at(-1)!;
-  const causes = ["Reset votedFor to null whenever the term rises (§5.1)."];
-  if (journal.hasCommands) causes.push("A candidate whose log equals the voter's is up-to-date (§5.4.1).");
-  if (refused.some((campaign) => timelyBallots(campaign).some(({ isGranted }) => isGranted === null))) {
-    causes.push(
-      "If the votes were granted: `await` each call, count the candidate's own vote, and count each reply when it arrives.",
-    );
-  }
-  return `S${candidate} was the only candidate of term ${term} and reached a majority, but was not elected. ${causes.join(" ")}`;
+  const mayBeGranted = refused.some((campaign) => timelyBallots(campaign).some(({ isCertain }) => !isCertain));
+  return undecided(
+    `S${candidate} was the only candidate of term ${term} and reached a majority, but was not elected.`,
+    [
+      "Reset votedFor to null whenever the term rises (§5.1).",
+      journal.hasCommands && "A candidate whose log equals the voter's is up-to-date (§5.4.1).",
+      ...(mayBeGranted ? COUNTING : []),
+    ],
+  );
 }
 
-function noCandidate({ journal, recent }: Evidence): string | null {
-  if (recent.some(({ candidate }) => reachesMajority(journal, candidate))) return null;
-  return "No server that reaches a majority has started an election in the last 5 s. Followers and candidates both start one whenever the election timeout elapses (§5.2).";
+function noCandidate({ journal, members, recent }: Evidence): string | null {
+  const able = members.filter((i) => reachesMajority(journal, i));
+  if (able.length === 0 || able.some((i) => journal.servers[i]!.isLeader)) return null;
+  if (recent.some(({ candidate }) => able.includes(candidate))) return null;
+  return undecided("No server that reaches a majority has raised its term in the last 5 s.", [
+    "Followers and candidates both start an election whenever the election timeout elapses (§5.2).",
+    "Reset the election timer only for an AppendEntries of the current leader, a granted vote, or a new election (Figure 2).",
+  ]);
 }

@@ -1,57 +1,87 @@
 import { encode } from "../../runtime/index.js";
+import { undecided } from "./causes.js";
 import { electionHint } from "./election-hints.js";
 import { nameOf, ofType, pathOf } from "./facts.js";
 import type { Journal } from "./journal.js";
 import { LabError } from "./lab-error.js";
 import { logHint, staleRequestHint } from "./log-hints.js";
+import type { Promised } from "./promises.js";
 
 /** A handler that has not replied for this long is stuck. The labs' network delays calls by up to 7 s, but handlers not at all. */
 const STUCK_MS = 1000;
 
-/** Returns the likely causes of a failed run. It names at most one mistake in Raft, because one causes many symptoms. */
+/** The failures that failed elections and slow handlers can cause. */
+const LIVENESS: ReadonlySet<Promised | undefined> = new Set([
+  undefined,
+  "elects",
+  "needsMajority",
+  "staysLeader",
+  "sharesTerm",
+  "agrees",
+  "answers",
+  "resends",
+  "submits",
+] as const);
+
+/** Returns what a failed run shows about its cause. It has at most one hint about Raft, because one mistake causes many symptoms. */
 export function hintsOf(journal: Journal, error?: unknown): string[] {
   const { hint, broken } = error instanceof LabError ? error : { hint: undefined, broken: undefined };
   const known = staleRequestHint(journal, broken) ?? hint;
   if (known !== undefined) return [known];
-  const ofRaft = noMessages(journal) ?? logHint(journal, broken) ?? electionHint(journal, broken);
-  return [ofRaft, stuckHandler(journal), repeatedWrite(journal), readFromMemory(journal)].filter(
-    (text) => text !== null,
-  );
+  const isSlow = LIVENESS.has(broken) && !journal.hasPauses;
+  const hints = [
+    (isSlow ? noMessages(journal) : null) ??
+      logHint(journal, broken) ??
+      (isSlow ? electionHint(journal, broken) : null),
+    isSlow ? stuckHandler(journal) : null,
+    repeatedWrite(journal),
+    broken === "linearizable" || broken === "answers" ? readFromMemory(journal) : null,
+  ];
+  return hints.filter((text) => text !== null);
 }
 
 function noMessages(journal: Journal): string | null {
-  if (ofType(journal, "sent").length > 0) return null;
+  if (journal.ageMs < STUCK_MS || ofType(journal, "sent").length > 0) return null;
   return "No server has called another. Start an election timer in makeRaft, and request votes when it fires.";
 }
 
+/** A leader without a majority rightly keeps a clerk waiting, so a clerk's request counts only after its server's term has changed. */
 function stuckHandler(journal: Journal): string | null {
   const open = new Map(ofType(journal, "arrived").map((fact) => [fact.call, fact.at]));
   for (const { call } of ofType(journal, "replied", "lost")) open.delete(call);
-  const stuck = [...open].find(([, at]) => journal.now - at > STUCK_MS);
-  if (stuck === undefined) return null;
-  const [call, at] = stuck;
-  const ms = Math.round(journal.now - at);
-  const { to, isClient } = pathOf(call);
-  const before = ofType(journal, "state").findLast((fact) => fact.server === to && fact.at <= at)?.term ?? 0;
-  const now = journal.servers[to]!.term;
-  const isDeposed = isClient && before < now;
-  const cause = isDeposed
-    ? `its term was ${before} then and is ${now} now, so the command may never be applied. Stop waiting when the term changes.`
-    : "its handler waits for something that never comes.";
-  return `S${to} has not replied to a ${nameOf(call)} for ${ms} ms: ${cause}`;
+  const states = ofType(journal, "state");
+  for (const [call, at] of open) {
+    const { to, isClient } = pathOf(call);
+    const silence = `S${to} has not replied to a ${nameOf(call)} for ${Math.round(journal.now - at)} ms`;
+    if (journal.now - at <= STUCK_MS || journal.servers[to]!.raft === null) continue;
+    if (!isClient) return `${silence}. Raft's handlers need not wait for anything.`;
+    const before = states.findLast((fact) => fact.server === to && fact.at <= at)?.term ?? 0;
+    const deposed = states.find((fact) => fact.server === to && fact.at >= at && fact.term > before);
+    if (deposed === undefined || journal.now - deposed.at <= STUCK_MS) continue;
+    return `${silence}, although it has left term ${before} since. The command may never be applied, so stop waiting when the term changes.`;
+  }
+  return null;
 }
 
-/** The clients' appends differ from each other, so a value that holds one twice shows a request that was carried out twice. */
+/** A value that holds an append more often than the clerks have written it shows a request that was carried out twice. */
 function repeatedWrite(journal: Journal): string | null {
-  const last = ofType(journal, "returned").at(-1)?.value ?? "";
-  const appends = ofType(journal, "invoked").filter(({ f, value }) => f === "append" && value !== "");
-  const text = appends.find(({ value }) => last.indexOf(value) !== last.lastIndexOf(value))?.value;
+  const { invoked, value: last = "" } = ofType(journal, "returned").at(-1) ?? {};
+  if (invoked?.type !== "invoked") return null;
+  const writes = ofType(journal, "invoked").filter(
+    ({ f, key, value }) => f !== "get" && key === invoked.key && value !== "",
+  );
+  const isRepeated = (text: string): boolean =>
+    last.indexOf(text) !== last.lastIndexOf(text) &&
+    last.split(text).length - 1 > writes.filter(({ value }) => value.includes(text)).length;
+  const text = writes.find(({ f, value }) => f === "append" && isRepeated(value))?.value;
   if (text === undefined) return null;
-  const repeated = `The append "${text}" took effect twice: its clerk retried because no reply came.`;
   const server = secondAfterSnapshot(journal, text);
-  return server === null
-    ? `${repeated} Number each clerk's requests, remember the last one that was applied, and skip it when it comes again.`
-    : `${repeated} S${server} had the first from a snapshot and applied the second: a snapshot must also hold each clerk's last request, and a server must take it from there.`;
+  const seen = server === null ? "" : ` S${server} had the first from a snapshot, and applied the second.`;
+  return undecided(`The append "${text}" took effect more than once.${seen}`, [
+    "A clerk resends a request under the same number.",
+    "Every server must remember the last one that was applied for each clerk, and skip it when it comes again.",
+    server !== null && "A snapshot holds each clerk's last request, and a server takes it from there.",
+  ]);
 }
 
 /** A server that applied only a repetition of the command with this text, because a snapshot covered the first. */
@@ -71,8 +101,10 @@ function secondAfterSnapshot(journal: Journal, text: string): number | null {
   return null;
 }
 
-/** The server that answers a read from the log applies something for it, at the latest the read itself. */
+/** A server that answers a read from the log applies something for it, at the latest the read itself. */
 function readFromMemory(journal: Journal): string | null {
+  // The applied entries are seen only if applyCh is a Channel.
+  if (ofType(journal, "applied").length === 0) return null;
   const applied = journal.servers.map(() => -1);
   /** By clerk: when its operation began, and which server has answered it last. */
   const began = new Map<number, number>();
@@ -87,7 +119,10 @@ function readFromMemory(journal: Journal): string | null {
       const { client, key } = fact.invoked;
       const server = answered.get(client);
       if (server === undefined || applied[server]! > began.get(client)!) continue;
-      hint = `S${server} answered get(${key}) from memory. It may have been deposed, or not have applied all that is committed: send reads through the log, too.`;
+      hint = undecided(`S${server} answered get(${key}) from memory: it applied nothing meanwhile.`, [
+        "A read goes through the log, unless its server has confirmed with a majority that it still leads (§8).",
+        "A server answers only after it has applied all that was committed before the read.",
+      ]);
     }
   }
   return hint;

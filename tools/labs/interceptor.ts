@@ -2,8 +2,9 @@
 //
 // Raft's safety must not depend on timing (§5.6), so every correct implementation tolerates both. The interceptor sits
 // between the servers and the network, and selects messages only by sender and receiver, never by their names or contents.
-import type { CallObserver, ClientEnd, Network, ObservedCall } from "../../labrpc/internal.js";
+import type { ClientEnd, Network, ObservedCall } from "../../labrpc/internal.js";
 import { decode, encode, sleepOn, type Clock, type Runtime } from "../../runtime/index.js";
+import type { Journal } from "./journal.js";
 
 /**
  * The fate of a call. With "timeOut" the request is held like with "holdRequest", but the caller gets null soon, so that
@@ -27,7 +28,7 @@ export class Interceptor {
   #held: Held[] = [];
   /** The timers that have come due on each paused server. */
   readonly #paused = new Map<number, (() => void)[]>();
-  #observer: CallObserver | null = null;
+  #observer: Journal | null = null;
   /** The call that is being handed to the network, as the observer already knows it. */
   #forwarding: ObservedCall | null = null;
 
@@ -44,7 +45,7 @@ export class Interceptor {
   }
 
   /** Reports calls to `observer` as the servers experience them, including the time for which they are held. */
-  report(network: Network, observer: CallObserver): void {
+  report(network: Network, observer: Journal): void {
     const known = new WeakMap<ObservedCall, ObservedCall>();
     this.#observer = observer;
     network.observe({
@@ -67,6 +68,7 @@ export class Interceptor {
 
   /** Stops the timers of these servers. They still handle messages, and their clocks still advance. */
   pause(...servers: number[]): void {
+    if (this.#observer !== null) this.#observer.hasPauses = true;
     for (const server of servers) this.#paused.set(server, this.#paused.get(server) ?? []);
   }
 

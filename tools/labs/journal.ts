@@ -33,6 +33,8 @@ export class Journal implements CallObserver {
   readonly servers: Sight[];
   /** A server that leads has been given a command. */
   hasCommands = false;
+  /** Whether the test has paused a server's timers, after which silence says nothing about the student's code. */
+  hasPauses = false;
   /** Called with each fact as soon as it is recorded. */
   onFact: (fact: Fact) => void = () => {};
   readonly #clock: Clock;
@@ -53,6 +55,11 @@ export class Journal implements CallObserver {
 
   get now(): number {
     return this.#clock.now();
+  }
+
+  /** How long this cluster has run. A test may start several, one after another. */
+  get ageMs(): number {
+    return this.now - (this.facts[0]?.at ?? this.now);
   }
 
   #note(seen: Seen): Fact {

@@ -5,7 +5,7 @@ export class LabError extends Error {
   override name = "LabError";
   /** The guarantee that the implementation has violated. */
   readonly broken: Promised | undefined;
-  /** The likely mistake, if the failed check knows it. It replaces the hints that are derived from the journal. */
+  /** What the failed check knows about the cause. It replaces the hints that are derived from the journal. */
   readonly hint: string | undefined;
   /** Lines about the state of the run that reports print below the message, such as a shard's owners. */
   readonly details: string[] = [];

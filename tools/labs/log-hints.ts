@@ -1,24 +1,24 @@
-// Finds the likely reason why a group's log is wrong or makes no progress, from the violated guarantee and the final state.
+// Finds what a run shows about why a group's log is wrong or makes no progress, from the violated guarantee and the final state.
 import { decode } from "../../runtime/index.js";
+import { BY_MAJORITY, lostEntryHint, OWN_TERM, PERSIST_LOG, undecided, UP_TO_DATE } from "./causes.js";
 import { reachesMajority } from "./election-hints.js";
-import { nameOf, ofType, pathOf } from "./facts.js";
+import { nameOf, ofType, pathOf, type FactOf } from "./facts.js";
 import type { Journal } from "./journal.js";
 import type { Promised } from "./promises.js";
-import { PERSIST_LOG, UP_TO_DATE } from "./safety.js";
 
 /** A healthy follower applies a committed entry well within this time. */
 const CATCH_UP_MS = 1000;
 
-/** The guarantees whose violation points to its cause without further evidence. */
+/** The rules that a violated guarantee points to without further evidence. */
 const CAUSES: Partial<Record<Promised, string>> = {
   upToDate: UP_TO_DATE,
   persists: PERSIST_LOG,
-  byMajority:
-    "Advance commitIndex only to an index that a majority has stored: set matchIndex from successful replies, and reset it to 0 after each election (§5.3).",
-  ownTerm:
-    "A leader must not commit an entry of an older term by counting replicas. Advance commitIndex to N only if log[N].term is currentTerm (§5.4.2).",
-  thrifty:
-    "Send heartbeats only about every 100 ms, and send each follower only the entries from its nextIndex, which advances with each successful reply.",
+  byMajority: BY_MAJORITY,
+  ownTerm: OWN_TERM,
+  thrifty: undecided("", [
+    "Send heartbeats only about every 100 ms.",
+    "Send each follower only the entries from its nextIndex, which advances with each successful reply.",
+  ]),
   trims: "snapshot() must discard the log entries up to its index, and persist the shorter log with the snapshot (§7).",
 };
 
@@ -27,7 +27,7 @@ export function logHint(journal: Journal, broken: Promised | undefined): string 
   // Under a service, the test does not call start() itself, and the same guarantees are more often broken by the service.
   if (!journal.hasCommands && broken !== "agrees" && broken !== "sameLogs") return null;
   if (broken === "inOrder" || broken === "indices") return wrongIndex(journal);
-  if (broken === "sameLogs") return divergence(journal);
+  if (broken === "sameLogs") return lostEntryHint(ofType(journal, "crashed").length > 0);
   if (broken === "agrees") return noProgress(journal);
   return (broken && CAUSES[broken]) ?? null;
 }
@@ -80,46 +80,49 @@ function wrongIndex(journal: Journal): string {
     }
     lastApplied.set(server, index);
   }
-  return restarted.size > 0
-    ? "After a restart, a server must continue right after its snapshot. Save the snapshot with the state, start commitIndex and lastApplied at its last index, and send an installed snapshot to applyCh."
-    : "start() must return the index of the entry that it has appended. In these labs, a leader adds no entries of its own.";
+  return undecided("", [
+    "start() returns the index of the entry that it has appended. In these labs, a leader adds no entries of its own.",
+    restarted.size > 0 &&
+      "Save the snapshot with the state, and after a restart begin commitIndex and lastApplied at its last index.",
+    restarted.size > 0 && "Always send an installed snapshot to applyCh.",
+  ]);
 }
 
-function divergence(journal: Journal): string {
-  const hint =
-    "A follower's log differs from its leader's. Apply the consistency check: reject an AppendEntries unless the entry at prevLogIndex has prevLogTerm. Replace conflicting entries, and commit no further than the request's last entry (§5.3).";
-  return ofType(journal, "crashed").length > 0 ? `${hint} ${PERSIST_LOG}` : hint;
-}
-
-/** A leader that reaches a majority has not brought a command to all the servers that it reaches. */
+/** A leader that has reached a majority for a while has not brought a command to all the servers that it reaches. */
 function noProgress(journal: Journal): string | null {
   const { servers } = journal;
   const all = [...servers.keys()];
   const since = journal.now - CATCH_UP_MS;
   const leader = all.find((i) => servers[i]!.isLeader && reachesMajority(journal, i));
   if (leader === undefined) return null;
-  if (!journal.hasCommands)
-    return `S${leader} leads, but its start() accepts no command. It must append the command and return isLeader: true.`;
-  const states = ofType(journal, "state").filter(({ server }) => server === leader);
-  const applied = ofType(journal, "applied");
-  if (applied.length === 0) {
-    return "A leader has accepted commands, but no server has sent anything to applyCh. Replicate the entries, advance commitIndex when a majority has stored them, and apply them.";
+  if (ofType(journal, "state").findLast(({ server }) => server === leader)!.at > since) return null;
+  if (!journal.hasCommands) {
+    return undecided(`S${leader} leads, and no start() has accepted a command.`, [
+      "On the leader, start() appends the command and returns isLeader: true.",
+      "getState() reports isLeader on the leader alone.",
+    ]);
   }
-  const leaders = new Set(ofType(journal, "accepted").map(({ server }) => server));
-  if (applied.every(({ server }) => leaders.has(server)) && leaders.size === 1) {
-    return "Only the leader applies commands. Followers must apply too: advance commitIndex from the request's leaderCommit, and send the entries to applyCh (Figure 2).";
+  const wanted = ofType(journal, "accepted").findLast(({ server, at }) => server === leader && at <= since)?.index ?? 0;
+  const near = all.filter((i) => servers[i]!.raft !== null && servers[i]!.side === servers[leader]!.side);
+  const behind = near.filter((i) => servers[i]!.applied < wanted);
+  const follower = behind.filter((i) => i !== leader).toSorted((a, b) => servers[a]!.applied - servers[b]!.applied)[0];
+  if (follower === undefined) return null;
+  const lag = `S${follower} has not applied index ${wanted}, which the leader S${leader} accepted over a second ago.`;
+  const isToFollower = ({ call, at }: FactOf<"sent">): boolean =>
+    at > since && pathOf(call).from === leader && pathOf(call).to === follower;
+  if (!ofType(journal, "sent").some(isToFollower)) {
+    return undecided(`${lag} The leader has sent it nothing since.`, [
+      "Send to each follower independently, without waiting for earlier calls: a call to an unreachable peer can take 7 s.",
+      "Keep sending heartbeats for as long as the server leads.",
+    ]);
   }
-  if (states.at(-1)!.at > since) return null;
-  const near = all.filter(
-    (i) => i !== leader && servers[i]!.raft !== null && servers[i]!.side === servers[leader]!.side,
-  );
-  const behind = near.toSorted((a, b) => servers[a]!.applied - servers[b]!.applied)[0];
-  if (behind === undefined) return null;
-  const requests = ofType(journal, "answered").filter(
-    ({ call, at }) => at > since && pathOf(call).from === leader && pathOf(call).to === behind,
-  );
-  if (requests.length === 0) {
-    return `The leader S${leader} has had no reply from S${behind} for a second. Send to each follower independently, without waiting for earlier calls: a call to an unreachable peer can take 7 s.`;
-  }
-  return `S${behind} replies to the leader S${leader}, but does not catch up. After a rejection, lower nextIndex and retry at once, by a whole term per step (end of §5.3). If the entries have been compacted, send the snapshot.`;
+  const hasFollowerApplied = ofType(journal, "applied").some(({ server }) => server !== leader);
+  return undecided(lag, [
+    behind.includes(leader) &&
+      "The leader advances commitIndex when a majority has stored an entry, and sends it to applyCh.",
+    !hasFollowerApplied &&
+      "Followers must apply too: they advance commitIndex from the request's leaderCommit (Figure 2).",
+    "After a rejection, lower nextIndex and retry at once, by a whole term per step (end of §5.3).",
+    "If the entries that a follower needs have been compacted, send the snapshot (§7).",
+  ]);
 }

@@ -46,7 +46,12 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   // An exception says by itself what is wrong.
   if (journal === null || isThrown) return lines;
   const hints = hintsOf(journal, error);
-  if (hints.length > 0) lines.push("", "  Look here first:", ...hints.map((hint) => `    - ${hint}`));
+  if (hints.length > 0)
+    lines.push(
+      "",
+      "  Look here first:",
+      ...hints.flatMap((hint) => `    - ${hint.replaceAll("\n", "\n    ")}`.split("\n")),
+    );
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);
   lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));
   const messages = lastMessages(journal.facts, !RAFT_SAFETY.has(broken));

@@ -1,8 +1,8 @@
 // Checks Raft's safety rules on one group after each event of a run, as far as they can be observed from outside.
 //
 // A violation fails the student's test, so every check is conservative: it relies on getState(), on the messages that were
-// delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way. The hints are
-// best guesses at the cause.
+// delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way.
+import { lostEntryHint, undecided } from "./causes.js";
 import { ballotsOf, Elections } from "./elections.js";
 import { pathOf, type Fact, type FactOf } from "./facts.js";
 import { LabError } from "./lab-error.js";
@@ -104,7 +104,7 @@ export class SafetyMonitor {
     const message = `term ${term} has two leaders: S${first.candidate} and S${server}`;
     // Two majorities always share a server.
     const voter = voters.findLast((each) => first.voters.has(each)) as number;
-    const hint = `Count only the replies that grant a vote. ${explainSecondVote(voter, first, second)}`;
+    const hint = undecided("", ["Count only the replies that grant a vote.", ...rulesOfVotes(voter, first, second)]);
     return new LabError(message, "oneLeader", { hint });
   }
 
@@ -113,9 +113,12 @@ export class SafetyMonitor {
     const previous = campaigns.findLast((each) => each.candidate === server && each.term < term);
     const ballots = previous === undefined || previous.isWon ? [] : ballotsOf(previous);
     const stale = ballots.find(({ voter, isGranted }) => isGranted !== false && !voters.includes(voter));
-    return stale === undefined
-      ? `A majority of ${this.#members.size} servers is ${quorum}: require more than peers.length / 2 votes, and count each voter once.`
-      : `S${server} seems to have counted a stale vote, which S${stale.voter} gave in term ${stale.term}. After each await, check that the term is still that of the request, and count each election's votes afresh.`;
+    const majority = `A majority of ${this.#members.size} servers is ${quorum}: require more than peers.length / 2 votes, and count each voter once.`;
+    if (stale === undefined) return majority;
+    return undecided(`S${stale.voter} has replied to S${server} only in the earlier term ${stale.term}.`, [
+      "Count no stale vote: after each await, check that the term is still that of the request, and count each election afresh.",
+      majority,
+    ]);
   }
 
   /** A server may load its state asynchronously, so its term is checked only when it takes part in a call. */
@@ -142,7 +145,7 @@ export class SafetyMonitor {
     this.#votes.set(`${voter} ${term}`, first);
     if (first.candidate === candidate) return null;
     const message = `S${voter} voted for S${first.candidate} and for S${candidate} in term ${term}`;
-    return new LabError(message, "oneVote", { hint: explainSecondVote(voter, first, second) });
+    return new LabError(message, "oneVote", { hint: undecided("", rulesOfVotes(voter, first, second)) });
   }
 
   #checkAccepted({ server, index }: FactOf<"accepted">): LabError | null {
@@ -158,15 +161,12 @@ export class SafetyMonitor {
     const message = `a committed entry is lost: S${committed.server} applied index ${index}, but S${server}, the leader of term ${term}, puts a new command there`;
     const appends = "A leader only appends to its log, and start() returns the index of the new entry.";
     return new LabError(message, "keepsCommitted", {
-      hint: committed.msg.term === term ? appends : this.#explainLoss(server),
+      hint: committed.msg.term === term ? appends : this.#explainLoss(),
     });
   }
 
-  #explainLoss(leader: number): string {
-    const hasRestarts = [...this.#members.values()].some(({ boots }) => boots > 1);
-    return hasRestarts
-      ? `The entry may have been lost in a restart. ${PERSIST_LOG}`
-      : `S${leader} was elected without the committed entry. ${UP_TO_DATE}`;
+  #explainLoss(): string {
+    return lostEntryHint([...this.#members.values()].some(({ boots }) => boots > 1));
   }
 
   #checkApplied({ server, msg }: FactOf<"applied">): LabError | null {
@@ -178,25 +178,23 @@ export class SafetyMonitor {
     const message = `at index ${msg.index}, S${first.server} applied an entry of term ${first.msg.term} and S${server} one of term ${msg.term}`;
     const isMislabeled = first.msg.command === msg.command && msg.term === this.#member(server).term;
     if (isMislabeled)
-      return new LabError(message, "sameLogs", { hint: "Send the entry's own term to applyCh, not currentTerm." });
+      return new LabError(message, "sameLogs", {
+        hint: `Both applied the same command, and ${msg.term} is the current term of S${server}. Send the entry's own term to applyCh.`,
+      });
     if (!this.#member(server).isLeader) return new LabError(message, "sameLogs");
-    return new LabError(message, "keepsCommitted", { hint: this.#explainLoss(server) });
+    return new LabError(message, "keepsCommitted", { hint: this.#explainLoss() });
   }
 }
 
-export const PERSIST_LOG =
-  "Persist the log after every change, both in start() and when a follower appends entries, and restore it in makeRaft.";
-
-export const UP_TO_DATE =
-  "Grant a vote only if the candidate's log is up-to-date: compare the terms of the last entries, and the lengths only if those are equal (§5.4.1).";
-
-function explainSecondVote(voter: number, first: Choice, second: Choice): string {
-  if (first.voters.get(voter) !== second.voters.get(voter)) {
-    return `S${voter} restarted between its two votes. Persist votedFor before you grant a vote, and restore it in makeRaft.`;
-  }
+/** Returns the rules that should have kept `voter` from making both choices. */
+function rulesOfVotes(voter: number, first: Choice, second: Choice): (string | false)[] {
+  const hasRestarted = first.voters.get(voter) !== second.voters.get(voter);
   return [
-    "Grant a vote only if votedFor is null or that candidate. Set votedFor when you vote, and clear it only when the term rises.",
-    ...(first.candidate === voter ? [`S${voter} was a candidate in that term, and must set votedFor to itself.`] : []),
-    ...(first.candidate === 0 ? ["The first vote was for S0, which `!votedFor` mistakes for no vote."] : []),
-  ].join(" ");
+    hasRestarted &&
+      `Persist votedFor before you grant a vote, and restore it in makeRaft. S${voter} restarted in that term.`,
+    "Grant a vote only if votedFor is null or that candidate.",
+    "Set votedFor when you vote, and clear it only when the term rises.",
+    first.candidate === voter && `A candidate, as S${voter} was, must set votedFor to itself.`,
+    first.candidate === 0 && "A vote for S0 is a vote, although `!votedFor` is true for it.",
+  ];
 }

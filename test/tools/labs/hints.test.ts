@@ -4,6 +4,7 @@ import type { ObservedCall } from "../../../labrpc/index.js";
 import { hintsOf } from "../../../tools/labs/hints.js";
 import type { Raft } from "../../../tools/labs/contract.js";
 import { Journal } from "../../../tools/labs/journal.js";
+import { LabError } from "../../../tools/labs/lab-error.js";
 import type { Clock } from "../../../runtime/index.js";
 
 // The usual mistakes of lab 3, told by the least that shows them.
@@ -61,7 +62,19 @@ test("a read that does not go through the log", () => {
   journal.invoked(0, "append", "k", TEXT);
   applyAppend(journal, 1);
   read(journal, TEXT, applyRead(journal, 2));
-  expect(hintsOf(journal)).toEqual([]);
+  const stale = new LabError("get(k) returned an old value", "linearizable");
+  expect(hintsOf(journal, stale)).toEqual([]);
   read(journal, "");
-  expect(hintsOf(journal)).toEqual([expect.stringContaining("S0 answered get(k) from memory")]);
+  expect(hintsOf(journal)).toEqual([]);
+  expect(hintsOf(journal, stale)).toEqual([expect.stringContaining("S0 answered get(k) from memory")]);
+});
+
+test("an append that the clerks have made twice is no duplicate", () => {
+  const { journal } = journalOfStore();
+  for (const index of [1, 2]) {
+    journal.invoked(0, "append", "k", TEXT);
+    applyAppend(journal, index);
+  }
+  read(journal, TEXT + TEXT, applyRead(journal, 3));
+  expect(hintsOf(journal)).toEqual([]);
 });

@@ -66,7 +66,7 @@ test("a safety violation is explained with its hint, although the student's code
   const { status, output } = lab("a term late");
   expect(status).toBe(1);
   expect(output).toContain("FAILED: S0 leads term 2 with at most 1 of 3 votes");
-  expect(output).toMatch(/Look here first:\n.*stale vote/);
+  expect(output).toMatch(/Look here first:\n.*\n.*stale vote/);
 });
 
 test("an exception names the student's own line", () => {

@@ -1,5 +1,5 @@
+import { BY_MAJORITY, lostEntryHint, undecided, UP_TO_DATE } from "../causes.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
-import { UP_TO_DATE } from "../safety.js";
 import { DirectedCluster } from "./directed.js";
 
 /** A deposed leader with many uncommitted entries is the only server whose election timer runs. */
@@ -60,8 +60,11 @@ export async function lateAppends(lab: Lab): Promise<void> {
   const next = cluster.raft(successor).start(105);
   if (isCommitted && next.isLeader && next.index <= index) {
     const message = `a committed entry is lost: index ${index} was applied, but the next leader, S${successor}, puts a new command at index ${next.index}`;
-    const truncated = `S${follower} truncated its log when an older AppendEntries arrived late. Delete entries only from the first one whose term conflicts with a new entry, and keep those that follow a matching request (Figure 2, steps 3 and 4).`;
-    throw new LabError(message, "keepsCommitted", { hint: successor === follower ? truncated : UP_TO_DATE });
+    const truncated = undecided(`S${follower} got older AppendEntries after the one with that entry.`, [
+      "A follower must not have truncated its log for them: delete entries only from the first one whose term conflicts with a new entry (Figure 2, steps 3 and 4).",
+      BY_MAJORITY,
+    ]);
+    throw new LabError(message, "keepsCommitted", { hint: successor === follower ? truncated : lostEntryHint(false) });
   }
   await cluster.one(106, 2, true);
 }
@@ -82,7 +85,10 @@ export async function lateReplies(lab: Lab): Promise<void> {
   await lab.sleep(ELECTION_MS / 8);
   if (isLeader && cluster.nCommitted(index).command === 103) {
     throw new LabError(`S${leader} applied index ${index}, which no follower has received`, "byMajority", {
-      hint: "The log can grow while a call is in flight. After a successful reply, set matchIndex to the request's prevLogIndex + entries.length, not to the end of the current log.",
+      hint: undecided("The replies for the entry before it arrived after the log had grown.", [
+        "After a successful reply, set matchIndex to the request's prevLogIndex + entries.length, not to the end of the current log.",
+        BY_MAJORITY,
+      ]),
     });
   }
   interceptor.restore();

@@ -1,6 +1,6 @@
+import { PERSIST_LOG, undecided } from "../causes.js";
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
-import { PERSIST_LOG } from "../safety.js";
 
 /** The entry of term 2 in the figure, the one of S5 in term 3, and those of the later leaders. */
 const OLD = 2;
@@ -43,7 +43,10 @@ async function untilStored(lab: Lab, cluster: RaftCluster, i: number, before: nu
     await lab.sleep(20);
   }
   throw new LabError(`figure 8: server ${i} has not stored the entry that its leader has, after 2 s`, "persists", {
-    hint: PERSIST_LOG,
+    hint: undecided("", [
+      PERSIST_LOG,
+      "A leader sends each follower the entries that it lacks, also those of older terms.",
+    ]),
   });
 }
 
