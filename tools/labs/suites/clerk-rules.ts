@@ -194,12 +194,12 @@ export function sessionRules(suite: Suite): void {
     const stranded = cluster.makeClerk(minority);
     const append = lab.spawn(() => stranded.append("k", "b"));
     await lab.sleep(OUTAGE_MS);
-    // These commands take the index at which the old leader has put the append.
+    // These commands take the indexes at which the old leader has put the append and its repetitions.
     const writer = cluster.makeClerk(majority);
-    for (const value of ["1", "2", "3"]) await returned(lab, "put(other)", writer.put("other", value));
+    for (let i = 0; i < 30; i++) await returned(lab, "put(other)", writer.put("other", String(i)));
     cluster.connectAll();
     cluster.connectClerks();
-    await returned(lab, "put(other)", clerk.put("other", "4"));
+    await returned(lab, "put(other)", clerk.put("other", "last"));
     await returned(lab, "append(k)", append);
     await expect("ab", `one append(k, "b") that first went to S${minority[0]}, a leader without a majority`);
   });
