@@ -1,10 +1,10 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { decode, encode } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
 
-const logOf = (length: number): any[] => Array.from({ length }, (_, term) => ({ term, command: { list: [term] } }));
+const logOf = (length: number) => Array.from({ length }, (_, term) => ({ term, command: { list: [term] } }));
 
 const value = fc.oneof(
   fc.constantFrom(0, -0, NaN, null, "", "é", 2n ** 60n),
@@ -13,7 +13,7 @@ const value = fc.oneof(
   fc.dictionary(fc.constantFrom("0", "a", "b"), fc.nat(1)),
 );
 
-const CHANGES: ((log: any[], at: number, item: unknown) => unknown)[] = [
+const CHANGES: ((log: ReturnType<typeof logOf>, at: number, item: unknown) => unknown)[] = [
   (log, _, command) => log.push({ term: 1, command }),
   (log, at, item) => (log[at].command = item),
   (log, at, item) => log[at].command?.list?.push(item),

@@ -53,7 +53,7 @@ test("a folder is one hand-in if it holds a lab's file, and otherwise holds hand
 test("each shipped solution of kvraft/labs reports its use", () => {
   const watched = watchedLabs(() => {});
   const factories = Object.keys(labs).filter((name) => /^(make|start)/.test(name) && name !== "makeService");
-  expect(factories.filter((name) => watched[name] === labs[name])).toEqual([]);
+  expect(factories.filter((name) => watched[name] === Reflect.get(labs, name))).toEqual([]);
 });
 
 function gradeOf(name: string, status: "failed" | "skipped" | "not graded", message: string): Grade {

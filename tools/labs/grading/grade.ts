@@ -83,7 +83,8 @@ async function runPart(handIn: HandIn, part: Part, options: GradeOptions): Promi
 }
 
 function scored(part: Part, { tests: results, shipped }: JobResult, points: Points): GradedPart {
-  const tests = results.map(({ figures: _, ...result }) => {
+  const tests = results.map((whole) => {
+    const { figures: _, ...result } = whole;
     const maxPoints = points.get(part)!.get(result.title)!;
     return { ...result, points: result.status === "passed" ? maxPoints : 0, maxPoints };
   });

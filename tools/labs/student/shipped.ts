@@ -23,7 +23,7 @@ export function solves(name: string, part: Part): boolean {
 /** Returns the exports of "kvraft/labs". `onUse` learns of each call of a shipped solution, whatever name the caller has for it. */
 export function watchedLabs(onUse: (name: string) => void): Record<string, unknown> {
   const watched = Object.keys(SOLVES).map((name) => {
-    const solution = labs[name as keyof typeof labs] as (...args: unknown[]) => unknown;
+    const solution = Reflect.get(labs, name) as (...args: unknown[]) => unknown;
     const call = (...args: unknown[]): unknown => {
       onUse(name);
       return solution(...args);
