@@ -188,20 +188,31 @@ export function sessionRules(suite: Suite): void {
     await expect("c", 'put(k, "b"), put(k, "c") and a late copy of the first');
   });
 
-  storeRule(suite, "a deposed leader does not confirm a lost append", -1, async ({ lab, cluster, clerk, expect }) => {
+  storeRule(suite, "a deposed leader does not confirm a lost append", -1, async ({ lab, cluster, clerk }) => {
     const { majority, minority } = cluster.makePartition();
     cluster.partition(majority, minority);
-    const stranded = cluster.makeClerk(minority);
-    const append = lab.spawn(() => stranded.append("k", "b"));
-    await lab.sleep(OUTAGE_MS);
-    // These commands take the indexes at which the old leader has put the append and its repetitions.
+    // A server may give up on a request after a while. With several clerks, one is still waiting when the partition heals.
+    const appends = new Map<string, Promise<void>>();
+    for (const key of ["v", "w", "x", "y", "z"]) {
+      appends.set(
+        key,
+        lab.spawn(() => cluster.makeClerk(minority).append(key, "b")),
+      );
+      await lab.sleep(130);
+    }
+    // These commands take the indexes at which the old leader has put the appends and their repetitions.
     const writer = cluster.makeClerk(majority);
-    for (let i = 0; i < 30; i++) await returned(lab, "put(other)", writer.put("other", String(i)));
+    for (let i = 0; i < 40; i++) await returned(lab, "put(other)", writer.put("other", String(i)));
     cluster.connectAll();
+    await lab.sleep(OUTAGE_MS);
     cluster.connectClerks();
-    await returned(lab, "put(other)", clerk.put("other", "last"));
-    await returned(lab, "append(k)", append);
-    await expect("ab", `one append(k, "b") that first went to S${minority[0]}, a leader without a majority`);
+    for (const [key, append] of appends) {
+      await returned(lab, `append(${key})`, append);
+      const found = await returned(lab, `get(${key})`, clerk.get(key));
+      if (found === "b") continue;
+      const call = `append(${key}, "b") first went to S${minority[0]}, a leader without a majority, and has returned`;
+      throw new LabError(`${call}, but get(${key}) returned "${found}"`, "exactlyOnce");
+    }
   });
 }
 
