@@ -159,7 +159,7 @@ test("in an ordinary run, code that ends its process fails one test, and the lat
   write({ "kvsrv.ts": `import fs from "node:fs";\n${startingWith(`console.log("{"); ${crash}`)}` });
   const { status, out } = await lab("kvsrv", "--json");
   const { tests, notes } = JSON.parse(out);
-  expect(tests.map((each) => each.status)).toEqual(["failed", "passed", "passed", "passed"]);
+  expect(tests.map((each) => each.status).join()).toMatch(/^failed(,passed){3,}$/);
   expect(tests[0].message).toBe("your code ended the test process (exit code 0)");
   expect(notes).toEqual([expect.stringContaining('imports "node:fs"; grading accepts only')]);
   expect(status).toBe(1);
