@@ -47,6 +47,9 @@ function writePage(failure: Failure, job: Job): string[] {
   if (journal === null || job.folder === null) return [];
   const page = join(job.folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
   mkdirSync(dirname(page), { recursive: true });
-  writeInspector(page, recordOf(journal, { title, seed, replay: replayOf(failure, job), text: messageOf(error), error }));
+  writeInspector(
+    page,
+    recordOf(journal, { title, seed, replay: replayOf(failure, job), text: messageOf(error), error }),
+  );
   return [`  See the whole run in a browser: ${page}`];
 }
