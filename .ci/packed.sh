@@ -67,7 +67,7 @@ hand_in() {
   mv "$student/my-raft" "$grader" && rm -rf "$student" || return
   (
     cd "$grader" && lacks '"resolved": "http' package-lock.json && npm install --no-audit --no-fund && npm run check &&
-      exits_with 1 "No server has called another" npx --no-install kvraft lab 2A
+      exits_with 1 "sent no RequestVote" npx --no-install kvraft lab 2A
   )
 }
 

@@ -132,7 +132,8 @@ export class CommitRecord {
     if (state.index !== msg.index) {
       return `server ${server}: a snapshot of index ${state.index} was delivered as one of index ${msg.index}`;
     }
-    if (msg.index <= this.#lastApplied[server]!) {
+    // A snapshot at the same index changes nothing. The course lets a Raft send its stored one when it restarts.
+    if (msg.index < this.#lastApplied[server]!) {
       return `server ${server} went back: a snapshot at ${msg.index} after index ${this.#lastApplied[server]}`;
     }
     if (this.#agreed[msg.index]?.term !== msg.term) {

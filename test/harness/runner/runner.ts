@@ -3,9 +3,11 @@ import { relative } from "node:path";
 import { test } from "vitest";
 
 import { LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
+import { RULE_TESTS } from "../../../tools/labs/rules/index.js";
 import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
-import { ENGINES, titleFor, type Subject } from "../../../tools/labs/subjects.js";
+import { ENGINES, LAB_SIZES, RAFT, titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
+import { makeRaft } from "../../tools/labs/student-raft.js";
 import { parseLabSettings } from "./settings.js";
 import { unwatch, watch } from "./watchdog.js";
 
@@ -15,6 +17,10 @@ const settings = parseLabSettings(process.env);
 const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
 /** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
 const WATCHDOG_GRACE_MS = 10_000;
+
+/** The shipped Raft's messages have no field names, so Raft's rule tests run on the reference solution of the labs. */
+const REFERENCE: Subject = { ...RAFT, sizes: LAB_SIZES, make: makeRaft };
+const RAFT_RULES: ReadonlySet<LabTest> = new Set(Object.values(RULE_TESTS).flat());
 
 /** The command that runs one seed of one test again; as printed it works in any sh. */
 export function replayCommand(file: string, name: string, seed: number, time: "virtual" | "real"): string {
@@ -38,7 +44,9 @@ async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promi
     const replay = replayCommand(file, name, seed, time);
     watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
     try {
-      outcomes.push(await runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS }));
+      const outcome = await runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS });
+      if (outcome.skipped !== undefined) throw new LabError(`the test was skipped: ${outcome.skipped}`);
+      outcomes.push(outcome);
     } catch (error) {
       failures.push({ seed, error });
       const details = error instanceof LabError ? error.details.map((line) => `  ${line}`) : [];
@@ -77,7 +85,8 @@ function messageOf(error: unknown): string {
 export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[] = ENGINES): void {
   const timeout = (REAL_LIMIT_MS + 2 * WATCHDOG_GRACE_MS) * settings.seeds.length;
   for (const labTest of suite.tests) {
-    for (const engine of engines.filter((each) => concerns(labTest, each))) {
+    const subjects = RAFT_RULES.has(labTest) ? [REFERENCE] : engines.filter((each) => concerns(labTest, each));
+    for (const engine of subjects) {
       // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
       test(titleFor(engine, labTest.title), { timeout }, async ({ task }) => {
         await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));

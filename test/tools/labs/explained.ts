@@ -9,7 +9,10 @@ import type { LabTest } from "../../../tools/labs/test.js";
 /** The seed of a plain `kvraft lab 2A`. */
 const DEFAULT_SEED = 1;
 
-export const RAFT_TESTS: readonly LabTest[] = (["2A", "2B", "2C", "2D"] as const).flatMap((part) => SUITES[part].tests);
+/** The cluster tests, which alone judge a solution whose messages the rule tests cannot use. */
+export const RAFT_TESTS: readonly LabTest[] = (["2A", "2B", "2C", "2D"] as const).flatMap((part) =>
+  SUITES[part].tests.filter(({ isRule }) => !isRule),
+);
 
 export interface Failure {
   readonly test: string;

@@ -46,9 +46,12 @@ test("a new project fails, with instructions on how to begin", () => {
   const { status, output } = lab("2A", "my-raft/raft.ts");
   expect(status).toBe(1);
   expect(output).toContain("expected one leader, got none in 5 s");
-  expect(output).toContain("Promise broken: A majority of servers that reach each other elects a leader");
-  expect(output).toContain("No server has called another.");
-  expect(output).toContain("0 of 7 tests passed");
+  expect(output).toContain("FAILED: S1 sent no RequestVote in 5 s");
+  expect(output.match(/Rule broken.*/g)).toEqual([expect.stringContaining("Figure 2")]);
+  expect(output).toMatch(/\n0 of \d+ tests passed\n/);
+  const alone = lab("initial election", "my-raft/raft.ts").output;
+  expect(alone).toContain("Promise broken: A majority of servers that reach each other elects a leader");
+  expect(alone).toContain("No server has called another.");
   expect(output).not.toMatch(/at .*labs\//);
   expect(lab("init", "my-raft")).toMatchObject({ status: 2 });
 });
@@ -67,6 +70,18 @@ test("a safety violation is explained with its hint, although the student's code
   expect(status).toBe(1);
   expect(output).toContain("FAILED: S0 leads term 2 with at most 1 of 3 votes");
   expect(output).toMatch(/Look here first:\n.*\n.*stale vote/);
+});
+
+test("other names skip the rule tests with one notice, and an exported mapping restores them", () => {
+  const correct = readFileSync(join(ROOT, "test/tools/labs/student-raft.ts"), "utf8");
+  const source = correct.replace("../../../tools/labs/index.js", "kvraft/labs").replaceAll("voteGranted", "yes");
+  writeFileSync(join(folder, "raft.ts"), source);
+  const { status, output } = lab("2A");
+  expect(output.match(/paperNames = .*/g)).toEqual(['paperNames = { voteGranted: "yourName" };']);
+  expect(output).toMatch(/7 of \d+ tests passed; \d+ skipped/);
+  expect(status).toBe(0);
+  writeFileSync(join(folder, "raft.ts"), `${source}export const paperNames = { voteGranted: "yes" };`);
+  expect(lab("rule: ").output).toMatch(/all \d+ tests passed/);
 });
 
 test("an exception names the student's own line", () => {

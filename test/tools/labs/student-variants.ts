@@ -9,7 +9,8 @@ import { LAB_SIZES, RAFT, type Subject } from "../../../tools/labs/subjects.js";
 /** Replaces a piece of the student's Raft, which must occur exactly once. */
 export type Edit = readonly [from: string, to: string];
 
-const SOURCE = readFileSync(new URL("./student-raft.ts", import.meta.url), "utf8").replace(
+// The path starts at the project's root, because the mutation command runs a compiled copy of this file.
+const SOURCE = readFileSync("test/tools/labs/student-raft.ts", "utf8").replace(
   /import \{[^}]*\} from .*/,
   "",
 );
@@ -129,6 +130,14 @@ const TIMER_DRIVEN: readonly Edit[] = [
       void Promise.race([this.replicate(peer), timeout]).then(() => busy.delete(peer));
     }`,
   ],
+];
+
+/** Sends the stored snapshot on applyCh at a restart, which the course allows. */
+export const SNAPSHOT_AT_START: Edit = [
+  "    void this.ticker();",
+  `const snapshot = persister.readSnapshot();
+  if (snapshot) this.applyCh.send({ type: "snapshot", index: this.base, term: this.termAt(this.base), snapshot });
+  void this.ticker();`,
 ];
 
 /** Correct solutions of different shapes, none of which may be accused of anything. */

@@ -86,7 +86,7 @@ class Tester {
         if (!test.isRule) this.#print([heading]);
       }
       const outcome = await this.#runOnce(test, subject, seed);
-      if ("error" in outcome) return this.#tellFailure(outcome, test.isRule ? [heading] : []);
+      if ("error" in outcome) return this.#tellFailure(outcome, test);
       if (outcome.skipped !== undefined) return this.#tellSkip(test, outcome.skipped);
       outcomes.push(outcome);
     }
@@ -143,11 +143,13 @@ class Tester {
   }
 
   /** The first failure is explained in full; the others often have the same reason. */
-  #tellFailure(failure: Failure, heading: readonly string[]): void {
+  #tellFailure(failure: Failure, { isRule }: LabTest): void {
     const { title, seed, error } = failure;
     const message = messageOf(error);
     this.#send({ type: "result", result: { title, status: "failed", message, seed } });
-    this.#print([...heading, `  ... FAILED: ${message}`]);
+    // A rule test relies on the earlier rules, so after a failure its own message could mislead.
+    if (this.#isExplained && isRule) return this.#print([`Test: ${title} ... FAILED`]);
+    this.#print([...(isRule ? [`Test: ${title} ...`] : []), `  ... FAILED: ${message}`]);
     if (this.#isExplained) return this.#print([`  Explain it: ${replayOf(failure, this.#order)}`]);
     this.#isExplained = true;
     this.#send({ type: "report", text: `${reportOf(failure, this.#order).join("\n")}\n` });

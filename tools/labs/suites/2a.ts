@@ -1,9 +1,11 @@
 import { ELECTION_MS, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
+import { RULE_TESTS } from "../rules/index.js";
 import { Suite } from "../test.js";
 import { bareMajority, staleVotes, stableLeader, twoCandidates } from "./directed-elections.js";
 
 export const suite2A = new Suite("2A");
+suite2A.tests.push(...RULE_TESTS["2A"]);
 
 suite2A.test("initial election (2A)", async (lab) => {
   const cluster = new RaftCluster(lab, { servers: 3 });

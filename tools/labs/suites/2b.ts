@@ -1,11 +1,13 @@
 import type { Value } from "../commit-record.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
+import { RULE_TESTS } from "../rules/index.js";
 import { Suite } from "../test.js";
 import { randomCommand, randomText } from "../values.js";
 import { lateAppends, lateReplies, outdatedCandidate } from "./directed-logs.js";
 
 export const suite2B = new Suite("2B");
+suite2B.tests.push(...RULE_TESTS["2B"]);
 
 /** The same leader and term must hold through such a test; where they did not by chance, it is tried again. */
 const TRIES = 5;

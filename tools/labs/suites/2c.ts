@@ -4,10 +4,12 @@ import { twoCandidates } from "./directed-elections.js";
 import { figure8 } from "./figure8.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
+import { RULE_TESTS } from "../rules/index.js";
 import { Suite } from "../test.js";
 import { randomCommand } from "../values.js";
 
 export const suite2C = new Suite("2C");
+suite2C.tests.push(...RULE_TESTS["2C"]);
 
 function restart(cluster: RaftCluster, i: number): void {
   cluster.start1(i);

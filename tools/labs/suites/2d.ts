@@ -1,9 +1,11 @@
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster, SNAPSHOT_INTERVAL } from "../raft-cluster.js";
+import { RULE_TESTS } from "../rules/index.js";
 import { Suite } from "../test.js";
 import { randomCommand } from "../values.js";
 
 export const suite2D = new Suite("2D");
+suite2D.tests.push(...RULE_TESTS["2D"]);
 
 const SERVERS = 3;
 const ROUNDS = 30;

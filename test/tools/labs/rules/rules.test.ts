@@ -1,0 +1,74 @@
+import { expect, test } from "vitest";
+
+import { makeRaft as makeSkeleton } from "../../../../tools/labs/project/raft.js";
+import { RULE_TESTS } from "../../../../tools/labs/rules/index.js";
+import { SUITES } from "../../../../tools/labs/suites/index.js";
+import { firstFailure, RAFT_TESTS } from "../explained.js";
+import { MISTAKES } from "../mistakes.js";
+import { SNAPSHOT_AT_START, studentOf } from "../student-variants.js";
+import { MORE_MISTAKES, RULE_OF } from "./mistakes.js";
+import { SKIPPED, withEdits } from "./variants.js";
+import { ALL_RULES, verdictOf } from "./verdicts.js";
+
+// test/2a.quick.test.ts and its siblings run the rule tests on the reference solution.
+
+const titled = (words: string) => ALL_RULES.find(({ title }) => title.includes(words))!;
+
+test.each(Object.entries(RULE_TESTS))("the rule tests of %s run first", (part, tests) => {
+  expect(SUITES[part].tests.slice(0, tests.length)).toEqual(tests);
+});
+
+test("each usual mistake is assigned its rule", () => {
+  expect(Object.keys(RULE_OF)).toEqual(MISTAKES.map(({ name }) => name));
+});
+
+test("a failure names the rule and its place, and shows the messages", async () => {
+  const [, rule, ...edits] = MORE_MISTAKES[0]!;
+  expect((await verdictOf(titled(rule), withEdits(...edits))).text.split("\n")).toEqual([
+    "S1 was in term 3, and granted a vote for term 2",
+    "Rule broken (Figure 2, RequestVote RPC, step 1; §5.1):",
+    expect.stringContaining("If a request's term is below currentTerm"),
+    "",
+    "What happened to S1, one of 3 servers:",
+    expect.stringMatching(/S0 → S1 {2}AppendEntries \{term: 3, .* ⇒ \{term: 3, success: true/),
+    expect.stringMatching(/S2 → S1 {2}RequestVote \{term: 2, .* ⇒ \{term: 3, voteGranted: true\}$/),
+  ]);
+});
+
+test.each([
+  ["a failed setup", "the setup failed", "const voteGranted = false &&"],
+  ["an exception", "TypeError", "const voteGranted = (args.term > 1 ? args.absent.field : true) &&"],
+])("%s is not reported as a broken rule", async (_, message, code) => {
+  const { status, text } = await verdictOf(titled("votes for one candidate"), withEdits(["const voteGranted =", code]));
+  expect(status).toBe("failed");
+  expect(text).toContain(message);
+  expect(text).not.toContain("Rule broken");
+});
+
+test("the skeleton fails every rule test, so it earns no points", async () => {
+  const verdicts = [];
+  for (const each of ALL_RULES) verdicts.push(await verdictOf(each, studentOf(makeSkeleton)));
+  expect(verdicts.filter(({ status }) => status !== "failed")).toEqual([]);
+});
+
+test.each(SKIPPED)("a solution with %s is skipped with a notice", async (_, subject, notice) => {
+  expect(await verdictOf(ALL_RULES.at(-1)!, subject())).toMatchObject({
+    status: "skipped",
+    text: expect.stringContaining(notice),
+  });
+});
+
+test.each([
+  [{ yes: "voteGranted" }, 'paperNames has the key "yes", which the paper lacks'],
+  [{ voteGranted: true }, "paperNames.voteGranted must be a string"],
+])("the mapping %j is refused", async (paperNames, message) => {
+  expect(await verdictOf(ALL_RULES[0]!, { ...withEdits(), paperNames })).toMatchObject({
+    status: "failed",
+    text: expect.stringContaining(message),
+  });
+});
+
+test("the cluster tests accept a Raft that sends its stored snapshot at a restart", async () => {
+  const tests = RAFT_TESTS.filter(({ title }) => /snapshot initialization|restart all servers/.test(title));
+  expect(await firstFailure(tests, withEdits(SNAPSHOT_AT_START))).toBeNull();
+});

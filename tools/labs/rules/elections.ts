@@ -1,0 +1,224 @@
+// The rules of 2A for a server that counts votes, leads and steps down. All logs are empty.
+import { elect, only } from "./leadership.js";
+import { ELECTION_LIMIT_MS } from "./replica.js";
+import type { Begin, Rule } from "./rule.js";
+import type { Call } from "./script.js";
+import {
+  append,
+  appendRequest,
+  campaign,
+  expectFollower,
+  expectToYield,
+  FAR_AHEAD,
+  newTerm,
+  REACTION_MS,
+  voteRequest,
+} from "./steps.js";
+
+const SIZES = [3, 4, 5];
+
+/** The votes that a candidate needs besides its own. */
+const votesNeeded = (size: number): number => Math.floor(size / 2);
+
+const winsWithMajority: Rule = {
+  title: "the votes of a majority make a leader",
+  place: "Figure 2, rules for candidates; §5.2",
+  says: "A candidate leads as soon as more than half of all servers have voted for it. Its own vote counts, and it does not wait for the rest.",
+  async play(begin) {
+    for (const size of SIZES) {
+      const script = begin({ size });
+      const voters = script.peers.slice(-votesNeeded(size));
+      script.voters = (peer) => (voters.includes(peer) ? "answer" : "hold");
+      await campaign(script);
+      const leads = await script.until(2 * REACTION_MS, () => script.isLeader);
+      script.check(leads, `${script.name} does not lead with ${voters.length + 1} of ${size} votes, including its own`);
+    }
+  },
+};
+
+const needsMajority: Rule = {
+  title: "fewer votes than a majority make no leader",
+  place: "Figure 2, rules for candidates; §5.2",
+  says: "A candidate needs granted votes from more than half of all servers, all in one term. A refusal is no vote.",
+  async play(begin) {
+    for (const size of SIZES) {
+      const script = begin({ size });
+      const voters = script.peers.slice(0, votesNeeded(size) - 1);
+      script.voters = (peer) => (voters.includes(peer) ? "answer" : "refuse");
+      await campaign(script);
+      // Several elections show whether votes carry over.
+      const lastTerm = script.term + 3;
+      await script.until(3 * ELECTION_LIMIT_MS, () => script.isLeader || script.term > lastTerm);
+      script.check(
+        !script.isLeader,
+        `${script.name} leads term ${script.term} with ${voters.length + 1} of ${size} votes, including its own`,
+      );
+    }
+  },
+};
+
+const ignoresOldVotes: Rule = {
+  title: "a vote of an earlier term does not count",
+  place: "Figure 2, rules for candidates; §5.1",
+  says: "A vote is valid only in the term of its request. The term can change while the candidate awaits the reply.",
+  async play(begin) {
+    for (const next of ["candidate", "follower"]) {
+      const script = begin();
+      script.voters = () => "hold";
+      const { term } = (await campaign(script)).request;
+      const old = script.held;
+      if (next === "candidate") await campaign(script);
+      else await append(script, newTerm(script));
+      const newer = script.term;
+      await script.release(old);
+      script.check(script.term >= newer, `${script.name} went back from term ${newer} to term ${script.term}`);
+      const leads = await script.until(REACTION_MS, () => script.isLeader);
+      script.check(!leads, `${script.name} leads term ${script.term} with votes of term ${term}`);
+    }
+  },
+};
+
+const candidateYields: Rule = {
+  title: "a candidate yields to the leader of its term",
+  place: "Figure 2, rules for candidates; §5.2",
+  says: "A candidate that receives AppendEntries of its own term becomes a follower, and a follower counts no votes.",
+  async play(begin) {
+    const script = begin();
+    await expectToYield(script, (term) => appendRequest(script, term));
+  },
+};
+
+const sendsHeartbeats: Rule = {
+  title: "a leader sends heartbeats to every follower",
+  place: "Figure 2, rules for leaders; §5.2",
+  says: "A leader sends AppendEntries to each server more often than the election timeout, also while another server does not reply.",
+  async play(begin) {
+    for (const [silent, peer] of [
+      [null, 0],
+      [0, 2],
+      [2, 0],
+    ] as const) {
+      const script = begin();
+      const { name, me } = script;
+      const { term } = await elect(script, (to) => (to === silent ? "hold" : "answer"));
+      const findLast = (): Call | undefined =>
+        script.calls.findLast(({ to, request }) => to === peer && request.rpc !== "RequestVote");
+      const meanwhile = silent === null ? "" : `, while S${silent} does not reply`;
+      script.check(
+        await script.until(ELECTION_LIMIT_MS, () => findLast()?.reply !== undefined),
+        `${name} leads, but sent S${peer} no heartbeat in 5 s${meanwhile}`,
+      );
+      const { request } = findLast()!;
+      script.check(request.term === term, `${name} leads term ${term}, but sent a heartbeat of term ${request.term}`);
+      script.check(
+        !("leaderId" in request) || request.leaderId === me,
+        `${name} sent a heartbeat with another server's leaderId`,
+      );
+      const follower = script.twin(peer);
+      follower.thaw();
+      await script.until(ELECTION_LIMIT_MS, () => follower.callCount > 0 || !script.isLeader || script.term > term);
+      script.check(
+        script.isLeader && script.term === term,
+        `${name} gave up its leadership of term ${term}, although a majority replies`,
+      );
+      script.check(
+        follower.callCount === 0,
+        `S${peer} timed out ${Math.round(script.nowMs - findLast()!.atMs)} ms after ${name}'s last heartbeat${meanwhile}`,
+      );
+    }
+  },
+};
+
+/** Whether a follower ignores candidates while it hears from a leader (§6). Such a server may also ignore them as a leader. */
+async function isSticky(begin: Begin): Promise<boolean> {
+  const script = begin();
+  await append(script, 2);
+  return (await script.send(voteRequest(2, 3))).term === 2;
+}
+
+const stepsDownOnRequest: Rule = {
+  title: "a request of a newer term deposes a leader",
+  place: "Figure 2, rules for all servers; §5.1",
+  says: "A leader that sees a term above currentTerm adopts it, becomes a follower, and stops sending AppendEntries.",
+  async play(begin) {
+    for (const kind of (await isSticky(begin)) ? ["heartbeat"] : ["heartbeat", "vote"]) {
+      const script = begin();
+      const term = (await elect(script, only(0, 2))).term + FAR_AHEAD;
+      await script.send(kind === "vote" ? voteRequest(0, term) : appendRequest(script, term));
+      await expectFollower(script, term);
+    }
+  },
+};
+
+const outlastsOldRequests: Rule = {
+  title: "a request of an older term does not depose a leader",
+  place: "Figure 2, step 1 of both RPCs; §5.1",
+  says: "A request of an older term changes nothing. Neither does a rival's RequestVote in the leader's own term.",
+  async play(begin) {
+    const script = begin();
+    await append(script, 2);
+    const { term } = await elect(script, only(0, 2));
+    for (const request of [appendRequest(script, term - 1), voteRequest(2, term - 1), voteRequest(2, term)]) {
+      await script.send(request);
+      script.check(
+        script.isLeader,
+        `${script.name} led term ${term}, and stepped down at ${request.rpc} of term ${request.term}`,
+      );
+    }
+  },
+};
+
+const adoptsTermOfReply: Rule = {
+  title: "a server adopts the newer term of a reply",
+  place: "Figure 2, rules for all servers; §5.1",
+  says: "If a reply has a term above currentTerm, a candidate or leader adopts that term and becomes a follower.",
+  async play(begin) {
+    const candidate = begin();
+    candidate.voters = () => "hold";
+    const voterTerm = (await campaign(candidate)).request.term + FAR_AHEAD;
+    await candidate.release(candidate.held.slice(0, 1), { term: voterTerm, isAccepted: false });
+    await expectFollower(candidate, voterTerm);
+
+    const leader = begin();
+    const followerTerm = (await elect(leader, only(0, 2))).term + FAR_AHEAD;
+    await leader.send(appendRequest(leader, followerTerm), 2);
+    const hasReply = await leader.until(ELECTION_LIMIT_MS, () =>
+      leader.calls.some(({ reply }) => reply?.term === followerTerm),
+    );
+    leader.require(hasReply, `${leader.name} sent S2 no heartbeat in 5 s`);
+    await expectFollower(leader, followerTerm);
+  },
+};
+
+const stopsWhenKilled: Rule = {
+  title: "a killed server falls silent",
+  place: "the labs' contract for kill()",
+  says: "After kill(), a server closes applyCh, and its loops end.",
+  async play(begin) {
+    for (const role of ["follower", "leader"]) {
+      const script = begin();
+      const { name, server, calls } = script;
+      if (role === "leader") await elect(script, only(0, 2));
+      server.kill();
+      script.transcript.note(`${name} is killed as a ${role}`);
+      // A loop may finish the round in which it sleeps.
+      await script.sleep(ELECTION_LIMIT_MS);
+      script.check(server.isApplyChClosed, `${name}'s applyCh is still open 5 s after kill()`);
+      const before = calls.length;
+      await script.sleep(ELECTION_LIMIT_MS);
+      script.check(calls.length === before, `${name} still sends requests 5 s after kill()`, calls.at(-1));
+    }
+  },
+};
+
+export const ELECTION_RULES: readonly Rule[] = [
+  winsWithMajority,
+  needsMajority,
+  ignoresOldVotes,
+  candidateYields,
+  sendsHeartbeats,
+  stepsDownOnRequest,
+  outlastsOldRequests,
+  adoptsTermOfReply,
+  stopsWhenKilled,
+];

@@ -1,0 +1,303 @@
+// The rules of 2D for InstallSnapshot (Figure 13): first its receiver, then its sender.
+import { checkStoredSnapshot, loadAndCompact, LONG_LOG, SNAPSHOT_INDEX, takeSnapshot } from "./compaction.js";
+import { elect, type Leadership, only } from "./leadership.js";
+import { indexOfSnapshot, repeat, termAt, type Terms } from "./messages.js";
+import { ELECTION_LIMIT_MS } from "./replica.js";
+import type { Rule } from "./rule.js";
+import type { Answer, Call, Fate, Script } from "./script.js";
+import {
+  append,
+  expectApplied,
+  expectAppliedAtMost,
+  expectFollower,
+  expectLog,
+  expectNoTimerReset,
+  expectTermAfterRestart,
+  expectTimerReset,
+  expectToYield,
+  FAR_AHEAD,
+  load,
+  loadTwin,
+  newTerm,
+  snapshotRequest,
+} from "./steps.js";
+
+/** The leader's log in the tests of the receiver, and the index of its snapshot. */
+const LOG: Terms = [1, 1, 2, 3, 4, 4];
+const INDEX = 4;
+const COVERED = LOG.slice(0, INDEX);
+/** Long enough for a leader that steps back by one entry per heartbeat. */
+const BACKTRACK_LIMIT_MS = 4 * ELECTION_LIMIT_MS;
+
+function install(script: Script, index = INDEX): Promise<Answer> {
+  return script.send(snapshotRequest(script, Math.max(5, newTerm(script)), LOG, index));
+}
+
+/** Checks that the server accepts and applies the rest of LOG. */
+async function expectToGoOn(script: Script, after: number): Promise<void> {
+  const { isAccepted } = await append(script, newTerm(script), LOG, { after, commit: LOG.length });
+  script.check(isAccepted, `${script.name} refused a request that follows index ${after}, which it has`);
+  await expectApplied(script, LOG, LOG.length);
+}
+
+const installs: Rule = {
+  title: "a follower installs a snapshot that is ahead of its log",
+  place: "Figure 13, steps 7 and 8",
+  says: "The follower discards its log and sends the snapshot to applyCh. Its log and the entries that it applies continue after lastIncludedIndex.",
+  async play(begin) {
+    for (const own of [[], [1, 1]]) {
+      const script = begin();
+      await load(script, 1, own, { commit: own.length / 2 });
+      await install(script);
+      await expectApplied(script, LOG, INDEX);
+      await expectLog(script, COVERED);
+      await expectToGoOn(script, INDEX);
+    }
+  },
+};
+
+const replacesConflictingLog: Rule = {
+  title: "a snapshot replaces a log that conflicts with it",
+  place: "Figure 13, step 7",
+  says: "If the entry at lastIncludedIndex has another term than lastIncludedTerm, the follower discards its entire log.",
+  async play(begin) {
+    for (const length of [INDEX, INDEX + 3]) {
+      const script = begin();
+      await load(script, 1, repeat(1, length));
+      await install(script);
+      await expectLog(script, COVERED);
+      await expectApplied(script, LOG, INDEX);
+    }
+  },
+};
+
+const keepsMatchingSuffix: Rule = {
+  title: "entries that follow a matching snapshot stay",
+  place: "Figure 13, step 6",
+  says: "If the follower has the snapshot's last entry, it keeps the entries after it. The leader may already have counted them.",
+  async play(begin) {
+    const script = begin();
+    await load(script, 4, LOG);
+    await install(script);
+    await expectLog(script, LOG);
+    await expectAppliedAtMost(script, LOG, INDEX);
+    await expectToGoOn(script, LOG.length);
+  },
+};
+
+const neverStepsBack: Rule = {
+  title: "a late snapshot does not take the service back",
+  place: "Figure 13, steps 5 and 6; Figure 2, lastApplied",
+  says: "InstallSnapshot can arrive late or twice. A snapshot below what the server has applied reaches neither applyCh nor replaces a newer one.",
+  async play(begin) {
+    for (const source of ["entries", "a snapshot", "a snapshot, and a restart"]) {
+      const script = begin();
+      if (source === "entries") await load(script, 4, LOG, { upTo: INDEX + 1, commit: INDEX + 1 });
+      else await install(script, INDEX + 1);
+      await expectApplied(script, LOG, INDEX + 1);
+      if (source === "a snapshot, and a restart") script.restart();
+      await install(script, INDEX);
+      await expectAppliedAtMost(script, LOG, INDEX + 1);
+      if (source === "a snapshot") checkStoredSnapshot(script, INDEX + 1);
+      await expectToGoOn(script, INDEX + 1);
+    }
+  },
+};
+
+const savesSnapshot: Rule = {
+  title: "an installed snapshot survives a restart",
+  place: "Figure 13, step 5",
+  says: "Before it replies, the follower saves the snapshot together with its new state.",
+  async play(begin) {
+    const script = begin();
+    await load(script, 5, [1, 1]);
+    script.restart((await script.send(snapshotRequest(script, 5, LOG, INDEX))).disk);
+    checkStoredSnapshot(script, INDEX);
+    await expectLog(script, COVERED);
+    await expectToGoOn(script, INDEX);
+  },
+};
+
+const ignoresLateSnapshotCall: Rule = {
+  title: "a late snapshot() does not replace a newer snapshot",
+  place: "Figure 13, step 5; §7",
+  says: "The service may call snapshot() for an index that an installed snapshot already covers. The server ignores that call.",
+  async play(begin) {
+    const script = begin();
+    await load(script, 2, LOG, { upTo: 2, commit: 2 });
+    await expectApplied(script, LOG, 2);
+    await install(script);
+    takeSnapshot(script, 2);
+    await expectLog(script, COVERED);
+    checkStoredSnapshot(script, INDEX);
+    await expectToGoOn(script, INDEX);
+  },
+};
+
+const refusesOldTerm: Rule = {
+  title: "an InstallSnapshot of an older term is ignored",
+  place: "Figure 13, step 1",
+  says: "If the request's term is below currentTerm, the server replies at once with its own term. Its log and its election timer stay as they are.",
+  async play(begin) {
+    const script = begin();
+    await load(script, 6, [1]);
+    const request = snapshotRequest(script, 5, LOG, INDEX);
+    const { term } = await script.send(request);
+    script.check(term === 6, `${script.name} was in term 6, and replied with term ${term}`);
+    await expectNoTimerReset(script, request, "snapshots of an older term");
+    await expectAppliedAtMost(script, LOG, 0);
+    await expectLog(script, [1]);
+  },
+};
+
+const countsAsLeader: Rule = {
+  title: "InstallSnapshot counts as a message from the leader",
+  place: "Figure 13; Figure 2, rules for all servers and for candidates",
+  says: "As with AppendEntries, the receiver adopts and saves a newer term, becomes a follower, and resets its election timer.",
+  async play(begin) {
+    const follower = begin();
+    await install(follower);
+    // The server already has this snapshot, so only the term changes.
+    const term = newTerm(follower);
+    const reply = await follower.send(snapshotRequest(follower, term, LOG, INDEX));
+    follower.check(reply.term === term, `${follower.name} answered a request of term ${term} with term ${reply.term}`);
+    await expectTermAfterRestart(follower, reply, term);
+
+    const waiting = begin();
+    await expectTimerReset(waiting, snapshotRequest(waiting, 5, LOG, INDEX), "an InstallSnapshot from its leader");
+
+    const candidate = begin();
+    await append(candidate, 4);
+    await expectToYield(candidate, (ownTerm) => snapshotRequest(candidate, ownTerm, LOG, INDEX));
+
+    const leader = begin();
+    await append(leader, 4);
+    const newer = (await elect(leader, only())).term + FAR_AHEAD;
+    await leader.send(snapshotRequest(leader, newer, LOG, INDEX));
+    await expectFollower(leader, newer);
+  },
+};
+
+/** Makes the server a leader with a snapshot. S0 has its log, and S2 has `behind`. `fate` decides about snapshots for S2. */
+async function leadWithSnapshot(script: Script, behind: Terms, fate: () => Fate): Promise<Leadership> {
+  await loadTwin(script, 0, LONG_LOG);
+  await loadTwin(script, 2, behind);
+  return elect(script, (_, request) => (request?.rpc === "InstallSnapshot" ? fate() : "answer"), LONG_LOG);
+}
+
+async function awaitSnapshotCall(script: Script): Promise<Call | undefined> {
+  const find = (): Call | undefined => script.calls.find(({ request }) => request.rpc === "InstallSnapshot");
+  await script.until(BACKTRACK_LIMIT_MS, () => find() !== undefined);
+  return find();
+}
+
+/** Returns a leader whose first snapshot for S2 has this fate. */
+async function sendFirstSnapshot(script: Script, fate: Fate): Promise<Leadership> {
+  await loadAndCompact(script);
+  const leader = await leadWithSnapshot(script, [], () => fate);
+  script.require((await awaitSnapshotCall(script)) !== undefined, `${script.name} sent no InstallSnapshot`);
+  return leader;
+}
+
+const sendsSnapshot: Rule = {
+  title: "a leader sends its snapshot in place of discarded entries",
+  place: "§7; Figure 13, arguments",
+  says: "If a follower needs an entry that the leader has discarded, the leader sends its stored snapshot with the index and term of its last entry.",
+  async play(begin) {
+    for (const hasRestarted of [false, true]) {
+      const script = begin();
+      const { name } = script;
+      await loadAndCompact(script);
+      if (hasRestarted) script.restart();
+      const { term } = await leadWithSnapshot(script, [], () => "lose");
+      const call = await awaitSnapshotCall(script);
+      script.transcript.keepOnly(2);
+      if (call?.request.rpc !== "InstallSnapshot")
+        return script.check(false, `${name} sent no InstallSnapshot to S2, whose log is empty`);
+      const { lastIncludedIndex, lastIncludedTerm, data } = call.request;
+      const lastTerm = termAt(LONG_LOG, SNAPSHOT_INDEX);
+      script.check(
+        call.request.term === term,
+        `${name} leads term ${term}, but sent a snapshot in term ${call.request.term}`,
+        call,
+      );
+      script.check(
+        lastIncludedIndex === SNAPSHOT_INDEX && lastIncludedTerm === lastTerm,
+        `${name}'s snapshot ends at index ${SNAPSHOT_INDEX} of term ${lastTerm}, but it sent index ${lastIncludedIndex} of term ${lastIncludedTerm}`,
+        call,
+      );
+      script.check(
+        indexOfSnapshot(data) === SNAPSHOT_INDEX,
+        `${name} sent other bytes than those of its snapshot`,
+        call,
+      );
+    }
+  },
+};
+
+const continuesWithEntries: Rule = {
+  title: "entries follow the snapshot",
+  place: "§7; Figure 2, rules for leaders",
+  says: "After the reply to InstallSnapshot, the leader continues at lastIncludedIndex + 1. Without a reply it tries again.",
+  async play(begin) {
+    const prefixes = [0, SNAPSHOT_INDEX - 1, SNAPSHOT_INDEX].map((length) => LONG_LOG.slice(0, length));
+    for (const behind of [...prefixes, repeat(1, LONG_LOG.length + 2)]) {
+      const script = begin();
+      await loadAndCompact(script);
+      const leader = await leadWithSnapshot(script, behind, () => "answer");
+      await leader.expectFollowersToApply(leader.start());
+    }
+    const script = begin();
+    const leader = await sendFirstSnapshot(script, "lose");
+    script.transcript.note("the first InstallSnapshot is lost");
+    script.followers = only(0, 2);
+    await leader.expectFollowersToApply(leader.start());
+  },
+};
+
+const confirmsOnlySnapshot: Rule = {
+  title: "the reply to InstallSnapshot confirms only the snapshot",
+  place: "Figure 2, rules for leaders; §7",
+  says: "The reply raises matchIndex to the request's lastIncludedIndex, and no further. It counts only in the term of the request.",
+  async play(begin) {
+    for (const isReelected of [false, true]) {
+      const script = begin();
+      let leader = await sendFirstSnapshot(script, "hold");
+      script.followers = only();
+      if (isReelected) {
+        await append(script, newTerm(script));
+        leader = await elect(script, only(), LONG_LOG);
+      }
+      if (script.isLeader) leader.start(2);
+      await script.release(script.held);
+      await leader.expectNoEarlyCommit();
+    }
+  },
+};
+
+const stepsDownOnReply: Rule = {
+  title: "a newer term in the reply to InstallSnapshot deposes the leader",
+  place: "Figure 13, results; Figure 2, rules for all servers",
+  says: "If a reply has a term above currentTerm, the leader adopts that term and becomes a follower.",
+  async play(begin) {
+    const script = begin();
+    const term = (await sendFirstSnapshot(script, "hold")).term + FAR_AHEAD;
+    await script.release(script.held, { term, isAccepted: false });
+    await expectFollower(script, term);
+  },
+};
+
+export const INSTALL_RULES: readonly Rule[] = [
+  installs,
+  replacesConflictingLog,
+  keepsMatchingSuffix,
+  savesSnapshot,
+  neverStepsBack,
+  ignoresLateSnapshotCall,
+  refusesOldTerm,
+  countsAsLeader,
+  sendsSnapshot,
+  continuesWithEntries,
+  confirmsOnlySnapshot,
+  stepsDownOnReply,
+];

@@ -1,0 +1,342 @@
+// The rules of 2B for a leader: start(), replication and the commit index.
+import { APPLY_MS } from "./calibrate.js";
+import { elect, only } from "./leadership.js";
+import { type Entry, lastIndexOf, type Terms } from "./messages.js";
+import { ELECTION_LIMIT_MS } from "./replica.js";
+import type { Rule } from "./rule.js";
+import type { Call, Script } from "./script.js";
+import {
+  append,
+  campaign,
+  expectFollower,
+  expectLastEntry,
+  load,
+  loadTwin,
+  newTerm,
+  REACTION_MS,
+  SEND_MS,
+} from "./steps.js";
+
+/** Whether a call carries the entry at `index`. */
+function carries({ request }: Call, index: number): boolean {
+  return request.rpc === "AppendEntries" && request.prevLogIndex < index && lastIndexOf(request) >= index;
+}
+
+/** Waits until the leader has sent a request whose reply is held, and then loses all its calls. */
+async function holdFirstReplies(script: Script): Promise<Call[]> {
+  const hasSent = await script.until(ELECTION_LIMIT_MS, () => script.held.length > 0);
+  script.require(hasSent, `${script.name} leads, but sent no AppendEntries in 5 s`);
+  script.followers = only();
+  return script.held;
+}
+
+const refusesStart: Rule = {
+  title: "only a leader accepts a command",
+  place: "Figure 2, rules for leaders; §5.1",
+  says: "On a follower or candidate, start() returns isLeader: false and leaves the log alone.",
+  async play(begin) {
+    const script = begin();
+    await load(script, 2, [1, 2]);
+    for (const role of ["follower", "candidate"]) {
+      const { isLeader } = script.server.raft.start("a command");
+      script.transcript.note(`start() on ${script.name} returns isLeader: ${isLeader}`);
+      script.check(!isLeader, `${script.name} is a ${role}, but start() returned isLeader: true`);
+      await expectLastEntry(script, [1, 2]);
+    }
+  },
+};
+
+const sendsCommands: Rule = {
+  title: "a leader appends a command and sends it to all followers",
+  place: "Figure 2, rules for leaders; §5.3",
+  says: "start() appends an entry of currentTerm, and returns its index and term. The first index is 1. AppendEntries carries the entry at that index.",
+  async play(begin) {
+    const script = begin();
+    const { name } = script;
+    const { term } = await elect(script, only(0, 2));
+    for (const command of ["first", "second", "third"]) {
+      const started = script.server.raft.start(command);
+      script.transcript.note(`start("${command}") on ${name} returns index ${started.index} and term ${started.term}`);
+      script.check(started.isLeader, `${name} leads, but start() returned isLeader: false`);
+      script.check(started.term === term, `${name} leads term ${term}, but start() returned term ${started.term}`);
+      for (const peer of script.peers) {
+        const isCommand = (entry: Entry): boolean => entry.command === command;
+        const find = (): Call | undefined =>
+          script.calls.find(
+            ({ to, request }) => to === peer && "entries" in request && request.entries.some(isCommand),
+          );
+        await script.until(ELECTION_LIMIT_MS, () => find()?.reply !== undefined);
+        const request = find()?.request;
+        if (request?.rpc !== "AppendEntries")
+          return script.check(false, `${name} has not sent the command to S${peer} in 5 s`);
+        const offset = request.entries.findIndex(isCommand);
+        const [index, entryTerm] = [request.prevLogIndex + 1 + offset, request.entries[offset]!.term];
+        script.check(
+          index === started.index,
+          `start() returned index ${started.index}, but ${name} sent the command as index ${index}`,
+        );
+        script.check(
+          entryTerm === term,
+          `${name} leads term ${term}, but sent the command in an entry of term ${entryTerm}`,
+        );
+      }
+    }
+  },
+};
+
+const commitsAtMajority: Rule = {
+  title: "a leader commits what a majority stores",
+  place: "Figure 2, rules for leaders; §5.3",
+  says: "Once more than half of all servers, including the leader, store an entry of its term, the leader commits and applies up to that entry.",
+  async play(begin) {
+    for (const size of [3, 4, 5]) {
+      const script = begin({ size });
+      const leader = await elect(script, only(...script.peers.slice(-Math.floor(size / 2))));
+      await leader.expectCommit(leader.start());
+      await leader.expectCommit(leader.start(3));
+    }
+  },
+};
+
+const announcesCommit: Rule = {
+  title: "a leader tells its followers what is committed",
+  place: "Figure 2, AppendEntries RPC, arguments; §5.3",
+  says: "Each AppendEntries, also a heartbeat, carries the leader's commitIndex as leaderCommit.",
+  async play(begin) {
+    const script = begin();
+    const leader = await elect(script, only(0, 2));
+    await leader.expectFollowersToApply(leader.start(2));
+
+    const minority = begin({ size: 5 });
+    const index = (await elect(minority, only(0))).start();
+    await minority.sleep(APPLY_MS);
+    const early = minority.calls.find(({ request }) => "leaderCommit" in request && request.leaderCommit >= index);
+    minority.check(
+      !early || minority.server.appliedIndex >= index,
+      `${minority.name} announced index ${index}, which 2 of 5 servers store, as committed`,
+      early,
+    );
+  },
+};
+
+const needsMajority: Rule = {
+  title: "a leader commits nothing that only a minority stores",
+  place: "Figure 2, rules for leaders; §5.3",
+  says: "commitIndex advances to N only if more than half of all servers have matchIndex ≥ N, compared as numbers.",
+  async play(begin) {
+    for (const size of [3, 4, 5]) {
+      const script = begin({ size });
+      const leader = await elect(script, only(...script.peers.slice(0, Math.floor(size / 2) - 1)));
+      leader.start(2);
+      await leader.expectNoEarlyCommit();
+    }
+    // The followers drop out one after the other, at indexes of one, two and three digits.
+    for (const [size, batches] of [
+      [4, [9, 91]],
+      [5, [9, 1, 90]],
+    ] as const) {
+      const script = begin({ size, me: size - 2 });
+      const reachable = [...script.peers];
+      const leader = await elect(script, (peer) => (reachable.includes(peer) ? "answer" : "lose"));
+      for (const count of batches) {
+        const index = leader.start(count);
+        await leader.expectReplicated(index, reachable);
+        await leader.expectCommit(index);
+        reachable.pop();
+      }
+      leader.start(5);
+      await leader.expectNoEarlyCommit();
+    }
+  },
+};
+
+const countsOnlyWhatWasSent: Rule = {
+  title: "a reply confirms only the entries of its request",
+  place: "Figure 2, rules for leaders; §5.3",
+  says: "After a success, matchIndex is the request's prevLogIndex plus the number of its entries. The log may have grown since it was sent.",
+  async play(begin) {
+    for (const sent of [0, 1]) {
+      const script = begin();
+      const leader = await elect(script, sent === 0 ? () => "hold" : only(0, 2));
+      if (sent > 0) {
+        await leader.expectCommit(leader.start());
+        const index = leader.start();
+        script.followers = (_, request) =>
+          request?.rpc === "AppendEntries" && lastIndexOf(request) >= index ? "hold" : "answer";
+      }
+      const held = await holdFirstReplies(script);
+      if (script.isLeader) leader.start(2);
+      // The leader gets time to send the new entries, which are lost.
+      await script.sleep(SEND_MS);
+      await script.release(held);
+      await leader.expectNoEarlyCommit();
+    }
+  },
+};
+
+const retriesLostEntries: Rule = {
+  title: "a leader sends lost entries again",
+  place: "Figure 2, rules for leaders; §5.3, §5.5",
+  says: "A leader retries AppendEntries until every follower stores all entries, even after they are committed.",
+  async play(begin) {
+    const script = begin();
+    const leader = await elect(script, only(0));
+    const index = leader.start(3);
+    await leader.expectCommit(index);
+    await script.sleep(APPLY_MS);
+    script.transcript.note("S2 has received nothing so far, and is reachable from now on");
+    script.followers = only(0, 2);
+    await leader.expectFollowersToApply(index);
+  },
+};
+
+const FIGURE_7_LEADER = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
+const FIGURE_7_FOLLOWERS: readonly Terms[] = [
+  [1, 1, 1, 4, 4, 5, 5, 6, 6],
+  [1, 1, 1, 4],
+  [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 6],
+  [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7],
+  [1, 1, 1, 4, 4, 4, 4],
+  [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
+];
+
+const repairsLogs: Rule = {
+  title: "a leader repairs logs that differ from its own",
+  place: "Figure 2, rules for leaders; §5.3, Figure 7",
+  says: "After a refusal, the leader lowers nextIndex and tries again, until the follower's log matches. It never changes its own log.",
+  async play(begin) {
+    const cases: readonly (readonly [own: Terms, followers: readonly Terms[]])[] = [
+      [
+        [1, 1, 3],
+        [[], [2, 2, 2, 2]],
+      ],
+      [FIGURE_7_LEADER, FIGURE_7_FOLLOWERS],
+    ];
+    for (const [own, logs] of cases) {
+      const script = begin({ size: logs.length + 1 });
+      await load(script, 7, own);
+      for (const [i, peer] of script.peers.entries()) await loadTwin(script, peer, logs[i]!);
+      const leader = await elect(script, () => "answer", own);
+      await leader.expectFollowersToApply(leader.start());
+    }
+  },
+};
+
+const survivesLateReplies: Rule = {
+  title: "late replies do not derail replication",
+  place: "Figure 2, state of leaders; §5.3",
+  says: "Replies can arrive in any order. A refusal confirms nothing, and after a late reply nextIndex still points into the log.",
+  async play(begin) {
+    const own = [1, 1, 1];
+    const script = begin();
+    await load(script, 2, own);
+    await loadTwin(script, 0, own);
+    const leader = await elect(script, (peer) => (peer === 2 ? "hold" : "answer"), own);
+    for (let i = 0; i < 5; i++) await leader.expectCommit(leader.start());
+    const late = script.held;
+    script.followers = only(0, 2);
+    await script.release(late.splice(0, 1));
+    await script.sleep(APPLY_MS);
+    await script.release(late.toReversed());
+    await leader.expectFollowersToApply(leader.start());
+
+    const refused = begin();
+    await load(refused, 2, own);
+    const lonely = await elect(refused, () => "hold", own);
+    const index = lonely.start();
+    await refused.until(REACTION_MS, () => refused.held.some((call) => carries(call, index)));
+    await refused.release(await holdFirstReplies(refused));
+    await lonely.expectNoEarlyCommit();
+  },
+};
+
+const commitsOwnTermOnly: Rule = {
+  title: "a leader counts copies only for entries of its own term",
+  place: "Figure 2, rules for leaders; §5.4.2, Figure 8",
+  says: "commitIndex advances to N only if log[N].term is currentTerm. Older entries are committed together with such an entry.",
+  async play(begin) {
+    const own = [1, 2];
+    for (const hasNewEntry of [false, true]) {
+      const script = begin();
+      await load(script, 3, own);
+      if (hasNewEntry) await loadTwin(script, 0, own);
+      const leader = await elect(script, hasNewEntry ? (peer) => (peer === 0 ? "hold" : "lose") : only(0), own);
+      if (hasNewEntry) {
+        const held = await holdFirstReplies(script);
+        if (script.isLeader) leader.start();
+        await script.release(held);
+      } else await script.until(APPLY_MS, () => leader.majorityIndex >= own.length);
+      await script.sleep(APPLY_MS);
+      const { appliedIndex } = script.server;
+      script.check(
+        appliedIndex === 0 || leader.majorityIndex > own.length,
+        `${script.name} applied index ${appliedIndex}, although no entry of its term ${leader.term} has reached a majority`,
+      );
+      if (!hasNewEntry) await leader.expectCommit(leader.start());
+    }
+  },
+};
+
+const stopsReplicating: Rule = {
+  title: "a deposed leader stops replicating",
+  place: "Figure 2, rules for all servers; §5.1",
+  says: "Only the leader of a term sends AppendEntries in it. The role can change during any await, so check it before each send or retry.",
+  async play(begin) {
+    const script = begin();
+    await load(script, 2, [1, 1]);
+    const leader = await elect(script, () => "hold", [1, 1]);
+    const refusals = await holdFirstReplies(script);
+    if (script.isLeader) leader.start();
+    const term = newTerm(script);
+    await append(script, term);
+    await script.release(refusals);
+    await expectFollower(script, term);
+  },
+};
+
+/** Lets the server lead twice. In between, another leader replaces its entries, which only S0 has received. */
+async function leadTwice(script: Script, oldReplies: "answer" | "hold"): Promise<void> {
+  const first = await elect(script, (peer) => (peer === 0 ? oldReplies : "lose"));
+  const index = first.start(3);
+  await script.until(APPLY_MS, () => script.calls.some((call) => call.to === 0 && carries(call, index)));
+  await script.sleep(SEND_MS);
+  script.followers = only();
+  const term = newTerm(script);
+  await load(script, term, [term]);
+  await campaign(script);
+  const second = await elect(script, only(2), [term]);
+  const last = second.start(2);
+  await script.until(APPLY_MS, () => second.confirmedBy(2) >= last);
+  await script.release(script.held);
+  await second.expectNoEarlyCommit();
+}
+
+const resetsProgress: Rule = {
+  title: "a new leader forgets the progress of its earlier terms",
+  place: "Figure 2, state of leaders",
+  says: "nextIndex and matchIndex are reinitialized after each election, because the entries that a follower once confirmed may have been replaced.",
+  play: (begin) => leadTwice(begin({ size: 5 }), "answer"),
+};
+
+const ignoresOldReplies: Rule = {
+  title: "a leader ignores replies of its earlier terms",
+  place: "Figure 2, rules for leaders; §5.1",
+  says: "A reply counts only if the server still leads the term of the request. Being the leader again is not enough.",
+  play: (begin) => leadTwice(begin({ size: 5 }), "hold"),
+};
+
+export const LEADER_RULES: readonly Rule[] = [
+  refusesStart,
+  sendsCommands,
+  commitsAtMajority,
+  announcesCommit,
+  needsMajority,
+  countsOnlyWhatWasSent,
+  retriesLostEntries,
+  repairsLogs,
+  survivesLateReplies,
+  commitsOwnTermOnly,
+  stopsReplicating,
+  resetsProgress,
+  ignoresOldReplies,
+];

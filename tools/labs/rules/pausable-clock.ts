@@ -1,0 +1,76 @@
+import { sleepOn, type Clock, type TimerHandle } from "../../../runtime/index.js";
+
+interface Timer {
+  readonly callback: () => void;
+  readonly dueMs: number;
+  armed?: TimerHandle;
+}
+
+/** The clock of one server. While it is paused, its time stands still and none of its timers fires. */
+export class PausableClock implements Clock {
+  readonly #base: Clock;
+  readonly #timers = new Set<Timer>();
+  #pausedAtMs: number | null = null;
+  /** The total length of all earlier pauses. */
+  #pausedMs = 0;
+  #skippedMs = 0;
+
+  constructor(base: Clock) {
+    this.#base = base;
+  }
+
+  get isPaused(): boolean {
+    return this.#pausedAtMs !== null;
+  }
+
+  now(): number {
+    return this.#runningMs() + this.#skippedMs;
+  }
+
+  sleep(ms: number, signal?: AbortSignal): Promise<void> {
+    return sleepOn(this, ms, signal);
+  }
+
+  setTimeout(callback: () => void, ms: number): TimerHandle {
+    const timer = { callback, dueMs: this.#runningMs() + ms };
+    this.#timers.add(timer);
+    if (!this.isPaused) this.#arm(timer, ms);
+    return timer;
+  }
+
+  clearTimeout(handle: TimerHandle): void {
+    if (this.#timers.delete(handle as Timer)) this.#disarm(handle as Timer);
+  }
+
+  pause(): void {
+    this.#pausedAtMs ??= this.#base.now();
+    for (const timer of this.#timers) this.#disarm(timer);
+  }
+
+  resume(): void {
+    if (this.#pausedAtMs === null) return;
+    this.#pausedMs += this.#base.now() - this.#pausedAtMs;
+    this.#pausedAtMs = null;
+    for (const timer of this.#timers) this.#arm(timer, Math.max(0, timer.dueMs - this.#runningMs()));
+  }
+
+  /** Advances `now()` without bringing any timer closer. */
+  skip(ms: number): void {
+    this.#skippedMs += ms;
+  }
+
+  #runningMs(): number {
+    return (this.#pausedAtMs ?? this.#base.now()) - this.#pausedMs;
+  }
+
+  #arm(timer: Timer, ms: number): void {
+    timer.armed = this.#base.setTimeout(() => {
+      this.#timers.delete(timer);
+      timer.callback();
+    }, ms);
+  }
+
+  #disarm({ armed }: Timer): void {
+    if (armed !== undefined) this.#base.clearTimeout(armed);
+  }
+}

@@ -1,0 +1,66 @@
+// A rule test runs one server of a student's Raft against scripted peers, and checks one rule of Figure 2 or 13.
+//
+// It first learns the format of the solution's messages from a calm run, and skips if it cannot. It then plays one or more
+// cases, each on a new server. It observes only replies, calls, getState(), applyCh and the persister. The tests of a part
+// are ordered so that each relies only on rules that earlier ones have checked: the first failure is the one to fix.
+import type { Lab } from "../lab.js";
+import type { LabTest, Part } from "../test.js";
+import { calibrate } from "./calibrate.js";
+import type { Dialect } from "./dialect.js";
+import { type Level, Unreadable } from "./names.js";
+import { RuleViolation, Script, type ScriptOptions } from "./script.js";
+
+export interface Rule {
+  readonly title: string;
+  /** Its place in the paper. */
+  readonly place: string;
+  /** What it demands, as the report of a failure says it. */
+  readonly says: string;
+  /** Each call of `begin` ends the previous case, and starts a new server. */
+  play(begin: Begin): Promise<void>;
+}
+
+export type Begin = (options?: ScriptOptions) => Script;
+
+/** Turns rules into tests of a part. `level` says which messages they need. */
+export function ruleTests(part: Part, level: Level, rules: readonly Rule[]): LabTest[] {
+  return rules.map((rule) => ({
+    title: `rule: ${rule.title} (${part})`,
+    isRaftOnly: true,
+    isRule: true,
+    async body(lab) {
+      try {
+        await play(lab, await calibrate(lab, level), rule);
+      } catch (error) {
+        if (!(error instanceof Unreadable)) throw error;
+        lab.skipped = `The rule tests cannot use your messages: ${error.message}`;
+      }
+    },
+  }));
+}
+
+async function play(lab: Lab, dialect: Dialect, rule: Rule): Promise<void> {
+  let script: Script | undefined;
+  let abort!: (error: unknown) => void;
+  const aborted = new Promise<never>((_, reject) => (abort = reject));
+  lab.describers.push((error) => {
+    const verdict =
+      error instanceof RuleViolation
+        ? [`Rule broken (${rule.place}):`, `  ${rule.says}`]
+        : ["The test ended before it could check its rule."];
+    const lines = script?.transcript.print() ?? [];
+    if (script === undefined || lines.length === 0) return verdict;
+    const heading = `What happened to ${script.name}, one of ${script.size} servers:`;
+    return [...verdict, "", heading, ...lines, ...dialect.describeShifts()];
+  });
+  const begin: Begin = (options = {}) => {
+    script?.stop();
+    script = new Script(lab, dialect, abort, options);
+    return script;
+  };
+  try {
+    await Promise.race([aborted, rule.play(begin)]);
+  } finally {
+    script?.stop();
+  }
+}
