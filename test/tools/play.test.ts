@@ -1,10 +1,10 @@
 import { once } from "node:events";
-import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 
 import { contentOf, servePage } from "../../tools/cli/play.js";
 import { lessonNames } from "../../tools/inspector/index.js";
@@ -47,4 +47,13 @@ test("--check reports where a lesson would pause, or what is wrong with it", asy
   const good = await kvraft(["play", "first-election", "--check"]);
   expect(good).toMatchObject({ code: 0, out: expect.stringContaining("** 3. S0 leads term 1") as string });
   expect(await kvraft(["play", "--check"])).toMatchObject({ code: 2 });
+});
+
+test("--out creates the folders of its page", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "kvraft-play-"));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const page = join(folder, "site", "raft", "index.html");
+  expect(await kvraft(["play", "--out", page])).toMatchObject({ code: 0 });
+  expect(readFileSync(page, "utf8")).toContain("<html");
+  expect(await kvraft(["play", "--out", join(page, "below.html")])).toMatchObject({ code: 2 });
 });

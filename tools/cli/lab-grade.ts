@@ -1,8 +1,9 @@
-import { accessSync, constants, mkdirSync, writeFileSync } from "node:fs";
+import { accessSync, constants, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 
 import { boolean, integer, InvalidArgumentError, KvraftError, listOf, nonEmpty } from "../../runtime/index.js";
+import { makeFolders } from "../inspector/index.js";
 import { oneOf, setting, type Resolved } from "../../runtime/index.js";
 import { readJsonFile } from "../../server/config/sources.js";
 import { gradeAll, type Grade, type GradeOptions } from "../labs/grading/grade.js";
@@ -127,7 +128,7 @@ function writeFiles(folder: string, grades: readonly Grade[]): void {
 /** Creates the folder, and runs `act`. @throws KvraftError with the code OUTPUT_FAILED */
 function writing(folder: string, act: () => void): void {
   try {
-    mkdirSync(folder, { recursive: true });
+    makeFolders(folder);
     act();
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;

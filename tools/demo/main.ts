@@ -1,7 +1,6 @@
-import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { checkWritable, inspectorHtml } from "../inspector/index.js";
+import { checkWritable, inspectorHtml, writeText } from "../inspector/index.js";
 import type { Outside } from "./display.js";
 import { parseOptions, UsageExit, type DemoOptions } from "./options.js";
 import { runDemo } from "./run.js";
@@ -65,7 +64,7 @@ const outside: Outside = {
   sleep: (ms) => sleep(ms),
   stop: stop.signal,
   onExit: (restore) => void process.on("exit", restore),
-  writeFile: (path, text) => writeFileSync(path, text),
+  writeFile: writeText,
   inspectorHtml: (record) => inspectorHtml(record),
 };
 

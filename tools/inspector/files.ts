@@ -1,4 +1,16 @@
-import { accessSync, closeSync, constants, existsSync, openSync, statSync, unlinkSync, writeFileSync } from "node:fs";
+import {
+  accessSync,
+  closeSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  openSync,
+  rmdirSync,
+  statSync,
+  unlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname } from "node:path";
 
 import { InvalidArgumentError } from "../../runtime/index.js";
 
@@ -10,8 +22,10 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 export function checkWritable(name: string, file: string): void {
   try {
     if (!existsSync(file)) {
+      const created = makeFolders(dirname(file));
       closeSync(openSync(file, "a"));
       unlinkSync(file);
+      for (const folder of created) rmdirSync(folder);
     } else if (statSync(file).isDirectory()) {
       throw new Error("EISDIR: it is a directory");
     } else {
@@ -22,13 +36,31 @@ export function checkWritable(name: string, file: string): void {
   }
 }
 
-/** @throws InvalidArgumentError with the name of the file and the reason */
+/** Writes a file, and creates its missing folders. @throws InvalidArgumentError with the name of the file and the reason */
 export function writeText(file: string, text: string): void {
   try {
+    makeFolders(dirname(file));
     writeFileSync(file, text);
   } catch (error) {
     throw notWritable(file, error);
   }
+}
+
+/**
+ * Creates a folder and its missing parents, and returns the new ones, innermost first. It avoids mkdir's `recursive`, which in
+ * Node 20 hangs if the parent cannot have subfolders, as with /proc.
+ */
+export function makeFolders(folder: string): string[] {
+  if (existsSync(folder)) return [];
+  const above = dirname(folder) === folder ? [] : makeFolders(dirname(folder));
+  try {
+    mkdirSync(folder);
+  } catch (error) {
+    // Another process may have just created the folder.
+    if (existsSync(folder)) return above;
+    throw error;
+  }
+  return [folder, ...above];
 }
 
 export function notWritable(what: string, error: unknown): InvalidArgumentError {

@@ -2,7 +2,7 @@ import { inspectorHtml, pageWith, type RunRecord } from "../../sim/internal.js";
 import { writeText } from "./files.js";
 import type { Lesson } from "./lesson.js";
 
-export { checkWritable, notWritable, writeText } from "./files.js";
+export { checkWritable, makeFolders, notWritable, writeText } from "./files.js";
 export { inspectorHtml, InspectorMissingError } from "../../sim/internal.js";
 export { checkLesson, findMoments, momentsOf, planOfLesson, type Lesson, type Step } from "./lesson.js";
 export { lessonNames, readLesson, rehearse, reportLesson, type LessonReport, type Rehearsal } from "./lesson-files.js";

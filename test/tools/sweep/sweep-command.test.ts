@@ -63,8 +63,10 @@ describe("unwritable output paths are detected before the first run", () => {
   });
 
   test("a sweep's findings are saved even if its directory is removed meanwhile", async () => {
-    const unwritten = await keepResults(inFolder("gone"), { engine: "raft" }, { seeds: 1 }, [], () => {});
-    expect(unwritten?.message).toContain(`${inFolder("gone", "summary.json")} cannot be written: ENOENT`);
+    const keepIn = (dir: string) => keepResults(inFolder(dir), { engine: "raft" }, { seeds: 1 }, [], () => {});
+    expect(await keepIn("gone")).toBeNull();
+    expect(readdirSync(inFolder("gone"))).toEqual(["summary.json"]);
+    expect((await keepIn("file"))?.message).toContain(`${inFolder("file", "summary.json")} cannot be written: E`);
   });
 
   test("the page of each failure is named", async () => {
@@ -83,22 +85,27 @@ describe("unwritable output paths are detected before the first run", () => {
   });
 
   test("--replay: the page", async () => {
-    const page = inFolder("none", "run.html");
-    expectRefusal(await command("--replay", "3", "--inspect", page), `--inspect ${page} cannot be written: ENOENT`);
+    const page = inFolder("file", "run.html");
+    expectRefusal(await command("--replay", "3", "--inspect", page), `--inspect ${page} cannot be written: E`);
     expectRefusal(await command("--replay", "3", "--inspect", folder), `--inspect ${folder} cannot be written: EISDIR`);
+  });
+
+  test("--replay creates the folders of its page", async () => {
+    await command("--replay", inFolder("plan.json"), "--quiet", "--inspect", inFolder("a", "b", "run.html"));
+    expect(readdirSync(inFolder("a", "b"))).toEqual(["run.html"]);
   });
 
   test("--shrink: test, plan and page", async () => {
     const plan = inFolder("plan.json");
     const shrink = (...words: string[]): Promise<Outcome> => command("--shrink", plan, ...words);
-    const away = inFolder("none", "x.test.ts");
-    expectRefusal(await shrink("--to", away), `--to ${away} cannot be written: ENOENT`);
+    const away = inFolder("file", "x.test.ts");
+    expectRefusal(await shrink("--to", away), `--to ${away} cannot be written: E`);
     mkdirSync(inFolder("x.json"));
     const blocked = `the plan ${inFolder("x.json")} cannot be written: EISDIR`;
     expectRefusal(await shrink("--to", inFolder("x.test.ts")), blocked);
-    const page = inFolder("none", "run.html");
-    const refused = await shrink("--to", inFolder("y.test.ts"), "--inspect", page);
-    expectRefusal(refused, `--inspect ${page} cannot be written: ENOENT`);
+    const page = inFolder("file", "run.html");
+    const refused = await shrink("--to", inFolder("new", "deep", "y.test.ts"), "--inspect", page);
+    expectRefusal(refused, `--inspect ${page} cannot be written: E`);
     const same = await shrink("--to", inFolder("y.test.ts"), "--inspect", inFolder("y.json"));
     expectRefusal(same, `--inspect ${inFolder("y.json")}: the test and the plan go to`);
     // Asking leaves nothing behind.

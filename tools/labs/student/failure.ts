@@ -1,5 +1,4 @@
-import { mkdirSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 
 import { shellWord } from "../../../runtime/index.js";
 import { writeInspector } from "../../inspector/index.js";
@@ -46,7 +45,6 @@ function writePage(failure: Failure, job: Job): string[] {
   const { title, seed, error, journal } = failure;
   if (journal === null || job.folder === null) return [];
   const page = join(job.folder, `${title.replaceAll(/[^\w]+/g, "-").replace(/-$/, "")}.html`);
-  mkdirSync(dirname(page), { recursive: true });
   writeInspector(
     page,
     recordOf(journal, { title, seed, replay: replayOf(failure, job), text: messageOf(error), error }),
