@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 
 import { firstConfig, joinGroups, leaveGroups, shardOf } from "../shards/index.js";
 import { KEYS } from "../tools/labs/shards/cluster-2025.js";
+import { checkConfig, checkServers } from "../tools/labs/shards/config-checks.js";
 import { SHARD_COUNT, shardOfKey } from "../tools/labs/shards/contract.js";
 import { groupNamed } from "../tools/labs/shards/groups.js";
 import { RAFT } from "../tools/labs/subjects.js";
@@ -9,6 +10,18 @@ import { suite5A } from "../tools/labs/suites/5a.js";
 import { firstTestOf, runSuite } from "./harness/runner/runner.js";
 
 runSuite(firstTestOf(suite5A), [RAFT]);
+
+// The course's test of the given code. It is not in the suite, because it calls nothing that a student writes.
+test("configuration join and leave (5A)", () => {
+  const one = joinGroups(firstConfig(SHARD_COUNT), [{ name: "1", servers: ["x", "y", "z"] }]);
+  const both = joinGroups(one, [{ name: "2", servers: ["a", "b", "c"] }]);
+  checkConfig(one, [1]);
+  checkConfig(both, [1, 2]);
+  checkServers(both, 1, ["x", "y", "z"]);
+  checkServers(both, 2, ["a", "b", "c"]);
+  checkConfig(leaveGroups(both, ["1"]), [2]);
+  expect(leaveGroups(both, ["1", "2"]).shards).toEqual(firstConfig(SHARD_COUNT).shards);
+});
 
 test("rebalancing gives the same owners as the course's code (5A)", () => {
   const names = "123456789".split("");

@@ -195,6 +195,8 @@ export const TABLE: Record<string, Row> = {
 
   "labs.makeRaft": withRequired(ofLog, labs.makeRaft),
   "labs.makeRsm": withRequired(ofServer, (options) => labs.makeRsm(options, { ...machine(), doOp: nothing })),
+  "labs.startConfigServer": withRequired(ofServer, labs.startConfigServer),
+  "labs.makeConfigClerk": withRequired(onlyRuntime, (options, runtime) => labs.makeConfigClerk(ends(runtime), options)),
   "labs.startKVSrv": withRequired(onlyRuntime, labs.startKVSrv),
   "labs.makeKVSrvClerk": withRequired(onlyRuntime, (options, runtime) =>
     labs.makeKVSrvClerk(ends(runtime)[0]!, options),

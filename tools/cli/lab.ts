@@ -9,7 +9,7 @@ import type { TestResult } from "../labs/student/job.js";
 import { TestProcess } from "../labs/student/process.js";
 import { createProject } from "../labs/student/project.js";
 import { foreignImportsOf, solves } from "../labs/student/shipped.js";
-import { NEEDS, type Needs } from "../labs/student/subject.js";
+import { NEEDS } from "../labs/student/subject.js";
 import { supervise, type JobResult } from "../labs/student/supervise.js";
 import { chooseTests, OWN_SUITES, partsAfter, type Chosen } from "../labs/student/tests.js";
 import { SUITES } from "../labs/suites/index.js";
@@ -98,7 +98,7 @@ class LabRun {
   #paths: readonly string[];
 
   constructor(chosen: Chosen, file: string | undefined, flags: LabFlags, outside: Outside) {
-    const usual = (NEEDS[chosen.part] as Needs).file;
+    const usual = NEEDS[chosen.part].file;
     this.#chosen = chosen;
     this.#file = file ?? "";
     this.#entry = resolve(file ?? usual);
@@ -195,7 +195,7 @@ function verdictLine(tests: readonly TestResult[], part: Part, file: string): st
   if (passed < count) return `${passed} of ${count} tests passed`;
   if (count < SUITES[part].tests.length) return count === 1 ? "passed" : `all ${count} tests passed`;
   // A project that an earlier release has created lacks the skeletons of some parts.
-  const next = file === "" ? partsAfter(part).filter((each) => existsSync((NEEDS[each] as Needs).file)) : [];
+  const next = file === "" ? partsAfter(part).filter((each) => existsSync(NEEDS[each].file)) : [];
   const again = shell`npx kvraft lab ${part} ${file ? [file] : []} --seeds 20`;
   return [
     `${part} is done: all ${count} tests passed.`,

@@ -33,5 +33,8 @@ export type {
 export type { ShardConfig, ShardGroup } from "../../shards/internal.js";
 export { FIRST_GROUP, ownerOf, SHARD_COUNT, shardOfKey } from "./shards/contract.js";
 export type { ShardClientOptions, ShardCtrler, ShardGroupOptions } from "./shards/contract.js";
+export { SHARD_COUNT_2023, shardOfKey2023 } from "./shards/contract-2023.js";
+export type { ConfigClerk, ShardClerkOptions, ShardServerOptions } from "./shards/contract-2023.js";
 export { makeKVSrvClerk, startKVSrv } from "./shipped/kvsrv.js";
 export { makeRaft, makeRsm } from "./shipped/rsm.js";
+export { makeConfigClerk, startConfigServer } from "./shipped/shards-2023.js";

@@ -33,12 +33,12 @@ export const PROMISES = {
     "Every server executes each committed operation once and in log order, or restores a snapshot of them (lab rsm).",
   submits:
     "submit() returns the result of its own entry, or ErrWrongLeader after a new term, another entry or kill() (lab rsm).",
-  oneOwner: "At most one group serves a shard at a time, and only its owner (lab 5A).",
+  oneOwner: "At most one group serves a shard at a time, and only its owner (labs 4B and 5A).",
   keepsShards: "A shard moves with all its values and versions, before the new configuration is published (lab 5A).",
-  deletesShards: "A group deletes a shard once the new owner has installed it (lab 5A).",
-  servesOthers: "A shard is served while other shards move, and while other groups are down (lab 5A).",
+  deletesShards: "A group deletes a shard once the new owner has installed it (labs 4B and 5A).",
+  servesOthers: "A shard is served while other shards move, and while other groups are down (labs 4B and 5A).",
   recovers: "A change finishes once its groups are running, under a new controller if necessary (lab 5B).",
-  oneConfig: "Each number belongs to one configuration, and the current number never goes back (lab 5C).",
+  oneConfig: "Each number belongs to one configuration, and the current number never goes back (labs 4A and 5C).",
 } as const;
 
 export type Promised = keyof typeof PROMISES;

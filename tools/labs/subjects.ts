@@ -6,11 +6,12 @@ import { makeRaft } from "../../raft/internal.js";
 import type { Persister } from "../../storage/index.js";
 import type { KVSrv, Lock, Rsm, RuntimeOptions, StateMachine, VersionedClerk } from "./contract-2025.js";
 import type { Clerk, ClerkOptions, KVServer, KVServerOptions, PaperNames, Raft, RaftOptions } from "./contract.js";
-import type { ShardSolutions } from "./shards/solutions.js";
+import type { ShardSolutions, ShardSolutions2023 } from "./shards/solutions.js";
 import { adaptClerk } from "./shipped/kv.js";
 import { makeKVSrvClerk, startKVSrv } from "./shipped/kvsrv.js";
 import { makeLock } from "./shipped/lock.js";
 import { adaptRsm } from "./shipped/rsm.js";
+import { shippedShards2023 } from "./shipped/shards-2023.js";
 import { shippedShards } from "./shipped/shards.js";
 
 /** The options that the suites pass to a server in addition to the labs' own. Only the shipped solutions use them. */
@@ -37,7 +38,7 @@ export interface Subject {
 }
 
 /** The implementations of the labs after 3B, under the names that a student's files export. */
-export interface Solutions extends ShardSolutions<Extras> {
+export interface Solutions extends ShardSolutions<Extras>, ShardSolutions2023<Extras> {
   startKVSrv(options: RuntimeOptions): KVSrv;
   makeKVSrvClerk(server: ClientEnd, options: RuntimeOptions): VersionedClerk;
   makeLock(clerk: VersionedClerk, name: string, options: RuntimeOptions): Lock;
@@ -88,6 +89,7 @@ function engineOf(name: LabEngine["name"], make: LabEngine["make"]): LabEngine {
 function shippedOn(engine: LabEngine["make"]): Solutions {
   return {
     ...shippedShards(engine),
+    ...shippedShards2023(engine),
     startKVSrv,
     makeKVSrvClerk,
     makeLock,

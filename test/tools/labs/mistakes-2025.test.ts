@@ -20,7 +20,7 @@ let files = 0;
 
 /** Runs the first test of `part` whose title begins with `title`, on the part's skeleton after `edits`. */
 async function run(part: Part, title: string, edits: readonly Edit[]): Promise<void> {
-  const file = NEEDS[part]!.file as Skeleton;
+  const file = NEEDS[part].file as Skeleton;
   const text = edited(readText(`tools/labs/project/${file}`), [...ON_SHIPPED[file], ...edits]);
   const path = join(folder, `${files++}-${file}`);
   const entry = JSON.stringify(join(ROOT, "tools/labs/index.ts"));
@@ -285,7 +285,7 @@ describe.each(Object.entries(MISTAKES) as [Part, Mistake[]][])("the suite %s", (
   });
 
   test.each(mistakes)("fails a solution that %s", async (_, title, message, ...edits) => {
-    const solution = SOLUTIONS[NEEDS[part]!.file as Skeleton];
+    const solution = SOLUTIONS[NEEDS[part].file as Skeleton];
     await expect(run(part, title, [...solution, ...edits])).rejects.toThrow(message);
   });
 });
@@ -295,8 +295,8 @@ test("a client that polls without sleeping does not stop virtual time", async ()
   await expect(run("lock", "acquire and release", edits)).resolves.toBeUndefined();
 });
 
-test("a label selects its own suite, and a label without a skeleton says what to run instead", () => {
+test("a label selects its own suite", () => {
   expect(chooseTests("kv").tests).toHaveLength(27);
   expect(chooseTests("KVSRV").tests).toHaveLength(9);
-  expect(() => chooseTests("4A")).toThrow(/has no skeleton.*run rsm and kv/);
+  expect(chooseTests("4a").part).toBe("4A");
 });

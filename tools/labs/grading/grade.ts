@@ -1,6 +1,6 @@
 import { CompileError } from "../student/compile.js";
 import type { TestResult } from "../student/job.js";
-import { NEEDS, type Needs } from "../student/subject.js";
+import { NEEDS } from "../student/subject.js";
 import { supervise, type JobResult } from "../student/supervise.js";
 import type { Part } from "../test.js";
 import { compileHandIn, NotGradable, type HandIn } from "./hand-ins.js";
@@ -70,7 +70,7 @@ async function runPart(handIn: HandIn, part: Part, options: GradeOptions): Promi
   const titles = [...points.get(part)!.keys()];
   try {
     if (signal.aborted) throw new NotGradable("the run was interrupted");
-    const program = compileHandIn(handIn, (NEEDS[part] as Needs).file);
+    const program = compileHandIn(handIn, NEEDS[part].file);
     const job = { program, part, titles, seeds, file: "", folder: null };
     return await supervise(job, { isGraded: true, timeoutMs, signal, onResult: onTest });
   } catch (error) {

@@ -1,17 +1,8 @@
-// The harnesses of 4A and 4B, on kvraft's own sharded store. The course's controller service is the shard map: a replicated
-// store of three servers. Join, Leave and Move write a configuration into it and return, and a mover runs in the background.
+// The harnesses of 4A and 4B: a configuration service of three servers, and three groups that follow its configurations.
 
-import { makeClerk } from "../../../kvraft/internal.js";
-import {
-  firstConfig,
-  joinGroups,
-  leaveGroups,
-  makeShardClerk,
-  moveShard,
-  ShardController,
-} from "../../../shards/internal.js";
-import type { ShardConfig, ShardGroup, ShardOptions } from "../../../shards/internal.js";
-import { HistoryRecorder } from "../../../sim/internal.js";
+import type { ClientEnd } from "../../../labrpc/internal.js";
+import type { ShardConfig, ShardGroup } from "../../../shards/internal.js";
+import { describeData, HistoryRecorder } from "../../../sim/internal.js";
 import { shuffled } from "../../sweep/index.js";
 import type { Clerk, KVServer } from "../contract.js";
 import { LabClerk } from "../kv-cluster.js";
@@ -19,80 +10,70 @@ import { checkValue } from "../kv-checks.js";
 import type { Lab, LabError } from "../lab.js";
 import { assertLinearizable } from "../linearizable.js";
 import type { ServiceCluster } from "../service-cluster.js";
-import { closeOnAbort, tracing } from "../shipped/shards.js";
 import { randomText } from "../values.js";
 import { CONFIG_STORE, type ShardClient } from "./client.js";
 import { check } from "./config-checks.js";
-import { GROUP_SIZE, groupNamed, Groups } from "./groups.js";
+import { SHARD_COUNT_2023, shardOfKey2023, type ConfigClerk, type ShardClerkOptions } from "./contract-2023.js";
+import { noteSteps } from "./controller.js";
+import { GROUP_SIZE, groupNamed, Groups, type StartServer } from "./groups.js";
 import { ShardError } from "./history.js";
-import { GENEROUS_MS, holdsWithin } from "./waiting.js";
-
-const SHARD_COUNT = 10;
+import type { ClientExtras, Mover } from "./solutions.js";
+import { GENEROUS_MS, holdsWithin, startTask } from "./waiting.js";
 
 /** The names of the groups that the tests call 0, 1 and 2. */
 export const GROUPS = ["100", "101", "102"];
 
-/** The course's function of 2023: the key's first byte modulo 10. */
-export function shardOfKey(key: string): number {
-  return (new TextEncoder().encode(key)[0] ?? 0) % SHARD_COUNT;
-}
-
-/** The course's clerk of the controller service. */
+/** A clerk of the configuration service under test. The configurations that it returns are checked. */
 export class CtrlerClerk {
-  readonly controller: ShardController;
+  readonly #clerk: ConfigClerk;
   readonly #groups: Groups;
-  readonly #client: ShardClient;
 
-  constructor(controller: ShardController, groups: Groups, client: ShardClient) {
-    this.controller = controller;
+  constructor(clerk: ConfigClerk, groups: Groups) {
+    this.#clerk = clerk;
     this.#groups = groups;
-    this.#client = client;
   }
 
-  /** Returns the configuration of that number. Without a number, or with one that is too high, it returns the newest. */
   async query(number?: number): Promise<ShardConfig> {
-    const config = await this.#client.whileAlive(this.controller.query(number));
+    const config = await this.#clerk.query(number);
+    const { shards, groups } = (config as Partial<ShardConfig> | undefined) ?? {};
+    check(
+      Array.isArray(groups) && Array.isArray(shards) && shards.length === SHARD_COUNT_2023,
+      `query(${number ?? ""}) returned ${describeData(config, 60)}, expected a ShardConfig of ${SHARD_COUNT_2023} shards`,
+    );
     this.#groups.history.stored(config);
-    return config;
+    return structuredClone(config);
   }
 
-  join(...groups: ShardGroup[]): Promise<ShardConfig> {
-    return this.#change((config) => joinGroups(config, groups));
+  join(...groups: ShardGroup[]): Promise<void> {
+    return this.#clerk.join(structuredClone(groups));
   }
 
-  leave(...names: (string | number)[]): Promise<ShardConfig> {
-    return this.#change((config) => leaveGroups(config, names.map(String)));
+  leave(...names: (string | number)[]): Promise<void> {
+    return this.#clerk.leave(names.map(String));
   }
 
-  move(shard: number, name: number): Promise<ShardConfig> {
-    return this.#change((config) => moveShard(config, shard, String(name)));
-  }
-
-  /** Applies a change to the newest configuration, and starts over if a concurrent change has taken its number. */
-  async #change(change: (config: ShardConfig) => ShardConfig): Promise<ShardConfig> {
-    for (;;) {
-      const config = change(await this.query());
-      if (!(await this.#client.whileAlive(this.controller.propose(config)))) continue;
-      this.#groups.history.stored(config);
-      return config;
-    }
+  move(shard: number, name: number): Promise<void> {
+    return this.#clerk.move(shard, String(name));
   }
 }
 
-/** The three servers of the shard map, without snapshots. */
+/** The three servers of the configuration service, without snapshots. */
 export class CtrlerCluster {
   readonly groups: Groups;
   readonly #lab: Lab;
 
   private constructor(lab: Lab) {
     this.#lab = lab;
-    this.groups = new Groups(lab, shardOfKey);
-    this.groups.create(CONFIG_STORE, ({ group: _group, ...options }) => lab.subject.startKVServer(options), -1);
+    const advice = 'If your Raft is unfinished, import makeRaft from "kvraft/labs" in configsrv.ts and shardsrv.ts.';
+    this.groups = new Groups(lab, shardOfKey2023, advice);
+    const { startConfigServer } = lab.subject.solutions;
+    this.groups.create(CONFIG_STORE, ({ group: _group, ...options }) => startConfigServer(options), -1);
   }
 
+  /** Resolves once the service answers. */
   static async start(lab: Lab): Promise<CtrlerCluster> {
     const cluster = new CtrlerCluster(lab);
-    await cluster.makeClerk().controller.init(firstConfig(SHARD_COUNT));
+    await cluster.makeClerk().query();
     return cluster;
   }
 
@@ -100,16 +81,15 @@ export class CtrlerCluster {
     return this.groups.cluster(CONFIG_STORE);
   }
 
-  /** Returns the options with which `client` reads this map. The groups of 4B always come back, so no write stays in doubt. */
-  optionsOf(client: ShardClient): ShardOptions {
-    const { runtime, random } = this.#lab;
-    const ends = shuffled(random, GROUP_SIZE).map((server) => client.endTo(CONFIG_STORE, server));
-    const map = closeOnAbort(makeClerk(ends, { runtime }), client.signal);
-    return { map, endsOf: client.endsOf, runtime, shardOf: shardOfKey, inDoubtMs: 600_000 };
+  /** Returns the endpoints with which `client` reaches this service, in random order. */
+  endsFor(client: ShardClient): ClientEnd[] {
+    return shuffled(this.#lab.random, GROUP_SIZE).map((server) => client.endTo(CONFIG_STORE, server));
   }
 
-  makeClerk(client = this.groups.makeClient()): CtrlerClerk {
-    return new CtrlerClerk(new ShardController(this.optionsOf(client)), this.groups, client);
+  makeClerk(): CtrlerClerk {
+    const { subject, runtime } = this.#lab;
+    const ends = this.endsFor(this.groups.makeClient());
+    return new CtrlerClerk(subject.solutions.makeConfigClerk(ends, { runtime }), this.groups);
   }
 }
 
@@ -130,6 +110,7 @@ export class ShardKVCluster {
   readonly #lab: Lab;
   readonly #maxRaftState: number;
   readonly #operations: HistoryRecorder;
+  readonly #mover: Mover | undefined;
 
   private constructor(lab: Lab, ctrlers: CtrlerCluster, { maxRaftState, unreliable = false }: ShardKVOptions) {
     this.#lab = lab;
@@ -138,18 +119,33 @@ export class ShardKVCluster {
     lab.afterwards.push(() => assertLinearizable(this.#operations.events));
     this.ctrlers = ctrlers;
     this.groups = ctrlers.groups;
-    const { startShardGroup } = lab.subject.solutions;
-    for (const name of GROUPS) {
-      this.groups.create(name, (options) => startShardGroup({ ...options, shardOf: shardOfKey }), maxRaftState);
-    }
     this.groups.reliable(!unreliable);
+    for (const name of GROUPS) this.groups.create(name, this.#startServer, maxRaftState);
     this.admin = ctrlers.makeClerk();
     this.clerk = this.makeClerk();
     const client = this.groups.makeClient();
-    const mover = ctrlers.makeClerk(client).controller;
-    void lab.spawn(() =>
-      client.whileAlive(mover.run(tracing({ history: this.groups.history, signal: client.signal }))),
-    );
+    const mover = lab.subject.solutions.makeMover?.(this.#optionsOf(client));
+    if (mover) void lab.spawn(() => client.whileAlive(mover.run()));
+    this.#mover = mover;
+  }
+
+  /** Each boot of a server gets a client of its own, so that a server which is shut down can call no other group. */
+  readonly #startServer: StartServer = (options) => {
+    const client = this.groups.makeClient();
+    noteSteps(client, `group ${options.group}`, this.groups.history);
+    const outside = { configServers: this.ctrlers.endsFor(client), endsOf: client.endsOf };
+    const server = this.#lab.subject.solutions.startShardServer({ ...options, ...outside });
+    const kill = (): void => {
+      client.kill();
+      server.kill();
+    };
+    return { raft: server.raft, service: server.service, kill };
+  };
+
+  #optionsOf(client: ShardClient, ctrlers = this.ctrlers): ShardClerkOptions & ClientExtras {
+    const { endsOf, signal } = client;
+    const configServers = ctrlers.endsFor(ctrlers === this.ctrlers ? client : ctrlers.groups.makeClient());
+    return { configServers, endsOf, runtime: this.#lab.runtime, signal, history: this.groups.history };
   }
 
   static async start(lab: Lab, options: ShardKVOptions): Promise<ShardKVCluster> {
@@ -159,9 +155,7 @@ export class ShardKVCluster {
   /** Creates a clerk of these groups. With `ctrlers` it takes its configurations from another service. */
   makeClerk(ctrlers = this.ctrlers): Clerk {
     const client = this.groups.makeClient();
-    const { endsOf, signal } = client;
-    const options = ctrlers.optionsOf(ctrlers === this.ctrlers ? client : ctrlers.groups.makeClient());
-    const routed = closeOnAbort(makeShardClerk({ ...options, endsOf }), signal);
+    const routed = this.#lab.subject.solutions.makeShardClerk(this.#optionsOf(client, ctrlers));
     const clerk = new LabClerk(routed, this.#operations, client.number, () => {});
     return {
       get: (key) => this.groups.operation(client, "get", key, clerk.get(key)),
@@ -173,12 +167,14 @@ export class ShardKVCluster {
   // ---- groups, by their numbers 0 to 2
 
   /** Returns once the configuration is stored, which is before its shards have moved. */
-  join(...groups: number[]): Promise<ShardConfig> {
-    return this.admin.join(...namesOf(groups).map(groupNamed));
+  async join(...groups: number[]): Promise<ShardConfig> {
+    await this.admin.join(...namesOf(groups).map(groupNamed));
+    return this.admin.query();
   }
 
-  leave(...groups: number[]): Promise<ShardConfig> {
-    return this.admin.leave(...namesOf(groups));
+  async leave(...groups: number[]): Promise<ShardConfig> {
+    await this.admin.leave(...namesOf(groups));
+    return this.admin.query();
   }
 
   shutdown(...groups: number[]): void {
@@ -192,14 +188,27 @@ export class ShardKVCluster {
   /** Waits until the shards, by default all, are served by their owners in the newest configuration. */
   async untilMoved(shards?: readonly number[]): Promise<void> {
     const { shards: owners } = await this.admin.query();
-    let late: number | undefined;
-    const haveMoved = async (): Promise<boolean> => {
-      const { placements } = await this.admin.controller.state();
-      late = (shards ?? [...owners.keys()]).find((shard) => placements[shard]?.owner?.name !== owners[shard]);
-      return late === undefined;
-    };
-    if (await holdsWithin(this.#lab, GENEROUS_MS, haveMoved)) return;
-    throw new ShardError(late as number, `it has not reached its owner after ${GENEROUS_MS / 1000} s`, "servesOthers");
+    const arrivals = (shards ?? [...owners.keys()]).map((shard) => {
+      return { shard, ...startTask(this.#lab, () => this.#untilServed(shard, owners[shard] as string)) };
+    });
+    const late = (): number | undefined => arrivals.find((arrival) => !arrival.isDone())?.shard;
+    if (await holdsWithin(this.#lab, GENEROUS_MS, () => late() === undefined)) return;
+    throw new ShardError(
+      late() as number,
+      `it has not reached its owner after ${GENEROUS_MS / 1000} s`,
+      "servesOthers",
+    );
+  }
+
+  async #untilServed(shard: number, owner: string): Promise<void> {
+    const mover = this.#mover;
+    if (mover) {
+      await holdsWithin(this.#lab, Infinity, async () => (await mover.ownerOf(shard)) === owner);
+      return;
+    }
+    // A new clerk knows only the newest configuration, so the reply to its get comes from the owner.
+    const digits = Array.from({ length: SHARD_COUNT_2023 }, (_, digit) => String(digit));
+    await this.makeClerk().get(digits.find((key) => shardOfKey2023(key) === shard) as string);
   }
 
   checkSizes(): void {
@@ -230,7 +239,7 @@ export class ShardKVCluster {
       checkValue(key, value, this.values.get(key) ?? "");
     } catch (error) {
       const { message, broken } = error as LabError;
-      throw new ShardError(shardOfKey(key), message, broken);
+      throw new ShardError(shardOfKey2023(key), message, broken);
     }
   }
 

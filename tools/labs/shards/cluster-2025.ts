@@ -45,7 +45,8 @@ export class ShardCluster {
     this.#lab = lab;
     this.#maxRaftState = maxRaftState;
     this.#operations = new VersionedHistory(lab);
-    this.groups = new Groups(lab, shardOfKey);
+    const advice = 'If your Raft or your rsm is unfinished, import makeRsm from "kvraft/labs" in shardgrp.ts.';
+    this.groups = new Groups(lab, shardOfKey, advice);
     this.groups.reliable(!unreliable);
     this.#startConfigStore();
     this.admin = this.makeController();

@@ -1,4 +1,4 @@
-// The servers of a sharded test. Groups never call each other, so each one has a network of its own, and clients reach all.
+// The servers of a sharded test. Each group has a network of its own, and clients reach all. A server of 4B is a client too.
 
 import { Network } from "../../../labrpc/internal.js";
 import type { ShardGroup } from "../../../shards/internal.js";
@@ -32,12 +32,15 @@ export class Groups {
   readonly #nowhere: Network;
   readonly #clients: ShardClient[] = [];
   readonly #shardOf: (key: string) => number;
+  readonly #advice: string;
   /** The groups that were unable to answer when the test ended. */
   #lastTrouble: string[] | undefined;
   #operations = 0;
   #isReliable = true;
 
-  constructor(lab: Lab, shardOf: (key: string) => number) {
+  /** `advice` tells a student what to try if no group has a leader. */
+  constructor(lab: Lab, shardOf: (key: string) => number, advice: string) {
+    this.#advice = advice;
     this.#shardOf = shardOf;
     this.#lab = lab;
     this.#nowhere = new Network(lab.runtime);
@@ -75,7 +78,7 @@ export class Groups {
     if (leaderless.length === 0) return lines;
     lines.push(`Running groups without a leader: ${leaderless.join(", ")}.`);
     if (groups.some(({ hasLeader }) => hasLeader)) return lines;
-    return [...lines, 'If your Raft or your rsm is unfinished, import makeRsm from "kvraft/labs" in shardgrp.ts.'];
+    return [...lines, this.#advice];
   }
 
   /** Starts a group with empty persisters. It replaces an earlier group of that name, which must be shut down. */

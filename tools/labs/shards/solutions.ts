@@ -1,7 +1,7 @@
-import type { Service } from "../../../labrpc/internal.js";
-import type { ShardOf } from "../../../shards/internal.js";
+import type { ClientEnd, Service } from "../../../labrpc/internal.js";
 import type { VersionedClerk } from "../contract-2025.js";
-import type { KVServer, KVServerOptions } from "../contract.js";
+import type { Clerk, ClerkOptions, KVServer, KVServerOptions } from "../contract.js";
+import type { ConfigClerk, ShardClerkOptions, ShardServerOptions } from "./contract-2023.js";
 import type { ShardClientOptions, ShardCtrler, ShardGroupOptions } from "./contract.js";
 import type { StepLog } from "./steps.js";
 
@@ -14,9 +14,27 @@ export interface ClientExtras {
 
 /** The implementations of the labs 5A to 5C, under the names that a student's shardkv.ts exports. Servers also get `Extras`. */
 export interface ShardSolutions<Extras> {
-  startShardGroup(options: ShardGroupOptions & Extras & { readonly shardOf?: ShardOf }): KVServer;
+  startShardGroup(options: ShardGroupOptions & Extras): KVServer;
   makeShardCtrler(options: ShardClientOptions & ClientExtras): ShardCtrler;
   makeShardKVClerk(controller: ShardCtrler, options: ShardClientOptions & ClientExtras): VersionedClerk;
   /** Starts the configuration store. If this function is missing, as in a student's solution, the tests use `startKVSrv`. */
   startConfigStore?(options: KVServerOptions & Extras): { readonly service: Service; kill(): void };
+}
+
+/** A client that moves the shards of groups which do not call each other. */
+export interface Mover {
+  /** Follows the configurations until its client is killed. */
+  run(): Promise<void>;
+  /** Returns the name of the group that serves a shard now. */
+  ownerOf(shard: number): Promise<string | undefined>;
+}
+
+/** The implementations of the labs 4A and 4B, under the names that a student's shardsrv.ts exports. */
+export interface ShardSolutions2023<Extras> {
+  startConfigServer(options: KVServerOptions & Extras): KVServer;
+  makeConfigClerk(servers: readonly ClientEnd[], options: ClerkOptions): ConfigClerk;
+  startShardServer(options: ShardServerOptions & Extras): KVServer;
+  makeShardClerk(options: ShardClerkOptions & ClientExtras): Clerk;
+  /** If this function is missing, as in a student's solution, the groups move the shards themselves. */
+  makeMover?(options: ShardClerkOptions & ClientExtras): Mover;
 }

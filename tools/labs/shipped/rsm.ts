@@ -8,7 +8,7 @@ import type { Rsm, StateMachine, SubmitResult } from "../contract-2025.js";
 import type { KVServerOptions, Raft, RaftOptions } from "../contract.js";
 
 /** The tests also pass `onFailure`, and a student's code may hand its options on unchanged. */
-const SERVER_OPTIONS = ["me", "persister", "runtime", "onFailure"];
+export const SERVER_OPTIONS = ["me", "persister", "runtime", "onFailure"];
 
 /** Starts the shipped solution of the labs 2A to 2D: kvraft's own Raft. It needs the persister that the tests pass. */
 export function makeRaft(options: RaftOptions): Raft {
@@ -45,7 +45,7 @@ class Relay extends Channel<ApplyMsg> {
 }
 
 /** Starts kvraft's Raft with a `Channel` as its applyCh. The report of a failed test can see only what such a channel carries. */
-function makeVisibleRaft(options: LogOptions): ReplicatedLog {
+export function makeVisibleRaft(options: LogOptions): ReplicatedLog {
   const raft = makeProductRaft(options);
   const applyCh = new Relay(raft.applyCh);
   return new Proxy(raft, {

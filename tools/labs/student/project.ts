@@ -3,6 +3,7 @@ import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { InvalidArgumentError, shellWord } from "../../../runtime/index.js";
+import { checkWritable } from "../../inspector/index.js";
 import { packPackage } from "./tarball.js";
 
 interface Manifest {
@@ -14,6 +15,8 @@ interface Manifest {
 const FILES = [
   "raft.ts",
   "kv.ts",
+  "configsrv.ts",
+  "shardsrv.ts",
   "kvsrv.ts",
   "lock.ts",
   "rsm.ts",
@@ -45,11 +48,12 @@ const TSCONFIG = {
 /**
  * Creates the project of a student and returns what to do next. The project holds its own copy of this package, so it can be
  * installed on any machine, and runs the same tests there.
- * @throws InvalidArgumentError if no folder is named, or the folder is not empty.
+ * @throws InvalidArgumentError if no folder is named, or the folder is not empty or not writable.
  */
 export function createProject(folder: string | undefined): string {
   if (folder === undefined) throw new InvalidArgumentError("name the folder to create: kvraft lab init my-raft");
   const target = resolve(folder);
+  checkWritable("the project's file", join(target, "package.json"));
   if (existsSync(target) && readdirSync(target).length > 0) {
     throw new InvalidArgumentError(`${folder} is not empty; name a folder that does not exist yet`);
   }

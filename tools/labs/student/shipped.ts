@@ -7,10 +7,12 @@ import type { Program } from "./program.js";
 /** The packages that a hand-in may import when it is graded. */
 export const GRADED_PACKAGES: readonly string[] = ["kvraft/labs", "node:assert", "node:assert/strict"];
 
-/** The shipped solutions in "kvraft/labs", with the parts that each would solve. The shipped rsm contains the shipped Raft. */
+/** The shipped solutions in "kvraft/labs", with the parts that each would solve. The later ones contain the earlier ones. */
 const SOLVES: Readonly<Partial<Record<keyof typeof labs, readonly Part[]>>> = {
   makeRaft: ["2A", "2B", "2C", "2D"],
   makeRsm: ["2A", "2B", "2C", "2D", "rsm"],
+  startConfigServer: ["2A", "2B", "2C", "2D", "3A", "3B", "4A", "rsm", "kv"],
+  makeConfigClerk: ["4A"],
   startKVSrv: ["kvsrv"],
   makeKVSrvClerk: ["kvsrv"],
 };

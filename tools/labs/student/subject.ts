@@ -18,14 +18,18 @@ const SHARDS: Needs = {
   exports: ["startShardGroup", "makeShardCtrler", "makeShardKVClerk", "startKVSrv"],
 };
 
-/** The parts that `kvraft lab` runs. A part that is missing here has no skeleton, and runs only on the shipped solution. */
-export const NEEDS: Readonly<Partial<Record<Part, Needs>>> = {
+export const NEEDS: Readonly<Record<Part, Needs>> = {
   "2A": RAFT,
   "2B": RAFT,
   "2C": RAFT,
   "2D": RAFT,
   "3A": STORE,
   "3B": STORE,
+  "4A": { file: "configsrv.ts", exports: ["startConfigServer", "makeConfigClerk"] },
+  "4B": {
+    file: "shardsrv.ts",
+    exports: ["startShardServer", "makeShardClerk", "startConfigServer", "makeConfigClerk"],
+  },
   kvsrv: { file: "kvsrv.ts", exports: ["startKVSrv", "makeKVSrvClerk"] },
   lock: { file: "lock.ts", exports: ["makeLock", "startKVSrv", "makeKVSrvClerk"] },
   rsm: { file: "rsm.ts", exports: ["makeRsm"] },
@@ -37,7 +41,7 @@ export const NEEDS: Readonly<Partial<Record<Part, Needs>>> = {
 
 /** Converts the exports of a student's file into the subject of a part's tests. @throws SubjectError */
 export function subjectOf(exports: Readonly<Record<string, unknown>>, file: string, part: Part): Subject {
-  const missing = (NEEDS[part]?.exports ?? []).filter((name) => typeof exports[name] !== "function");
+  const missing = NEEDS[part].exports.filter((name) => typeof exports[name] !== "function");
   if (missing.length > 0) {
     const found = Object.keys(exports).join(", ") || "nothing";
     throw new SubjectError(

@@ -1,26 +1,20 @@
 import { InvalidArgumentError } from "../../../runtime/index.js";
 import { SUITES } from "../suites/index.js";
 import type { LabTest, Part, Suite } from "../test.js";
-import { NEEDS } from "./subject.js";
 
 export interface Chosen {
   readonly part: Part;
   readonly tests: readonly LabTest[];
 }
 
-/** The suites that run on a student's own code, in the order of the course. */
-export const OWN_SUITES: readonly Suite[] = Object.values(SUITES).filter(({ part }) => part in NEEDS);
+/** The suites in the order of the course. */
+export const OWN_SUITES: readonly Suite[] = Object.values(SUITES);
 
 /** Returns the tests of a part ("2A"), or those of one part whose name contains a string. @throws InvalidArgumentError */
 export function chooseTests(what: string): Chosen {
   const wanted = what.toLowerCase();
   const whole = Object.values(SUITES).find(({ part }) => part.toLowerCase() === wanted);
-  if (whole && OWN_SUITES.includes(whole)) return whole;
-  if (whole) {
-    throw new InvalidArgumentError(
-      `${whole.part} is a shard lab of 2023 and has no skeleton; write 5A instead. For the 2025 labs 4A and 4B, run rsm and kv`,
-    );
-  }
+  if (whole) return whole;
   for (const { part, tests } of OWN_SUITES) {
     const exact = tests.filter(({ title }) => title.toLowerCase() === wanted);
     const found = exact.length > 0 ? exact : tests.filter(({ title }) => title.toLowerCase().includes(wanted));
@@ -33,7 +27,7 @@ export function chooseTests(what: string): Chosen {
 }
 
 /** The two paths through the course, of 2023 and 2025, fork after 2D. Other parts lead to the next one in OWN_SUITES. */
-const NEXT: Readonly<Partial<Record<Part, readonly Part[]>>> = { lock: ["2A"], "2D": ["rsm", "3A"], "3B": [] };
+const NEXT: Readonly<Partial<Record<Part, readonly Part[]>>> = { lock: ["2A"], "2D": ["rsm", "3A"], "4B": [] };
 
 /** Returns the parts that a student can begin after `part`. */
 export function partsAfter(part: Part): readonly Part[] {

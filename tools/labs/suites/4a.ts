@@ -181,3 +181,19 @@ suite4A.test("minimal movement again (4A)", async (lab) => {
   check(Math.max(joining, leaving) <= limit, moves);
   lab.remark(moves);
 });
+
+// The course runs 4A on a reliable network only, where no clerk has to resend a change.
+suite4A.test("extra: each change makes one configuration, unreliable (4A)", async (lab) => {
+  const moves = 50;
+  const cluster = await CtrlerCluster.start(lab);
+  const clerk = cluster.makeClerk();
+  await clerk.join(group(1, "x"), group(2, "y"));
+  cluster.groups.reliable(false);
+  for (let changes = 2; changes <= moves + 1; changes++) {
+    await clerk.move(0, 1 + (changes % 2));
+    const { number } = await clerk.query();
+    check(number === changes, `${changes} changes have made ${number} configurations`, "exactlyOnce");
+  }
+  // Each query is compared with the earlier one of that number.
+  for (let number = 0; number <= moves; number++) await clerk.query(number);
+});

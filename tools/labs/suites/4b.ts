@@ -1,7 +1,8 @@
 import type { Clerk } from "../contract.js";
 import type { Lab } from "../lab.js";
-import { GROUPS, ShardKVCluster, shardOfKey, type ShardKVOptions } from "../shards/cluster-2023.js";
+import { GROUPS, ShardKVCluster, type ShardKVOptions } from "../shards/cluster-2023.js";
 import { check, shardsOf } from "../shards/config-checks.js";
+import { shardOfKey2023 } from "../shards/contract-2023.js";
 import { checkServed, startTask, type Probe } from "../shards/waiting.js";
 import { Suite } from "../test.js";
 import { randomText } from "../values.js";
@@ -26,7 +27,7 @@ async function checkHalfServed(lab: Lab, cluster: ShardKVCluster, makeClerk: () 
   const served = shardsOf(await cluster.admin.query(), GROUPS[0] as string);
   check(served.length === 5, `group 0 owns ${served.length} shards, expected 5`);
   const probes = [...cluster.values.keys()].map((key) => {
-    return { ...startTask(lab, () => cluster.checkKey(key, makeClerk())), key, shard: shardOfKey(key) };
+    return { ...startTask(lab, () => cluster.checkKey(key, makeClerk())), key, shard: shardOfKey2023(key) };
   });
   await checkServed(lab, probes, (shard) => served.includes(shard));
   return probes;
@@ -88,7 +89,7 @@ test("rejection", { maxRaftState: -1 }, async (lab, cluster) => {
   await cluster.putAll(20);
   await cluster.readAll();
   await cluster.untilMoved();
-  // The second service believes that group 0 owns every shard. It has groups of its own, so its mover leaves ours alone.
+  // The second service believes that group 0 owns every shard. It has groups of its own, so it leaves ours alone.
   const other = await ShardKVCluster.start(lab, { maxRaftState: -1 });
   await other.join(0);
   await other.untilMoved();
@@ -308,7 +309,7 @@ suite4B.test("shard deletion, challenge 1 (4B)", async (lab) => {
 async function checkUsable(cluster: ShardKVCluster, shards: readonly number[], suffix: string): Promise<void> {
   check(shards.length > 0, "the group owned no shard");
   for (const [key, value] of cluster.values) {
-    if (!shards.includes(shardOfKey(key))) continue;
+    if (!shards.includes(shardOfKey2023(key))) continue;
     await cluster.checkKey(key);
     await cluster.put(key, value + suffix);
     await cluster.checkKey(key);
@@ -321,7 +322,7 @@ test("unaffected shard access, challenge 2", UNRELIABLE, async (lab, cluster) =>
   const shards = shardsOf(await cluster.join(1), GROUPS.at(1) as string);
   await lab.sleep(1000);
   await cluster.untilMoved();
-  for (const key of cluster.values.keys()) if (shards.includes(shardOfKey(key))) await cluster.put(key, "101");
+  for (const key of cluster.values.keys()) if (shards.includes(shardOfKey2023(key))) await cluster.put(key, "101");
   // The shards of group 0 can never arrive, which must not hold up those that group 1 already has.
   cluster.shutdown(0);
   await cluster.leave(0);

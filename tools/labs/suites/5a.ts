@@ -1,6 +1,6 @@
 import { firstConfig, joinGroups, leaveGroups } from "../../../shards/internal.js";
 import { KEYS, ShardCluster } from "../shards/cluster-2025.js";
-import { check, checkConfig, checkServers, isMember, shardsOf } from "../shards/config-checks.js";
+import { check, checkConfig, isMember, shardsOf } from "../shards/config-checks.js";
 import { SHARD_COUNT, shardOfKey } from "../shards/contract.js";
 import { groupNamed } from "../shards/groups.js";
 import { ShardError } from "../shards/history.js";
@@ -12,20 +12,6 @@ import { randomText } from "../values.js";
 export const suite5A = new Suite("5A");
 
 const MANY_GROUPS = 8;
-
-suite5A.test("configuration join and leave (5A)", async () => {
-  let config = firstConfig(SHARD_COUNT);
-  checkConfig(config, []);
-  config = joinGroups(config, [{ name: "1", servers: ["x", "y", "z"] }]);
-  checkConfig(config, [1]);
-  config = joinGroups(config, [{ name: "2", servers: ["a", "b", "c"] }]);
-  checkConfig(config, [1, 2]);
-  checkServers(config, 1, ["x", "y", "z"]);
-  checkServers(config, 2, ["a", "b", "c"]);
-  config = leaveGroups(config, ["1"]);
-  checkConfig(config, [2]);
-  checkConfig(leaveGroups(config, ["2"]), []);
-});
 
 suite5A.test("Init and Query (5A)", async (lab) => {
   const cluster = new ShardCluster(lab);
