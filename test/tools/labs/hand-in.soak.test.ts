@@ -21,6 +21,7 @@ test("a project runs in another folder, from the copy of the package that it hol
   const read = (file: string) => readFileSync(join(project, file), "utf8");
   const origin: string = JSON.parse(read("package.json")).devDependencies.kvraft;
   expect(origin).toMatch(/^file:vendor\/kvraft-[\w.-]+\.tgz$/);
+  expect(read("handouts/2A.md")).toContain("## Limits");
   expect(read(".npmrc")).toBe("omit-lockfile-registry-resolved=true\n");
   expect(read(".gitignore")).not.toMatch(/vendor|tgz/);
 

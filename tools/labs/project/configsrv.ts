@@ -17,7 +17,7 @@ import {
 import { makeRaft } from "./raft.js";
 
 // The configuration service: a replicated list of configurations, each of which assigns every shard to a group.
-// handouts/4A.md describes the lab. Run `npx kvraft lab 4A` after each change.
+// Run `npx kvraft lab 4A` after each change.
 
 export type Op =
   /** A `number` of null asks for the newest configuration. */

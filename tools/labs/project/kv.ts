@@ -23,7 +23,7 @@ interface PutAppendArgs {
   op: "put" | "append";
   key: string;
   value: string;
-  // TODO 3A: which clerk asks, and the number of its request: a request that comes twice takes effect once
+  // TODO 3A: the clerk's random id and the number of its request, so that a resent request takes effect once
 }
 
 /** `isLeader: false`: the clerk should ask another server. */

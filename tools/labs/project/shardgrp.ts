@@ -76,8 +76,15 @@ export function startShardGroup({ group, ...options }: ShardGroupOptions): KVSer
   return { raft: rsm.raft, service: makeService("ShardGroup", handlers), kill: () => rsm.kill() };
 }
 
-/** Sends `op` to the leader of a group, as `end.call("ShardGroup." + op.type, op)`. Returns null if no leader answered. */
-export async function callGroup(_servers: readonly ClientEnd[], _op: Op): Promise<Reply | null> {
+/**
+ * Sends `op` to the leader of a group, as `end.call("ShardGroup." + op.type, op)`. Returns null if no leader answered.
+ * Calls `onDoubt` after each attempt that got null or ErrWrongLeader, because that attempt may still be applied.
+ */
+export async function callGroup(
+  _servers: readonly ClientEnd[],
+  _op: Op,
+  _onDoubt: () => void = () => {},
+): Promise<Reply | null> {
   // TODO 5A: try each server. Do not retry forever: a group that has left is shut down, and the caller has to find out.
   throw new Error("callGroup is not written yet");
 }

@@ -22,7 +22,7 @@ class ShardKVClerk implements VersionedClerk {
   }
 
   async put(_key: string, _value: string, _version: number): Promise<PutResult> {
-    // TODO 5A: as in get. If an earlier attempt may have been applied, even by another group, ErrVersion becomes ErrMaybe.
+    // TODO 5A: as in get. If `callGroup` has reported a doubt, even at another group, ErrVersion becomes ErrMaybe.
     throw new Error("ShardKVClerk.put is not written yet");
   }
 }

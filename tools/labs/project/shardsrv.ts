@@ -17,7 +17,7 @@ import { makeRaft } from "./raft.js";
 export { makeConfigClerk, startConfigServer };
 
 // The sharded store with append. Each group follows the configuration service, and the groups pass shards to each other.
-// handouts/4B.md describes the lab. Run `npx kvraft lab 4B` after each change.
+// Run `npx kvraft lab 4B` after each change.
 
 export interface Op {
   type: "get" | "put" | "append";

@@ -27,6 +27,8 @@ const FILES = [
   "README.md",
 ];
 
+const HANDOUTS = "tools/labs/project/handouts";
+
 /** The last major version that can be called from JavaScript, as `compileProgram` does. */
 const COMPILER = "^6.0.2";
 
@@ -67,6 +69,10 @@ export function createProject(folder: string | undefined): string {
     const text = readFileSync(join(home, "tools/labs/project", file), "utf8");
     writeFileSync(join(target, file), text.replace('"../index.js"', '"kvraft/labs"'));
   }
+  mkdirSync(join(target, "handouts"));
+  for (const page of readdirSync(join(home, HANDOUTS))) {
+    copyFileSync(join(home, HANDOUTS, page), join(target, "handouts", page));
+  }
   const manifest = {
     name: basename(target)
       .toLowerCase()
@@ -86,7 +92,7 @@ export function createProject(folder: string | undefined): string {
   copyFileSync(join(home, "tools/labs/project/classroom.yml"), join(target, ".github/workflows/classroom.yml"));
   writeFileSync(join(target, ".npmrc"), NPMRC);
   writeFileSync(join(target, ".gitignore"), "node_modules/\nkvraft-lab/\n");
-  return `Created ${folder}. Next:\n\n  cd ${shellWord(folder)}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; README.md says how.`;
+  return `Created ${folder}. Next:\n\n  cd ${shellWord(folder)}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; handouts/2A.md says how, and README.md lists all labs.`;
 }
 
 /** The folder of this package: above `tools/labs/`, or above `dist/`. */
