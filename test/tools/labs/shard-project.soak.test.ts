@@ -69,3 +69,15 @@ test("an unfinished Raft under a finished shard lab leads the student to the shi
   writeFileSync(rsm, edited(readFileSync(rsm, "utf8"), SOLUTIONS["rsm.ts"]));
   expect(lab("one shard group").output).toContain('import makeRsm from "kvraft/labs" in shardgrp.ts');
 });
+
+test("4B runs on the shipped solution of 4A while configsrv.ts is a skeleton", () => {
+  for (const file of ["mistakes.ts", "requests.ts", "shardsrv.ts"]) {
+    const text = readText(`test/tools/labs/solution-2023/${file}`);
+    const imports = /"([./]+tools\/labs\/index|\.\.\/student-raft|\.\/configsrv)\.js"/g;
+    writeFileSync(join(folder, file), text.replaceAll(imports, '"kvraft/labs"'));
+  }
+  const { status, output } = lab("unreliable 1");
+  expect(output).toContain("... Passed --");
+  expect(output).toContain("used the shipped startConfigServer");
+  expect(status).toBe(0);
+});
