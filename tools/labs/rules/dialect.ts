@@ -73,7 +73,7 @@ export class Dialect {
       const termField = TERM_FIELDS[field];
       const isNone = fields[field] === 0;
       fields[field] = isNone ? none : (fields[field] as number) + shift;
-      if (isNone && termField !== undefined) fields[termField] = noTerm;
+      if (isNone && termField !== undefined && fields[termField] === 0) fields[termField] = noTerm;
     }
     if (request.rpc === "AppendEntries") {
       fields["entries"] = request.entries.map((entry, i) => this.#writeEntry(entry, request.prevLogIndex + 1 + i));

@@ -2,7 +2,7 @@
 import { elect, only } from "./leadership.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Begin, Rule } from "./rule.js";
-import type { Call } from "./script.js";
+import type { Call, Script } from "./script.js";
 import {
   append,
   appendRequest,
@@ -20,6 +20,11 @@ const SIZES = [3, 4, 5];
 /** The votes that a candidate needs besides its own. */
 const votesNeeded = (size: number): number => Math.floor(size / 2);
 
+async function awaitFirstElection(script: Script): Promise<void> {
+  const hasBegun = await script.until(ELECTION_LIMIT_MS, () => script.calls.length > 0);
+  script.require(hasBegun, `${script.name} started no election in 5 s`);
+}
+
 const winsWithMajority: Rule = {
   title: "the votes of a majority make a leader",
   place: "Figure 2, rules for candidates; §5.2",
@@ -29,7 +34,7 @@ const winsWithMajority: Rule = {
       const script = begin({ size });
       const voters = script.peers.slice(-votesNeeded(size));
       script.voters = (peer) => (voters.includes(peer) ? "answer" : "hold");
-      await campaign(script);
+      await awaitFirstElection(script);
       const leads = await script.until(2 * REACTION_MS, () => script.isLeader);
       script.check(leads, `${script.name} does not lead with ${voters.length + 1} of ${size} votes, including its own`);
     }
@@ -45,7 +50,7 @@ const needsMajority: Rule = {
       const script = begin({ size });
       const voters = script.peers.slice(0, votesNeeded(size) - 1);
       script.voters = (peer) => (voters.includes(peer) ? "answer" : "refuse");
-      await campaign(script);
+      await awaitFirstElection(script);
       // Several elections show whether votes carry over.
       const lastTerm = script.term + 3;
       await script.until(3 * ELECTION_LIMIT_MS, () => script.isLeader || script.term > lastTerm);
@@ -115,14 +120,18 @@ const sendsHeartbeats: Rule = {
         `${name} sent a heartbeat with another server's leaderId`,
       );
       const follower = script.twin(peer);
+      const { callCount } = follower;
       follower.thaw();
-      await script.until(ELECTION_LIMIT_MS, () => follower.callCount > 0 || !script.isLeader || script.term > term);
+      await script.until(
+        ELECTION_LIMIT_MS,
+        () => follower.callCount > callCount || !script.isLeader || script.term > term,
+      );
       script.check(
         script.isLeader && script.term === term,
         `${name} gave up its leadership of term ${term}, although a majority replies`,
       );
       script.check(
-        follower.callCount === 0,
+        follower.callCount === callCount,
         `S${peer} timed out ${Math.round(script.nowMs - findLast()!.atMs)} ms after ${name}'s last heartbeat${meanwhile}`,
       );
     }
@@ -175,8 +184,9 @@ const adoptsTermOfReply: Rule = {
   async play(begin) {
     const candidate = begin();
     candidate.voters = () => "hold";
-    const voterTerm = (await campaign(candidate)).request.term + FAR_AHEAD;
-    await candidate.release(candidate.held.slice(0, 1), { term: voterTerm, isAccepted: false });
+    const call = await campaign(candidate);
+    const voterTerm = call.request.term + FAR_AHEAD;
+    await candidate.release([call], { term: voterTerm, isAccepted: false });
     await expectFollower(candidate, voterTerm);
 
     const leader = begin();

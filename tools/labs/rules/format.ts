@@ -145,7 +145,9 @@ function entriesIn({ names, commands }: CalmRun, appends: readonly Seen<"AppendE
 function prevLogFormat(appends: readonly Seen<"AppendEntries">[], entries: readonly SeenEntry[]): IndexFormat {
   const accepted = appends.filter(({ isAccepted }) => isAccepted);
   const requests = (accepted.length > 0 ? accepted : appends).map(({ request }) => request);
-  const [lowest] = requests.toSorted((a, b) => a.prevLogIndex - b.prevLogIndex);
+  const [lowest] = requests
+    .filter(({ prevLogIndex }) => prevLogIndex <= 0)
+    .toSorted((a, b) => a.prevLogIndex - b.prevLogIndex);
   const last = entries.at(-1);
   return indexFormat(lowest?.prevLogIndex, lowest?.prevLogTerm, difference(last?.wireIndex, last?.index));
 }

@@ -76,19 +76,25 @@ const keepsMatchingSuffix: Rule = {
   place: "Figure 13, step 6",
   says: "If the follower has the snapshot's last entry, it keeps the entries after it. The leader may already have counted them.",
   async play(begin) {
-    const script = begin();
-    await load(script, 4, LOG);
-    await install(script);
-    await expectLog(script, LOG);
-    await expectAppliedAtMost(script, LOG, INDEX);
-    await expectToGoOn(script, LOG.length);
+    for (const ownSnapshot of [0, 2]) {
+      const script = begin();
+      await load(script, 4, LOG, { commit: ownSnapshot });
+      if (ownSnapshot > 0) {
+        await expectApplied(script, LOG, ownSnapshot);
+        takeSnapshot(script, ownSnapshot);
+      }
+      await install(script);
+      await expectLog(script, LOG);
+      await expectAppliedAtMost(script, LOG, INDEX);
+      await expectToGoOn(script, LOG.length);
+    }
   },
 };
 
 const neverStepsBack: Rule = {
   title: "a late snapshot does not take the service back",
   place: "Figure 13, steps 5 and 6; Figure 2, lastApplied",
-  says: "InstallSnapshot can arrive late or twice. A snapshot below what the server has applied reaches neither applyCh nor replaces a newer one.",
+  says: "InstallSnapshot can arrive late or twice. A snapshot below what the server has applied does not go to applyCh, and does not replace a newer one.",
   async play(begin) {
     for (const source of ["entries", "a snapshot", "a snapshot, and a restart"]) {
       const script = begin();
@@ -96,6 +102,8 @@ const neverStepsBack: Rule = {
       else await install(script, INDEX + 1);
       await expectApplied(script, LOG, INDEX + 1);
       if (source === "a snapshot, and a restart") script.restart();
+      // A late heartbeat must not lower commitIndex, on which the check of the snapshot may rely.
+      await append(script, newTerm(script), LOG, { after: INDEX + 1, upTo: INDEX + 1, commit: 1 });
       await install(script, INDEX);
       await expectAppliedAtMost(script, LOG, INDEX + 1);
       if (source === "a snapshot") checkStoredSnapshot(script, INDEX + 1);

@@ -70,7 +70,8 @@ const sendsCommands: Rule = {
         if (request?.rpc !== "AppendEntries")
           return script.check(false, `${name} has not sent the command to S${peer} in 5 s`);
         const offset = request.entries.findIndex(isCommand);
-        const [index, entryTerm] = [request.prevLogIndex + 1 + offset, request.entries[offset]!.term];
+        const index = request.prevLogIndex + 1 + offset;
+        const entryTerm = request.entries[offset]!.term;
         script.check(
           index === started.index,
           `start() returned index ${started.index}, but ${name} sent the command as index ${index}`,
@@ -127,7 +128,7 @@ const needsMajority: Rule = {
     for (const size of [3, 4, 5]) {
       const script = begin({ size });
       const leader = await elect(script, only(...script.peers.slice(0, Math.floor(size / 2) - 1)));
-      leader.start(2);
+      leader.start();
       await leader.expectNoEarlyCommit();
     }
     // The followers drop out one after the other, at indexes of one, two and three digits.

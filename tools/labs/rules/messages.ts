@@ -73,8 +73,9 @@ export function snapshotAt(index: number): Uint8Array {
 
 /** The inverse of `snapshotAt`. Returns null for any other value. */
 export function indexOfSnapshot(bytes: unknown): number | null {
-  const match = bytes instanceof Uint8Array ? /^state (\d{3})$/.exec(new TextDecoder().decode(bytes)) : null;
-  return match && Number(match[1]);
+  if (!(bytes instanceof Uint8Array)) return null;
+  const [, digits] = /^state (\d{3})$/.exec(new TextDecoder().decode(bytes)) ?? [];
+  return digits === undefined ? null : Number(digits);
 }
 
 /** Returns the highest index that the receiver of an accepted request shares with its sender. */

@@ -6,17 +6,18 @@ interface Timer {
   armed?: TimerHandle;
 }
 
-/** The clock of one server. While it is paused, its time stands still and none of its timers fires. */
+/** The clock of one server, which starts at 0. While it is paused, its time stands still and none of its timers fires. */
 export class PausableClock implements Clock {
   readonly #base: Clock;
   readonly #timers = new Set<Timer>();
   #pausedAtMs: number | null = null;
-  /** The total length of all earlier pauses. */
-  #pausedMs = 0;
+  /** The time on the base clock that this one has missed: before its start, and in earlier pauses. */
+  #missedMs: number;
   #skippedMs = 0;
 
   constructor(base: Clock) {
     this.#base = base;
+    this.#missedMs = base.now();
   }
 
   get isPaused(): boolean {
@@ -49,7 +50,7 @@ export class PausableClock implements Clock {
 
   resume(): void {
     if (this.#pausedAtMs === null) return;
-    this.#pausedMs += this.#base.now() - this.#pausedAtMs;
+    this.#missedMs += this.#base.now() - this.#pausedAtMs;
     this.#pausedAtMs = null;
     for (const timer of this.#timers) this.#arm(timer, Math.max(0, timer.dueMs - this.#runningMs()));
   }
@@ -60,7 +61,7 @@ export class PausableClock implements Clock {
   }
 
   #runningMs(): number {
-    return (this.#pausedAtMs ?? this.#base.now()) - this.#pausedMs;
+    return (this.#pausedAtMs ?? this.#base.now()) - this.#missedMs;
   }
 
   #arm(timer: Timer, ms: number): void {

@@ -1,5 +1,6 @@
 // The rules of 2C. A server restarts with what it had stored when its last message left, so a later save does not help it.
 import { elect, only } from "./leadership.js";
+import { ELECTION_LIMIT_MS } from "./replica.js";
 import type { Rule } from "./rule.js";
 import type { Script } from "./script.js";
 import {
@@ -43,12 +44,11 @@ const savesTermOfReply: Rule = {
   async play(begin) {
     for (const role of ["candidate", "leader"]) {
       const script = begin();
-      script.voters = () => "hold";
       if (role === "leader") await elect(script, () => "hold");
-      else await campaign(script);
-      await script.until(REACTION_MS, () => script.held.length > 0);
+      else script.voters = () => "hold";
+      await script.until(ELECTION_LIMIT_MS, () => script.held.length > 0);
       const term = script.term + FAR_AHEAD;
-      await script.release(script.held.slice(0, 1), { term, isAccepted: false });
+      await script.release(script.held.slice(-1), { term, isAccepted: false });
       script.require(
         await script.until(REACTION_MS, () => script.term >= term),
         `${script.name} did not adopt term ${term}`,

@@ -14,7 +14,13 @@ export const LATENCY_MS = 1;
 /** The time after which a lost call returns null. */
 const LOSS_MS = 50;
 const POLL_MS = 5;
-/** Stops a server whose calls multiply. A correct one makes a few hundred in a rule test. */
+/**
+ * A correct server makes a few hundred calls in a case. Beyond this many, some are lost. That breaks a loop of refusals and
+ * immediate retries, so that the test can go on and name the rule.
+ */
+const BUSY_CALLS = 2000;
+const BUSY_LOSS = 0.25;
+/** Stops a server whose calls multiply. */
 const MAX_CALLS = 20_000;
 
 /** A call that a server has made, and whose reply it awaits. */
@@ -133,26 +139,27 @@ export class Replica {
   #call(to: number, method: string, args: unknown): Promise<unknown> {
     const { clock } = this.#lab;
     return new Promise((resolve) => {
-      const call: Outgoing = {
+      const call = {
         to,
         method,
         args: decode(encodeRequest(method, args)) as Fields,
         atMs: clock.now(),
-        // A server may make a call before makeRaft has returned.
-        state: (this.raft as Raft | undefined)?.getState() ?? { term: 0, isLeader: false },
         answer: resolve,
         lose: () => void clock.setTimeout(() => resolve(null), LOSS_MS),
       };
+      // A server may make a call before makeRaft has returned.
+      const state = (this.raft as Raft | undefined)?.getState();
       if (++this.callCount > MAX_CALLS)
         this.#lab.fail(new LabError(`S${this.me} has made more than ${MAX_CALLS} calls`));
-      else if (!this.#isStopped) void this.#lab.spawn(() => this.#send(call));
+      else if (!this.#isStopped) void this.#lab.spawn(() => this.#send(call, state));
     });
   }
 
-  async #send(call: Outgoing): Promise<void> {
+  async #send(call: Omit<Outgoing, "state">, state?: Outgoing["state"]): Promise<void> {
     // The caller finishes its step first, because no crash can interrupt that step.
     await Promise.resolve();
-    if (call.to !== this.me) return this.#onCall(call);
+    if (this.callCount > BUSY_CALLS && this.#lab.random.next() < BUSY_LOSS) return call.lose();
+    if (call.to !== this.me) return this.#onCall({ ...call, state: state ?? this.raft.getState() });
     await this.#lab.clock.sleep(LATENCY_MS);
     call.answer(await this.handle(call.method, call.args));
   }

@@ -102,7 +102,8 @@ export function voteRequestAfter(script: Script, term: number, firstCall = 0): C
  * sticky server ignores candidates while it knows a leader.
  */
 export async function campaign(script: Script): Promise<Call<RequestVote>> {
-  const [term, firstCall] = [script.term, script.calls.length];
+  const { term } = script;
+  const firstCall = script.calls.length;
   const hasBegun = await script.until(ELECTION_LIMIT_MS, () => voteRequestAfter(script, term, firstCall) !== undefined);
   script.require(hasBegun, `${script.name} started no election in 5 s without a leader`);
   const call = voteRequestAfter(script, term, firstCall)!;
@@ -113,7 +114,8 @@ export async function campaign(script: Script): Promise<Call<RequestVote>> {
 /** Sends a request again and again for 5 s. Returns the server's request for a vote if it starts an election meanwhile. */
 export async function electionDespite(script: Script, request: Request): Promise<Call | undefined> {
   await script.send(request);
-  const [term, firstCall] = [script.term, script.calls.length];
+  const { term } = script;
+  const firstCall = script.calls.length;
   for (let ms = 0; ms < ELECTION_LIMIT_MS; ms += REPEAT_MS) {
     await script.sleep(REPEAT_MS);
     const election = voteRequestAfter(script, term, firstCall);
@@ -226,7 +228,7 @@ export function checkOrder(script: Script, server: Replica, entries: readonly (E
       const command = describeData(msg.command, LONGEST_COMMAND);
       script.check(
         !entry || msg.command === entry.command,
-        `${name} applied ${command} at index ${index}, which holds "${entry?.command}"`,
+        `${name} applied ${command} at index ${index}, which holds "${String(entry?.command)}"`,
       );
     }
     script.check(

@@ -26,7 +26,9 @@ const startsElection: Rule = {
   async play(begin) {
     for (const me of [1, 0]) {
       const script = begin({ size: 4, me });
-      const { name, term, peers, calls } = script;
+      const { name, peers, calls } = script;
+      // A server may start its first election before makeRaft has returned.
+      const term = script.server.callCount > 0 ? 0 : script.term;
       script.voters = () => "hold";
       script.check(!script.isLeader, `${name} claims to be the leader when it starts`);
       script.check(await script.until(ELECTION_LIMIT_MS, () => calls.length > 0), `${name} sent no RequestVote in 5 s`);
@@ -35,7 +37,7 @@ const startsElection: Rule = {
       if (request.rpc !== "RequestVote")
         return script.check(false, `${name} sent ${request.rpc} before any election`, first);
       script.check(
-        request.term === term + 1,
+        request.term > term,
         `${name} was in term ${term}, and requested votes in term ${request.term}`,
         first,
       );
