@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
@@ -8,7 +7,7 @@ import { parseArgs } from "node:util";
 import { compileTree, examine, type Report, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { headLines, isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { partOf, PARTS } from "./rotation.js";
+import { dayOfLastCommit, partOf, PARTS } from "./rotation.js";
 import { mutants } from "./table.js";
 import { findBroken } from "./type-check.js";
 
@@ -24,8 +23,6 @@ Injects each known bug into a copy of the code, and verifies that the checks cat
   --pages DIR  write an inspector page for each mutant that the sweep catches (after npm run build)
   --json FILE  also write the results to FILE (default build/mutants.json)
 Exit code 1 if a mutant does not compile, has no check or survives one, or if a check also fails without the bug.`;
-
-const SECONDS_A_DAY = 86_400;
 
 const { values, positionals } = readArguments();
 // Exiting explicitly runs the "exit" handlers, which kill the test processes.
@@ -79,10 +76,7 @@ function choosePart(): number | undefined {
     const given = integer("part", values.part);
     return given <= PARTS ? given : quit(`--part must be at most ${PARTS}, got ${given}`);
   }
-  if (!values.rotate) return undefined;
-  // The date is the commit's, so that a commit gets the same verdict on any day.
-  const seconds = Number(execFileSync("git", ["log", "-1", "--format=%at"], { cwd: root, encoding: "utf8" }));
-  return (Math.floor(seconds / SECONDS_A_DAY) % PARTS) + 1;
+  return values.rotate ? (dayOfLastCommit(root) % PARTS) + 1 : undefined;
 }
 
 function choose(): readonly Mutant[] {

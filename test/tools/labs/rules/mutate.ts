@@ -1,7 +1,11 @@
-// npm run mutants:rules -- [WORDS]
+// npm run mutants:rules -- [WORDS] [--rotate]
 // Mutates the reference solution mechanically, and runs the rule tests on each mutant whose name contains WORDS.
+// With --rotate it runs one part, chosen by the date of the last commit.
 // The exit code is 1 unless the mutants that survive are exactly those that survivors.ts explains.
+import { parseArgs } from "node:util";
+
 import { keepGuard } from "../../../../sim/internal.js";
+import { dayOfLastCommit } from "../../../mutants/rotation.js";
 import { compile, edited, studentOf } from "../student-variants.js";
 import { mutationsOf } from "./mutations.js";
 import { SURVIVORS } from "./survivors.js";
@@ -9,6 +13,8 @@ import { ALL_RULES, verdictOf } from "./verdicts.js";
 
 /** `kvraft lab` stops an endless loop by counting steps. This cheaper count suffices for the reference solution. */
 const COUNTED_LOOP = "while (((this.passes = (this.passes ?? 0) + 1) < 1e5 || this.endlessLoop()), ";
+
+const PARTS = 4;
 
 const realSetImmediate = setImmediate;
 let hasThrown = false;
@@ -34,10 +40,12 @@ async function fateOf(source: string): Promise<"caught" | "skipped" | "survived"
   return isSkipped ? "skipped" : "survived";
 }
 
-const [words = ""] = process.argv.slice(2);
+const { values, positionals } = parseArgs({ allowPositionals: true, options: { rotate: { type: "boolean" } } });
+const words = positionals.join(" ");
+const part = values.rotate ? dayOfLastCommit(".") % PARTS : null;
 const reference = edited([]);
 const all = mutationsOf(reference);
-const chosen = all.filter(({ name }) => name.includes(words));
+const chosen = all.filter(({ name }, i) => name.includes(words) && (part === null || i % PARTS === part));
 const explained = Object.values(SURVIVORS).flat();
 let problems = 0;
 
@@ -56,11 +64,11 @@ for (const { name, source } of chosen) {
   const fate = await fateOf(source);
   if (fate === "caught") caught++;
   if (fate !== (explained.includes(name) ? "survived" : "caught"))
-    complain(`${fate}, unlike survivors.ts says: ${name}`);
+    complain(`${fate}, but ${fate === "caught" ? "listed" : "not explained"} in survivors.ts: ${name}`);
 }
 console.log(`${ALL_RULES.length} rule tests caught ${caught} of ${chosen.length} mutants. Explained survivors:`);
 for (const [reason, names] of Object.entries(SURVIVORS)) {
-  const count = names.filter((name) => name.includes(words)).length;
+  const count = chosen.filter(({ name }) => names.includes(name)).length;
   if (count > 0) console.log(`${String(count).padStart(4)}  ${reason}`);
 }
 process.exitCode = problems === 0 ? 0 : 1;

@@ -19,6 +19,8 @@ const OPERATORS: Readonly<Record<string, readonly string[]>> = {
 };
 
 const WORDS: Readonly<Record<string, string>> = {
+  0: "1",
+  1: "0",
   true: "false",
   false: "true",
   "Math.max": "Math.min",
@@ -31,13 +33,23 @@ function replacementsOf(node: ts.Node): string[] {
   const conditions = isCondition ? ["true", "false"] : [];
   if (ts.isExpressionStatement(node)) return [";"];
   if (ts.isBinaryExpression(node)) {
-    const [left, operator, right] = [node.left.getText(), node.operatorToken.getText(), node.right.getText()];
+    const left = node.left.getText();
+    const operator = node.operatorToken.getText();
+    const right = node.right.getText();
     if (operator === "&&" || operator === "||") return [...conditions, left, right];
     const withoutOne = /^[+-]$/.test(operator) && right === "1" ? [left] : [];
     return [...conditions, ...withoutOne, ...(OPERATORS[operator] ?? []).map((other) => `${left} ${other} ${right}`)];
   }
-  const word = WORDS[node.getText()];
+  // `x + 1 → x` has been planted already.
+  const isStep = ts.isBinaryExpression(node.parent) && /^[+-]$/.test(node.parent.operatorToken.getText());
+  const word = isStep ? undefined : WORDS[node.getText()];
   return word === undefined ? conditions : [word];
+}
+
+function describe(node: ts.Node, replacement: string): string {
+  if (replacement === ";") return `without ${node.getText()}`;
+  const change = `${node.getText()} → ${replacement}`;
+  return node.getText() in WORDS ? `${change} in ${node.parent.getText()}` : change;
 }
 
 /** Returns one mutant for each operator at each place in the methods of the source's class. */
@@ -48,8 +60,7 @@ export function mutationsOf(source: string): Mutation[] {
   const visit = (node: ts.Node, method: string): void => {
     if (ts.isTypeNode(node)) return;
     for (const replacement of replacementsOf(node)) {
-      const change = replacement === ";" ? `without ${node.getText()}` : `${node.getText()} → ${replacement}`;
-      const name = `${method}: ${change.replaceAll("this.", "").replaceAll(/\s+/g, " ")}`;
+      const name = `${method}: ${describe(node, replacement).replaceAll("this.", "").replaceAll(/\s+/g, " ")}`;
       const count = (counts.get(name) ?? 0) + 1;
       counts.set(name, count);
       mutations.push({

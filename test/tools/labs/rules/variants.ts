@@ -11,7 +11,8 @@ type Translate = (args: any, to: number) => object; // eslint-disable-line types
 function translated(makeOut: () => Translate, makeIn: () => Translate): Subject {
   const make = compile(edited([]));
   return studentOf((options) => {
-    const [out, into] = [makeOut(), makeIn()];
+    const out = makeOut();
+    const into = makeIn();
     const peers = options.peers.map((peer, to) => ({
       call: <Reply>(method: string, args: unknown) => peer.call<Reply>(method, out(args, to)),
     }));
@@ -131,6 +132,16 @@ export const PASSING: Readonly<Record<string, () => Subject>> = {
     }`]),
   "a lost request is repeated at once": () => withEdits(
     ["if (reply === null || !this.stillLeads(", "if (reply === null) return args.entries.length > 0 && this.replicate(peer); if (!this.stillLeads("]),
+  "an election as soon as it starts": () => withEdits(["    this.resetTimer();\n    void this.ticker();", "void this.ticker();"]),
+  "a fixed timeout under the skeleton's random ticker": () => withEdits(
+    ["this.runtime.random.int(300, 600)", "300"],
+    ["clock.sleep(20)", "clock.sleep(this.runtime.random.int(50, 350))"],
+    ["    this.broadcast();\n  }\n\n  broadcast()", `void (async (term) => {
+      for (; this.currentTerm === term && !this.isKilled; await this.runtime.clock.sleep(HEARTBEAT_MS)) this.broadcast();
+    })(this.currentTerm); } broadcast()`]),
+  "one call in flight, without a timeout": () => withEdits(
+    ["for (const peer of this.others) void this.replicate(peer);", `const calls = (this.calls ??= []);
+    for (const peer of this.others) calls[peer] ??= this.replicate(peer).then(() => (calls[peer] = null));`]),
   "timeouts of 60 to 120 ms": () => timing(60, 120, 20, 5),
   "timeouts of 1,500 to 3,000 ms": () => timing(1500, 3000, 150, 50),
   "a timer reset at each new term": () => withEdits(["this.votedFor = null;\n    this.persist();", "this.votedFor = null; this.persist(); this.resetTimer();"]),
