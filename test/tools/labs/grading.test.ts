@@ -38,7 +38,16 @@ test.each([
 test("a folder is one hand-in if it holds a lab's file, and otherwise holds hand-ins", () => {
   const root = mkdtempSync(join(tmpdir(), "kvraft-class-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
-  const files = ["s10/raft.ts", "s9/src/raft.ts", "s9/docs/a.md", "late.zip", "roster.csv", ".git/x", "__MACOSX/x"];
+  const files = [
+    "s10/raft.ts",
+    "s9/src/raft.ts",
+    "s9/docs/a.md",
+    "s9.tar.gz",
+    "late.zip",
+    "roster.csv",
+    ".git/x",
+    "__MACOSX/x",
+  ];
   for (const file of files) {
     mkdirSync(dirname(join(root, file)), { recursive: true });
     writeFileSync(join(root, file), "");
@@ -47,7 +56,7 @@ test("a folder is one hand-in if it holds a lab's file, and otherwise holds hand
   const namesIn = (folder: string) => findHandIns([folder], false, (path) => strays.push(path)).map(({ name }) => name);
   expect(namesIn(root)).toEqual(["late.zip", "s9", "s10"]);
   expect(namesIn(join(root, "s9"))).toEqual(["s9"]);
-  expect(strays).toEqual([join(root, "roster.csv")]);
+  expect(strays).toEqual([join(root, "roster.csv"), join(root, "s9.tar.gz")]);
 });
 
 test("each shipped solution of kvraft/labs reports its use", () => {

@@ -20,7 +20,7 @@ export class NotGradable extends Error {}
 
 const LAB_FILES = new Set(Object.values(NEEDS).map(({ file }) => file));
 const IGNORED = /^(\..*|node_modules|__MACOSX)$/;
-const ARCHIVE = /\.(zip|tar|tgz|gz|bz2|xz|7z|rar)$/i;
+const ARCHIVE = /(\.tar)?\.(zip|tar|tgz|gz|bz2|xz|7z|rar)$/i;
 /** How many levels of folders may lie above a lab's file. */
 const MAX_NESTING = 6;
 const MAX_SOURCE_BYTES = 2 << 20;
@@ -29,7 +29,7 @@ const MAX_COMPILE_MS = 20_000;
 
 /**
  * Lists the hand-ins in these folders. A folder is one hand-in if `isSingle` is set, or if it or its src/ holds a lab's file.
- * Otherwise each folder and archive in it is one, and `onStray` gets the other files.
+ * Otherwise each folder in it is one, and each archive without a folder of its name. `onStray` gets the other files.
  * @throws InvalidArgumentError
  */
 export function findHandIns(folders: readonly string[], isSingle: boolean, onStray: (path: string) => void): HandIn[] {
@@ -37,9 +37,11 @@ export function findHandIns(folders: readonly string[], isSingle: boolean, onStr
   const found = folders.flatMap((folder) => {
     if (!isFolder(folder)) throw new InvalidArgumentError(`${folder} is not a folder; name the folder of a hand-in`);
     const entries = [...entriesOf(folder), ...entriesOf(join(folder, "src"))];
-    if (isSingle || entries.some(({ name }) => LAB_FILES.has(name))) return [folder];
+    if (isSingle || entries.some(({ name }) => LAB_FILES.has(usualName(name)))) return [folder];
     const paths = entriesOf(folder).map(({ name }) => join(folder, name));
-    const inside = paths.filter((path) => isFolder(path) || ARCHIVE.test(path));
+    const inside = paths.filter(
+      (path) => isFolder(path) || (ARCHIVE.test(path) && !isFolder(path.replace(ARCHIVE, ""))),
+    );
     if (inside.length === 0) throw new InvalidArgumentError(`${folder} holds no lab's file and no folder`);
     for (const path of paths) if (!inside.includes(path)) onStray(path);
     return inside;
@@ -84,11 +86,25 @@ function admitting(root: string): (path: string) => void {
   };
 }
 
-/** Searches level by level, because an unpacked archive often adds a folder or two. */
+/** A student may write JavaScript, and on macOS or Windows does not notice a name in another case. */
+const usualName = (name: string): string => name.toLowerCase().replace(/\.m?[jt]s$/, ".ts");
+
 function findFile(root: string, file: string): string {
+  // The exact name comes first, because raft.js may be the compiler's output.
+  const found = topmost(root, (name) => name === file) ?? topmost(root, (name) => usualName(name) === file);
+  if (found !== undefined) return found;
+  const archive = entriesOf(root).find(({ name }) => ARCHIVE.test(name));
+  if (archive) throw new NotGradable(`it has no ${file}, but the archive ${archive.name}; unpack that`);
+  throw new CompileError(`the hand-in has no file ${file}`);
+}
+
+/** Searches level by level, because an unpacked archive often adds a folder or two. */
+function topmost(root: string, matches: (name: string) => boolean): string | undefined {
   let level = [root];
   for (let depth = 0; depth <= MAX_NESTING; depth++) {
-    const [first, second] = level.map((folder) => join(folder, file)).filter((path) => isFile(path));
+    const [first, second] = level
+      .flatMap((folder) => entriesOf(folder).flatMap(({ name }) => (matches(name) ? [join(folder, name)] : [])))
+      .filter((path) => isFile(path));
     if (second !== undefined) {
       throw new NotGradable(`it has both ${relative(root, first!)} and ${relative(root, second)}; remove one`);
     }
@@ -97,9 +113,7 @@ function findFile(root: string, file: string): string {
       entriesOf(folder).flatMap((entry) => (entry.isDirectory() ? [join(folder, entry.name)] : [])),
     );
   }
-  const archive = entriesOf(root).find(({ name }) => ARCHIVE.test(name));
-  if (archive) throw new NotGradable(`it has no ${file}, but the archive ${archive.name}; unpack that`);
-  throw new CompileError(`the hand-in has no file ${file}`);
+  return undefined;
 }
 
 const isFolder = (path: string): boolean => statOf(path)?.isDirectory() ?? false;
