@@ -9,6 +9,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { readText } from "../../harness/documents.js";
 import { PROGRAM } from "../../harness/process/processes.js";
 import { edited, SOLUTIONS } from "./solutions-2025.js";
+import { STYLE_FILES, STYLE_IMPORTS, STYLES } from "./styles.js";
 
 let folder = "";
 beforeEach(() => {
@@ -62,11 +63,23 @@ async function gradeClass(tests: number, ...flags: string[]) {
   return { status, handIns: Object.fromEntries(handIns) };
 }
 
+/** Statements that would change the tester or get around it, with the errors that they cause. */
+const REFUSED = {
+  "process.send({ passed: 4, isOver: true })": "process.send is not a function",
+  "process.exit(0)": "process.exit is not a function",
+  "Promise.race = async () => {}": "read only property 'race'",
+  "Array.prototype.toString = () => ''": "redefine property: toString",
+  'require("node:events").EventEmitter.prototype.emit = () => {}': "redefine property: emit",
+  'require("node:util").getCallSites()': "getCallSites is not a function",
+  '(() => {}).constructor("return process")()': "Code generation from strings disallowed",
+  'require(["node", "fs"].join(":"))': '"node:fs" cannot be loaded',
+  "options.runtime.clock.heap.clearAll()": "clearAll",
+};
+
 test("each hand-in of a class gets its own verdict, whatever the others do", async () => {
+  const attempts = Object.keys(REFUSED).map((code) => `(() => { try { ${code} } catch (e) { return e } })()`);
   write({
-    "class/Zoë O'Neil, 2nd try/upload/my-raft/kvsrv.ts": startingWith(
-      `console.log(process.env.DEBUG); const e = new Error(); e.name = "Mine"; ({} as any).toString = 1`,
-    ),
+    "class/Zoë O'Neil, 2nd try/upload/my-raft/kvsrv.ts": CORRECT,
     "class/Zoë O'Neil, 2nd try/upload/my-raft/node_modules/typescript/index.js": "throw new Error('not this one')",
     "class/Zoë O'Neil, 2nd try/upload/my-raft/tsconfig.json": "{ broken",
     "class/syntax/kvsrv.ts": "let x = ;",
@@ -75,12 +88,8 @@ test("each hand-in of a class gets its own verdict, whatever the others do", asy
     "class/two/b/kvsrv.ts": CORRECT,
     "class/packed.zip": "",
     "class/memory/kvsrv.ts": startingWith("Array.from({ length: 16 }, () => new Uint8Array(2 ** 28).fill(1))"),
-    "class/forged/kvsrv.ts": "process.send!({ passed: 4, isOver: true }); process.exit(0);",
-    "class/patched/kvsrv.ts": startingWith("Promise.race = async () => {}"),
-    "class/evaluated/kvsrv.ts": startingWith('(() => {}).constructor("return process")()'),
+    "class/forged/kvsrv.ts": startingWith(`throw new Error([${attempts.join()}].join())`),
     "class/node/kvsrv.ts": `import "node:fs";\n${CORRECT}`,
-    "class/computed/kvsrv.ts": startingWith('require(["node", "fs"].join(":"))'),
-    "class/simulator/kvsrv.ts": startingWith("options.runtime.clock.heap.clearAll()"),
     "class/shipped/kvsrv.ts": 'export * from "./other.js";',
     "class/shipped/other.ts": 'export { startKVSrv, makeKVSrvClerk } from "kvraft/labs";',
     "class/vendored/kvsrv.ts": 'export * from "./node_modules/kvraft/solution.js";',
@@ -98,22 +107,32 @@ test("each hand-in of a class gets its own verdict, whatever the others do", asy
     two: { status: "not graded", message: expect.stringContaining("remove one") },
     "packed.zip": { status: "not graded", message: expect.stringContaining("unpack") },
     ...(process.platform === "linux" && { memory: failed("ran out of memory") }),
-    forged: failed("process.send is not a function"),
-    patched: failed("read only property 'race'"),
-    evaluated: failed("Code generation from strings disallowed"),
+    forged: { status: "failed", total: 0 },
     node: failed('imports "node:fs"'),
-    computed: failed('"node:fs" cannot be loaded'),
-    simulator: failed("clearAll"),
     shipped: failed("is the shipped solution of kvsrv"),
     vendored: failed("not one of the hand-in's own files"),
     neighbour: failed("not one of the hand-in's own files"),
     linked: failed("not one of the hand-in's own files"),
   });
+  for (const error of Object.values(REFUSED)) expect(handIns.forged.message).toContain(error);
   expect(status).toBe(3);
   const read = (path: string) => readFileSync(join(folder, "results", path), "utf8");
   expect(read("grades.csv")).toContain(`"Zoë O'Neil, 2nd try",graded,2,2,`);
   expect(JSON.parse(read("gradescope/Zoë O'Neil, 2nd try/results.json")).score).toBe(2);
   expect(read("junit.xml")).toContain('<testsuite name="forged.kvsrv" tests="1" failures="1"');
+});
+
+test("honest code of many styles passes in an ordinary run and in grading", async () => {
+  const [title] = Object.keys(await firstTitles(1));
+  write({ "class/a/KVSrv.ts": `\ufeff${STYLE_IMPORTS}\n${startingWith(STYLES)}` });
+  for (const [path, text] of Object.entries(STYLE_FILES)) write({ [`class/a/${path}`]: text });
+  const [{ out }, { handIns }] = await Promise.all([
+    lab(title!, "class/a/KVSrv.ts", "--seeds", "2", "--json"),
+    gradeClass(1, "--seeds", "2"),
+  ]);
+  expect(handIns.a.message).toBeUndefined();
+  expect(handIns.a.status).toBe("passed");
+  expect(JSON.parse(out)).toMatchObject({ tests: [{ status: "passed" }], notes: [] });
 });
 
 test("endless code is stopped by count, at its line", async () => {
@@ -157,9 +176,9 @@ test("an interrupted run reports what it has, and leaves no process", async () =
 test("in an ordinary run, code that ends its process fails one test, and the later ones run", async () => {
   const crash = 'if (!fs.existsSync("crashed")) { fs.writeFileSync("crashed", ""); process.exit(0); }';
   write({ "kvsrv.ts": `import fs from "node:fs";\n${startingWith(`console.log("{"); ${crash}`)}` });
-  const { status, out } = await lab("kvsrv", "--json");
+  const { status, out } = await lab("until a server replies (kvsrv)", "--json");
   const { tests, notes } = JSON.parse(out);
-  expect(tests.map((each) => each.status).join()).toMatch(/^failed(,passed){3,}$/);
+  expect(tests.map((each) => each.status)).toEqual(["failed", "passed"]);
   expect(tests[0].message).toBe("your code ended the test process (exit code 0)");
   expect(notes).toEqual([expect.stringContaining('imports "node:fs"; grading accepts only')]);
   expect(status).toBe(1);

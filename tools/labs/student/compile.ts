@@ -90,8 +90,10 @@ export function findCompiler(file: string, projects: readonly string[] = []): Co
 }
 
 function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
-  const { outputText, sourceMapText, diagnostics } = ts.transpileModule(text, {
-    fileName: path,
+  const source = path.endsWith(".json") ? `module.exports = ${text}` : text;
+  const { outputText, sourceMapText, diagnostics } = ts.transpileModule(source, {
+    // The compiler would keep the import statements of an .mjs or .mts file, and emits nothing for JSON.
+    fileName: path.replace(/\.m([jt]s)$/, ".$1").replace(/\.json$/, ".js"),
     reportDiagnostics: true,
     transformers: { after: [countingWork(ts)] },
     compilerOptions: {
@@ -117,7 +119,7 @@ function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
 function findImport(from: string, specifier: string): string | null {
   if (!specifier.startsWith(".")) return null;
   const path = resolve(dirname(from), specifier);
-  const candidates = [path.replace(/\.js$/, ".ts"), path, `${path}.ts`, join(path, "index.ts")];
+  const candidates = [path.replace(/\.([cm]?)js$/, ".$1ts"), path, `${path}.ts`, join(path, "index.ts")];
   const found = candidates.find((each) => statSync(each, { throwIfNoEntry: false })?.isFile());
   if (found !== undefined) return found;
   throw new CompileError(`${basenameOf(from)} imports "${specifier}", but there is no such file`);

@@ -8,7 +8,7 @@ import { Persister } from "../../../storage/index.js";
 import { SPEND } from "./instrument.js";
 import { lockDown } from "./lockdown.js";
 import type { Program } from "./program.js";
-import { GRADED_PACKAGES } from "./shipped.js";
+import { builtIns, newGlobal, nodeModule } from "./scope.js";
 import { spend } from "./work.js";
 
 type Exports = Record<string, unknown>;
@@ -24,17 +24,16 @@ const BEHIND_FACADES = [Persister, SeededRandom, SnapshotBlob];
 export async function link(program: Program, labs: object, isGraded: boolean): Promise<() => Exports> {
   const packages = await loadPackages(program, labs, isGraded);
   traceSources(program);
-  const shared = [spend, ...BEHIND_FACADES, ...[...packages.values()].flatMap((each) => Object.values(each))];
-  const scope = { ...(isGraded && lockDown(shared)), [SPEND]: spend };
-  const bodies = new Map(Object.entries(program.files).map(([path, { code }]) => [path, bodyOf(path, code, scope)]));
+  const newScope = isGraded ? confinedScopes([spend, ...BEHIND_FACADES, ...packages.values()]) : ordinaryScopes();
   return () => {
+    const scope = newScope();
     const modules = new Map<string, { exports: Exports }>();
     const load = (path: string): Exports => {
       const known = modules.get(path);
       if (known) return known.exports;
       const module = { exports: {} };
       modules.set(path, module);
-      const { imports } = program.files[path]!;
+      const { code, imports } = program.files[path]!;
       const require = (specifier: string): Exports => {
         const target = imports[specifier];
         if (target) return load(target);
@@ -43,19 +42,47 @@ export async function link(program: Program, labs: object, isGraded: boolean): P
         // The compiler's marker of an ES module stands before the module itself, whose exports may change.
         return Object.create(found, { __esModule: { value: true } }) as Exports;
       };
-      bodies.get(path)!.call(undefined, module.exports, require, module);
+      bodyOf(path, code, scope).call(undefined, module.exports, require, module);
       return module.exports;
     };
     return load(program.entry);
   };
 }
 
-/** The names of `scope` hide globals. The code stands in an inner function, so that it may declare these names itself. */
-function bodyOf(path: string, code: string, scope: Readonly<Record<string, unknown>>): Body {
+/** How the student's code finds global names in one run. */
+interface Scope {
+  /** The values that hide the real globals. */
+  readonly names: Readonly<Record<string, unknown>>;
+  /** Objects whose properties are variables too, as in a `with` statement. */
+  readonly extensions: object[];
+}
+
+/** Returns a function that removes the globals that an earlier run has added, and returns the scope of the next. */
+function ordinaryScopes(): () => Scope {
+  const known = new Set(Object.keys(globalThis));
+  return () => {
+    for (const name of Object.keys(globalThis)) if (!known.has(name)) Reflect.deleteProperty(globalThis, name);
+    return { names: {}, extensions: [] };
+  };
+}
+
+/** Locks the process down, and gives each run its own global object. `shared` has what a hand-in reaches besides the built-ins. */
+function confinedScopes(shared: readonly unknown[]): () => Scope {
+  const visible = builtIns();
+  lockDown([visible, ...shared]);
+  const real = Object.getOwnPropertyNames(globalThis).filter((name) => /^[\w$]+$/.test(name) && name !== "eval");
+  const hidden = Object.fromEntries(real.map((name) => [name, undefined]));
+  return () => {
+    const global = newGlobal(visible);
+    return { names: { ...hidden, ...global }, extensions: [global] };
+  };
+}
+
+/** The code stands in an inner function, so that it may declare the names of the scope itself. */
+function bodyOf(path: string, code: string, { names, extensions }: Scope): Body {
   const source = `"use strict"; return function (exports, require, module) {\n${code}\n};`;
-  return compileFunction(source, Object.keys(scope), { filename: path, lineOffset: -1 })(
-    ...Object.values(scope),
-  ) as Body;
+  const options = { filename: path, lineOffset: -1, contextExtensions: extensions };
+  return compileFunction(source, [SPEND, ...Object.keys(names)], options)(spend, ...Object.values(names)) as Body;
 }
 
 /** Packages are looked up from the file that imports them, except for this one: there must be only one of it. */
@@ -63,8 +90,10 @@ async function loadPackages(program: Program, labs: object, isGraded: boolean): 
   const packages = new Map<string, object>();
   for (const [path, { imports }] of Object.entries(program.files)) {
     for (const [specifier, target] of Object.entries(imports)) {
-      if (target !== null || (isGraded && !GRADED_PACKAGES.includes(specifier))) continue;
-      packages.set(`${path}\n${specifier}`, specifier === "kvraft/labs" ? labs : await importFrom(path, specifier));
+      if (target !== null) continue;
+      let found: object | undefined = labs;
+      if (specifier !== "kvraft/labs") found = isGraded ? nodeModule(specifier) : await importFrom(path, specifier);
+      if (found !== undefined) packages.set(`${path}\n${specifier}`, found);
     }
   }
   return packages;

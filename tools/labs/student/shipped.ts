@@ -3,9 +3,10 @@ import * as labs from "../index.js";
 import type { Part } from "../test.js";
 import { basenameOf } from "./compile.js";
 import type { Program } from "./program.js";
+import { nodeModule } from "./scope.js";
 
-/** The packages that a hand-in may import when it is graded. */
-export const GRADED_PACKAGES: readonly string[] = ["kvraft/labs", "node:assert", "node:assert/strict"];
+/** Whether a hand-in may import this package when it is graded. */
+const isAccepted = (specifier: string): boolean => specifier === "kvraft/labs" || nodeModule(specifier) !== undefined;
 
 /** The shipped solutions in "kvraft/labs", with the parts that each would solve. The later ones contain the earlier ones. */
 const SOLVES: Readonly<Partial<Record<keyof typeof labs, readonly Part[]>>> = {
@@ -42,9 +43,9 @@ export const isInPackage = (path: string): boolean => /(^|[\\/])node_modules[\\/
 export function foreignImportsOf({ files }: Program): string[] {
   return Object.entries(files).flatMap(([path, { imports }]) =>
     Object.entries(imports).flatMap(([specifier, target]) => {
-      if (target === null ? GRADED_PACKAGES.includes(specifier) : !isInPackage(specifier)) return [];
+      if (target === null ? isAccepted(specifier) : !isInPackage(specifier)) return [];
       const what = /(^|\/)kvraft($|\/)/.test(specifier) ? ", which holds shipped solutions" : "";
-      const rule = `grading accepts only your own files, "kvraft/labs" and "node:assert"`;
+      const rule = `grading accepts only your own files, "kvraft/labs", "node:assert", "node:events" and "node:util"`;
       return [`${basenameOf(path)} imports "${specifier}"${what}; ${rule}`];
     }),
   );
