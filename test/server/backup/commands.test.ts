@@ -1,7 +1,6 @@
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Readable } from "node:stream";
 
 import { expect, test } from "vitest";
 
@@ -179,19 +178,13 @@ test("kvraft backup writes a private file or a pipe, and kvraft inspect describe
     [["-"], "is a terminal", {}],
     [["-", "--json"], "cannot share standard output", PIPE],
     [[dir], "not a regular file", {}],
-    [[join(file, "below")], "cannot be created", {}],
+    [[join(dir, "none", "file")], "cannot be created", {}],
     [[file, "--groups", "kv"], "need --from-dir", {}],
     [[file, "--from-dir", dir], "not both", {}],
   ] as const) {
     const refused = await kvraft(["backup", ...args, ...flags], {}, options);
     expect([refused.code, refused.err + refused.out]).toEqual([2, expect.stringContaining(message)]);
   }
-});
-
-test("a backup or export creates its missing directories", async () => {
-  const file = join(scratch(), "2026", "12", "kv.backup");
-  await writeBackupFile(file, Readable.from([Buffer.from("whole")]));
-  expect(readFileSync(file, "utf8")).toBe("whole");
 });
 
 test("a failed backup leaves the earlier file as it was", async () => {

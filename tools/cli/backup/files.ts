@@ -32,8 +32,8 @@ function outputFailed(name: string, cause: unknown, product: string): KvraftErro
 }
 
 /**
- * Writes a private file that appears by rename, once it is durable, and creates its missing directories. After any failure an
- * earlier file of that name is unchanged, and no temporary file is left. `product` names the contents in an error.
+ * Writes a private file that appears by rename, once it is durable. After any failure an earlier file of that name is unchanged,
+ * and no temporary file is left. `product` names the contents in an error.
  */
 export async function writeBackupFile(
   file: string,
@@ -45,13 +45,11 @@ export async function writeBackupFile(
     throw new InvalidArgumentError(`${file} is not a regular file; name a file, or - for standard output`);
   }
   const target = await realpath(file).catch(() => file);
-  const refuse = (error: unknown): never => {
-    throw new InvalidArgumentError(`${file} cannot be created (${codeOf(error)}); choose a writable directory`);
-  };
-  await nodeDisk.makeDirectory(dirname(target)).catch(refuse);
   await removeAbandoned(dirname(target));
   const temporary = await partialFileOf(target);
-  const handle = await open(temporary, "wx", PRIVATE_FILE).catch(refuse);
+  const handle = await open(temporary, "wx", PRIVATE_FILE).catch((error: unknown) => {
+    throw new InvalidArgumentError(`${file} cannot be created (${codeOf(error)}); choose a writable directory`);
+  });
   const fail = (error: unknown): never => {
     throw outputFailed(file, error, product);
   };
