@@ -10,10 +10,7 @@ import { LAB_SIZES, RAFT, type Subject } from "../../../tools/labs/subjects.js";
 export type Edit = readonly [from: string, to: string];
 
 // The path starts at the project's root, because the mutation command runs a compiled copy of this file.
-const SOURCE = readFileSync("test/tools/labs/student-raft.ts", "utf8").replace(
-  /import \{[^}]*\} from .*/,
-  "",
-);
+const SOURCE = readFileSync("test/tools/labs/student-raft.ts", "utf8").replace(/import \{[^}]*\} from .*/, "");
 
 export function edited(edits: readonly Edit[]): string {
   return edits.reduce((source, [from, to]) => {
