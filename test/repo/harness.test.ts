@@ -90,6 +90,14 @@ describe("lab harness: applied entries", () => {
     expect(threeApplied().snapshot(1, msg)).toContain(wrong);
   });
 
+  test("accepts the stored snapshot once, as the first message after a restart", () => {
+    const record = threeApplied();
+    const bytes = encodeSnapshot(2, [11, 12]);
+    expect(record.begin(0, bytes)).toBeNull();
+    expect(record.snapshot(0, snapshot(2, bytes))).toBeNull();
+    expect(record.snapshot(0, snapshot(2, bytes))).toContain("went back");
+  });
+
   test("refuses a snapshot that is older than the applied state", () => {
     expect(threeApplied().snapshot(0, snapshot(2, encodeSnapshot(2, [11, 12])))).toContain("went back");
   });

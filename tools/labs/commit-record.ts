@@ -52,6 +52,8 @@ export class CommitRecord {
   readonly #recorded: number[];
   /** Highest index delivered to the present incarnation of server i. */
   readonly #lastApplied: number[];
+  /** The servers that have started from a snapshot, and have delivered nothing since. */
+  readonly #justRestored = new Set<number>();
 
   readonly #fillsHoles: boolean;
 
@@ -86,6 +88,7 @@ export class CommitRecord {
   begin(server: number, snapshot: Uint8Array | null): string | null {
     this.#lastApplied[server] = 0;
     if (snapshot === null) return null;
+    this.#justRestored.add(server);
     const state = decodeSnapshot(snapshot);
     if (!state) return `server ${server}: the persisted snapshot cannot be decoded`;
     return this.#install(server, state.index, state.commands);
@@ -93,6 +96,7 @@ export class CommitRecord {
 
   /** Checks and records a delivered command. Returns what is wrong, or null. */
   command(server: number, msg: Command): string | null {
+    this.#justRestored.delete(server);
     const expected = this.#lastApplied[server]! + 1;
     if (msg.index < expected || (msg.index > expected && !this.#fillsHoles)) {
       return `server ${server} applied index ${msg.index} out of order, expected ${expected}`;
@@ -132,8 +136,9 @@ export class CommitRecord {
     if (state.index !== msg.index) {
       return `server ${server}: a snapshot of index ${state.index} was delivered as one of index ${msg.index}`;
     }
-    // A snapshot at the same index changes nothing. The course lets a Raft send its stored one when it restarts.
-    if (msg.index < this.#lastApplied[server]!) {
+    // The course lets a Raft begin with its stored snapshot, although the service has restored that already.
+    const isStored = this.#justRestored.delete(server) && msg.index === this.#lastApplied[server];
+    if (msg.index <= this.#lastApplied[server]! && !isStored) {
       return `server ${server} went back: a snapshot at ${msg.index} after index ${this.#lastApplied[server]}`;
     }
     if (this.#agreed[msg.index]?.term !== msg.term) {

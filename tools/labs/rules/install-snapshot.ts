@@ -94,7 +94,7 @@ const keepsMatchingSuffix: Rule = {
 const neverStepsBack: Rule = {
   title: "a late snapshot does not take the service back",
   place: "Figure 13, steps 5 and 6; Figure 2, lastApplied",
-  says: "InstallSnapshot can arrive late or twice. A snapshot below what the server has applied does not go to applyCh, and does not replace a newer one.",
+  says: "InstallSnapshot can arrive late or twice. A snapshot goes to applyCh only if it is ahead of what the server has applied, and it never replaces a newer one.",
   async play(begin) {
     for (const source of ["entries", "a snapshot", "a snapshot, and a restart"]) {
       const script = begin();
@@ -104,9 +104,11 @@ const neverStepsBack: Rule = {
       if (source === "a snapshot, and a restart") script.restart();
       // A late heartbeat must not lower commitIndex, on which the check of the snapshot may rely.
       await append(script, newTerm(script), LOG, { after: INDEX + 1, upTo: INDEX + 1, commit: 1 });
-      await install(script, INDEX);
-      await expectAppliedAtMost(script, LOG, INDEX + 1);
-      if (source === "a snapshot") checkStoredSnapshot(script, INDEX + 1);
+      for (const index of [INDEX, INDEX + 1]) {
+        await install(script, index);
+        await expectAppliedAtMost(script, LOG, INDEX + 1);
+        if (source === "a snapshot") checkStoredSnapshot(script, INDEX + 1);
+      }
       await expectToGoOn(script, INDEX + 1);
     }
   },

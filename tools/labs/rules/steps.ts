@@ -217,8 +217,12 @@ export function checkOrder(script: Script, server: Replica, entries: readonly (E
     const { index } = msg;
     const entry = entries[index - 1];
     if (msg.type === "snapshot") {
-      // A snapshot at the same index changes nothing. A server may send its stored one when it restarts.
-      script.check(index >= position, `${name} applied a snapshot at index ${index} after index ${position}`);
+      // A server may begin with its stored snapshot, although the service has restored that already.
+      const isStored = msg === server.applied[0] && index === position;
+      script.check(
+        index > position || isStored,
+        `${name} applied a snapshot at index ${index} after index ${position}`,
+      );
       script.check(
         indexOfSnapshot(msg.snapshot) === index,
         `${name} applied other bytes than those of the snapshot at index ${index}`,

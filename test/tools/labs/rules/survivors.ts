@@ -23,10 +23,7 @@ export const SURVIVORS: Readonly<Record<string, readonly string[]>> = {
     "stillLeads: false → true in return false;",
   ],
   "Allowed: a server starts an election as soon as it starts": ["constructor: without resetTimer();"],
-  "Allowed: a snapshot at the same index is saved or applied again": [
-    "installSnapshot: index > commitIndex → index >= commitIndex",
-    "snapshot: index > base → index >= base",
-  ],
+  "Allowed: a snapshot at the same index is saved again": ["snapshot: index > base → index >= base"],
   "Timing: a timer fires one tick later, or a deposed leader's timer fires sooner": [
     "ticker: clock.now() >= heartbeatAt → clock.now() > heartbeatAt",
     "ticker: clock.now() >= electionAt → clock.now() > electionAt",
