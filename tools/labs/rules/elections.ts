@@ -13,6 +13,7 @@ import {
   newTerm,
   REACTION_MS,
   voteRequest,
+  voteRequestAfter,
 } from "./steps.js";
 
 const SIZES = [3, 4, 5];
@@ -96,7 +97,7 @@ const candidateYields: Rule = {
 const sendsHeartbeats: Rule = {
   title: "a leader sends heartbeats to every follower",
   place: "Figure 2, rules for leaders; §5.2",
-  says: "A leader sends AppendEntries to each server more often than the election timeout, also while another server does not reply.",
+  says: "A leader sends AppendEntries to each server more often than the election timeout, also while another server does not reply. Its own election timer starts no election.",
   async play(begin) {
     for (const [silent, peer] of [
       [null, 0],
@@ -125,6 +126,12 @@ const sendsHeartbeats: Rule = {
       await script.until(
         ELECTION_LIMIT_MS,
         () => follower.callCount > callCount || !script.isLeader || script.term > term,
+      );
+      const election = voteRequestAfter(script, term);
+      script.check(
+        !election,
+        `${name} led term ${term}, and started an election although a majority replies`,
+        election,
       );
       script.check(
         script.isLeader && script.term === term,
@@ -200,6 +207,26 @@ const adoptsTermOfReply: Rule = {
   },
 };
 
+const timesOutAfterLeading: Rule = {
+  title: "a deposed leader has an election timer again",
+  place: "Figure 2, rules for followers; §5.2",
+  says: "A leader that steps down is a follower, so it starts an election if it hears from no leader. If its timer has stopped while it led, it starts the timer again.",
+  async play(begin) {
+    const script = begin();
+    const term = (await elect(script, only(0, 2))).term + FAR_AHEAD;
+    // The timer of its election runs out meanwhile.
+    await script.sleep(ELECTION_LIMIT_MS);
+    // Only a reply tells it of the newer term, because a request of the new leader would reset the timer.
+    await script.send(appendRequest(script, term), 2);
+    const isDeposed = await script.until(ELECTION_LIMIT_MS, () => script.term >= term);
+    script.require(isDeposed, `${script.name} has not adopted term ${term} from the replies of S2`);
+    script.check(
+      await script.until(ELECTION_LIMIT_MS, () => voteRequestAfter(script, term) !== undefined),
+      `${script.name} stepped down in term ${term}, and started no election in 5 s without a leader`,
+    );
+  },
+};
+
 const stopsWhenKilled: Rule = {
   title: "a killed server falls silent",
   place: "the labs' contract for kill()",
@@ -230,5 +257,6 @@ export const ELECTION_RULES: readonly Rule[] = [
   stepsDownOnRequest,
   outlastsOldRequests,
   adoptsTermOfReply,
+  timesOutAfterLeading,
   stopsWhenKilled,
 ];

@@ -7,6 +7,7 @@ import type { Rule } from "./rule.js";
 import type { Answer, Call, Fate, Script } from "./script.js";
 import {
   append,
+  appendRequest,
   expectApplied,
   expectAppliedAtMost,
   expectFollower,
@@ -212,13 +213,16 @@ async function sendFirstSnapshot(script: Script, fate: Fate): Promise<Leadership
 const sendsSnapshot: Rule = {
   title: "a leader sends its snapshot in place of discarded entries",
   place: "§7; Figure 13, arguments",
-  says: "If a follower needs an entry that the leader has discarded, the leader sends its stored snapshot with the index and term of its last entry.",
+  says: "If a follower needs an entry that the leader has discarded, the leader sends its stored snapshot with the index and term of its last entry. That snapshot may date from before a restart, or come from an earlier leader.",
   async play(begin) {
-    for (const hasRestarted of [false, true]) {
+    for (const source of ["snapshot()", "snapshot(), and a restart", "an earlier leader"]) {
       const script = begin();
       const { name } = script;
-      await loadAndCompact(script);
-      if (hasRestarted) script.restart();
+      if (source === "an earlier leader") {
+        await script.send(snapshotRequest(script, 5, LONG_LOG, SNAPSHOT_INDEX));
+        await load(script, 5, LONG_LOG, { after: SNAPSHOT_INDEX, commit: SNAPSHOT_INDEX });
+      } else await loadAndCompact(script);
+      if (source === "snapshot(), and a restart") script.restart();
       const { term } = await leadWithSnapshot(script, [], () => "lose");
       const call = await awaitSnapshotCall(script);
       script.transcript.keepOnly(2);
@@ -285,6 +289,29 @@ const confirmsOnlySnapshot: Rule = {
   },
 };
 
+const ignoresOldSnapshotReply: Rule = {
+  title: "a leader ignores a reply to InstallSnapshot of its earlier term",
+  place: "Figure 13, step 1; Figure 2, rules for leaders",
+  says: "A reply counts only if the server still leads the term of the request. The follower may have refused the snapshot, and then still needs it.",
+  async play(begin) {
+    const script = begin();
+    await sendFirstSnapshot(script, "lose");
+    script.followers = only(0);
+    // S2 learns of a newer term first, so it refuses the next snapshot.
+    const term = newTerm(script);
+    await script.send(appendRequest(script, term), 2);
+    script.followers = (peer, request) =>
+      peer === 0 ? "answer" : request?.rpc === "InstallSnapshot" ? "hold" : "lose";
+    await script.until(ELECTION_LIMIT_MS, () => script.held.length > 0);
+    script.followers = only();
+    await append(script, term);
+    const leader = await elect(script, only(0), LONG_LOG);
+    await script.release(script.held);
+    script.followers = only(0, 2);
+    await leader.expectFollowersToApply(leader.start());
+  },
+};
+
 const stepsDownOnReply: Rule = {
   title: "a newer term in the reply to InstallSnapshot deposes the leader",
   place: "Figure 13, results; Figure 2, rules for all servers",
@@ -309,5 +336,6 @@ export const INSTALL_RULES: readonly Rule[] = [
   sendsSnapshot,
   continuesWithEntries,
   confirmsOnlySnapshot,
+  ignoresOldSnapshotReply,
   stepsDownOnReply,
 ];

@@ -120,6 +120,24 @@ const announcesCommit: Rule = {
   },
 };
 
+const appliesFalsyCommands: Rule = {
+  title: "a falsy command is a command too",
+  place: "Figure 2, rules for all servers; the labs' contract for start()",
+  says: 'Raft does not interpret commands. It replicates and applies 0, "" and false like any other value.',
+  async play(begin) {
+    const script = begin();
+    const leader = await elect(script, only(0, 2));
+    let last = 0;
+    for (const command of [0, "", false]) {
+      last = script.server.raft.start(command).index;
+      script.transcript.note(`start(${JSON.stringify(command)}) on ${script.name} returns index ${last}`);
+      leader.entries[last - 1] = { term: leader.term, command };
+    }
+    await leader.expectCommit(last);
+    await leader.expectFollowersToApply(last);
+  },
+};
+
 const needsMajority: Rule = {
   title: "a leader commits nothing that only a minority stores",
   place: "Figure 2, rules for leaders; §5.3",
@@ -331,6 +349,7 @@ export const LEADER_RULES: readonly Rule[] = [
   sendsCommands,
   commitsAtMajority,
   announcesCommit,
+  appliesFalsyCommands,
   needsMajority,
   countsOnlyWhatWasSent,
   retriesLostEntries,

@@ -57,6 +57,20 @@ const startsElection: Rule = {
   },
 };
 
+const countsOwnVoteOnce: Rule = {
+  title: "a candidate's own vote counts once",
+  place: "Figure 2, rules for candidates; §5.2",
+  says: "A candidate does not lead without a vote from another server. `peers` includes the server itself, so it must not both count its own vote and request it.",
+  async play(begin) {
+    const script = begin();
+    await campaign(script);
+    // A leader that also sends heartbeats to itself may step down at once, so its calls are evidence too.
+    const findHeartbeat = (): Call | undefined => script.calls.find(({ request }) => request.rpc !== "RequestVote");
+    const hasLed = await script.until(REACTION_MS, () => script.isLeader || findHeartbeat() !== undefined);
+    script.check(!hasLed, `${script.name} became the leader, although no other server has replied`, findHeartbeat());
+  },
+};
+
 const retriesElection: Rule = {
   title: "a candidate tries again after a random timeout",
   place: "Figure 2, rules for candidates; §5.2",
@@ -230,6 +244,7 @@ const refusalKeepsTimer: Rule = {
 
 export const VOTE_RULES: readonly Rule[] = [
   startsElection,
+  countsOwnVoteOnce,
   retriesElection,
   adoptsTermOfRequest,
   grantsVote,
