@@ -1,5 +1,6 @@
 import { join, resolve } from "node:path";
 
+import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { mustBe, resolveSettings, shell, type Resolved } from "../../runtime/index.js";
 import { parseUserSecret, type Keys } from "../../transport/index.js";
 import { ConfigError, configured } from "./error.js";
@@ -31,6 +32,7 @@ type Simple = Exclude<
   | "myid"
   | "bind"
   | "heartbeatInterval"
+  | "maxHistoryBytes"
   | "httpHost"
   | "httpPort"
   | keyof EtcdSettings
@@ -42,6 +44,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
   readonly address: NodeAddress;
   readonly bind: { readonly host: string; readonly port: number };
   readonly heartbeatInterval: number;
+  readonly maxHistoryBytes: number;
   readonly http: { readonly host: string; readonly port: number; readonly isStatusLocal?: boolean } | undefined;
   readonly etcd: ResolvedEtcd | undefined;
   readonly etcdTls: ResolvedEtcdTls | undefined;
@@ -99,6 +102,9 @@ export function resolveNode(values: object): ResolvedNode {
       etcdUrl: _u,
       etcdGroup: _g,
       etcdAllowPassword: _a,
+      etcdMaxTxnOps: _o,
+      etcdMaxRequestBytes: _b,
+      historyRetention: _r,
       ...config
     } = given;
     const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;
@@ -132,7 +138,7 @@ export function resolveNode(values: object): ResolvedNode {
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
     }
     const bind = { host: address.host, port: address.port, ...config.bind };
-    const http = httpOf(httpHost, httpPort, config);
+    const http = httpOf(httpHost, httpPort, given);
     const etcd = resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http });
     const etcdTls = config.etcdTls && etcdTlsOf(config.etcdTls, cluster.tls);
     checkEtcdLogin(given.etcdAllowPassword, etcdTls, cluster.secret !== undefined);
@@ -150,6 +156,7 @@ export function resolveNode(values: object): ResolvedNode {
       address,
       bind,
       heartbeatInterval,
+      maxHistoryBytes: config.maxHistoryBytes ?? DEFAULT_HISTORY_BYTES,
       timeout: electionTimeout,
       learningInterval: heartbeatInterval,
       followerRest: config.followerBatchMs,
@@ -163,11 +170,16 @@ export function resolveNode(values: object): ResolvedNode {
 function httpOf(
   host: string | undefined,
   port: number | undefined,
-  { allowUnauthenticated, exposeMetrics }: Pick<GivenNode, "allowUnauthenticated" | "exposeMetrics">,
+  {
+    allowUnauthenticated,
+    exposeMetrics,
+    etcdPort,
+  }: Pick<GivenNode, "allowUnauthenticated" | "exposeMetrics" | "etcdPort">,
 ): ResolvedNode["http"] {
   if (port === undefined) {
     if (host !== undefined) throw mustBe("httpPort", "a port number, because httpHost is given", undefined);
-    if (exposeMetrics) throw mustBe("httpPort", "a port number, because exposeMetrics is set", undefined);
+    if (exposeMetrics && etcdPort === undefined)
+      throw mustBe("httpPort", "a port number, because exposeMetrics is set", undefined);
     return undefined;
   }
   if (exposeMetrics) return { host: host ?? "0.0.0.0", port, isStatusLocal: !allowUnauthenticated };

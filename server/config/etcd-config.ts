@@ -10,6 +10,9 @@ export interface EtcdSettings {
   readonly etcdGroup: string | undefined;
   readonly etcdTls: object | undefined;
   readonly etcdAllowPassword: boolean;
+  readonly etcdMaxTxnOps: number;
+  readonly etcdMaxRequestBytes: number;
+  readonly historyRetention: number | undefined;
 }
 
 interface Address {
@@ -22,7 +25,15 @@ export interface ResolvedEtcd extends Address {
   readonly url: string | undefined;
   readonly group: string;
   readonly allowsPassword: boolean;
+  readonly maxTxnOps: number;
+  readonly maxRequestBytes: number;
+  /** The age at which the node compacts revisions, if it does. */
+  readonly retentionMs: number | undefined;
+  /** Whether the history lasts until it is compacted, because `maxHistoryBytes` is not set. */
+  readonly keepsHistory: boolean;
 }
+
+const NEED_THE_PORT = ["etcdHost", "etcdUrl", "etcdGroup", "etcdTls", "etcdAllowPassword", "historyRetention"] as const;
 
 export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
 
@@ -39,15 +50,13 @@ export const clientUrl: Check<string> = (value, field) => {
 
 /** Returns undefined if the port is not set. `others` are the node's other listeners, by name. @throws naming the field. */
 export function resolveEtcd(
-  settings: EtcdSettings,
+  settings: EtcdSettings & { readonly maxHistoryBytes: number | undefined },
   groups: readonly string[],
   others: Readonly<Record<string, Address | undefined>>,
 ): ResolvedEtcd | undefined {
   const { etcdPort: port, etcdHost: host = "127.0.0.1", etcdUrl: url, etcdGroup: group = groups[0] } = settings;
   if (port === undefined) {
-    const given = (["etcdHost", "etcdUrl", "etcdGroup", "etcdTls", "etcdAllowPassword"] as const).find(
-      (name) => settings[name],
-    );
+    const given = NEED_THE_PORT.find((name) => settings[name]);
     if (given !== undefined) throw mustBe("etcdPort", `a port number, because ${given} is given`, undefined);
     return undefined;
   }
@@ -59,7 +68,17 @@ export function resolveEtcd(
     if (other.host !== host && !isWildcard(host) && !isWildcard(other.host)) continue;
     throw new ConfigError("etcdPort", `etcdPort ${port} is already used by ${name}; choose another port, such as 2379`);
   }
-  return { host, port, url, group, allowsPassword: settings.etcdAllowPassword };
+  return {
+    host,
+    port,
+    url,
+    group,
+    allowsPassword: settings.etcdAllowPassword,
+    maxTxnOps: settings.etcdMaxTxnOps,
+    maxRequestBytes: settings.etcdMaxRequestBytes,
+    retentionMs: settings.historyRetention,
+    keepsHistory: settings.maxHistoryBytes === undefined,
+  };
 }
 
 /** @throws ConfigError if the settings offer a way to authenticate that cannot work, or none at all on a port with TLS. */

@@ -1,5 +1,5 @@
 import { MAX_SERVER_ID } from "../../consensus/index.js";
-import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
+import { MAX_TXN_STEPS } from "../../kvraft/internal.js";
 import {
   allOf,
   hidden,
@@ -56,6 +56,9 @@ export const nameCheck: Check<string> = (value, field) => {
 };
 
 const milliseconds = (least: number): Check<number> => integer(least, MAX_TIMEOUT_MS, "milliseconds");
+const retention = integer(1000, Number.MAX_SAFE_INTEGER, "milliseconds");
+/** A value or request of this size fits into one log entry and one frame, in every release. */
+const payloadBytes = integer(1, 15 * MIB, "bytes");
 
 /** A member of the cluster. Other nodes and clients reach it at this host and port. */
 export interface NodeAddress {
@@ -304,7 +307,7 @@ export const nodeSettings = {
    * The maximum size of a value in UTF-8 bytes, up to 15 MiB. The leader's limits apply to all nodes. A write that exceeds a
    * limit fails and changes nothing; deletes still work.
    */
-  maxValueBytes: setting(integer(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "maximum size of a value"),
+  maxValueBytes: setting(payloadBytes, 8 * MIB, "<bytes>", "maximum size of a value"),
   /**
    * The memory that the node may use, from which the default of `maxStateBytes` follows. Set it if the node shares its machine.
    * Default: the container's limit or the machine's memory, and a quarter of that with `openStore`.
@@ -324,14 +327,17 @@ export const nodeSettings = {
   maxKeys: setting(integer(1), undefined, "<count>", "maximum keys per group"),
   /**
    * The size of the history of recent changes that a group keeps, in bytes. Watches resume from it, and lists and transactions
-   * use it to read at one revision. 0 keeps no history.
+   * use it to read at one revision. 0 keeps no history. Default: 16 MiB, and for etcd's API all changes since the last compaction
+   * that fit into memory.
    */
   maxHistoryBytes: setting(
     integer(0, Number.MAX_SAFE_INTEGER, "bytes"),
-    DEFAULT_HISTORY_BYTES,
+    undefined,
     "<bytes>",
-    "size of the change history from which watches resume",
+    "size of the change history (default: 16 MiB; more with etcd's API)",
   ),
+  /** Compacts the revisions of etcd's API once they are this old, at least 1000. Default: only clients compact. */
+  historyRetention: setting(retention, undefined, "<ms>", "compact etcd's revisions at this age (default: never)"),
   /**
    * Holds the cluster version at or below this value, so that nodes can be rolled back to an older release. Setting it on one
    * node is enough. Default: no hold.
@@ -345,8 +351,8 @@ export const nodeSettings = {
    */
   httpHost: setting(nonEmpty, undefined, "<host>", "host of the HTTP server (default: 127.0.0.1)"),
   /**
-   * Serves `/healthz`, `/readyz` and `/metrics` to other machines. The other paths answer only on loopback, and the node's own port
-   * still needs a secret or TLS.
+   * Serves the probes and `/metrics` of the HTTP server to other machines, and `/metrics` of the etcd port without a login. The HTTP
+   * server's other paths answer only on loopback, and the node's own port still needs a secret or TLS.
    */
   exposeMetrics: setting(boolean, false, "", "serve probes and metrics to other machines"),
   /** The port of etcd's v3 API, for gRPC and JSON; 0 picks a free one. Default: no such API. */
@@ -367,6 +373,10 @@ export const nodeSettings = {
   etcdTls: setting(someOf(etcdTlsSettings), undefined),
   /** Lets an etcd client on a port with TLS log in with a password instead of a certificate. It needs a secret. */
   etcdAllowPassword: setting(boolean, false, "", "accept a password instead of a certificate on the etcd port"),
+  /** The maximum number of comparisons, or of operations in one branch, of an etcd transaction. Up to 4096. */
+  etcdMaxTxnOps: setting(integer(1, MAX_TXN_STEPS), 128, "<count>", "maximum operations in an etcd transaction"),
+  /** The maximum size of a request to etcd's API, up to 15 MiB. `maxValueBytes` also applies to each value in it. */
+  etcdMaxRequestBytes: setting(payloadBytes, 1.5 * MIB, "<bytes>", "maximum size of an etcd request"),
   /**
    * The pause between two scrubs, in which a node reads its files back to find damage, and between two comparisons of the
    * replicas' states. 0 turns both off.
@@ -407,7 +417,7 @@ export type WithUnits<T> = {
     ? WithUnits<T[N]>
     : N extends "groupSettings"
       ? { [G in keyof NonNullable<T[N]>]: WithUnits<NonNullable<T[N]>[G]> }
-      : N extends `${string}${"Ms" | "Timeout" | "Interval"}` | "timeout" | "followerRest"
+      : N extends `${string}${"Ms" | "Timeout" | "Interval"}` | "timeout" | "followerRest" | "historyRetention"
         ? T[N] | Duration
         : N extends `${string}Bytes` | "maxRaftState"
           ? T[N] | Size

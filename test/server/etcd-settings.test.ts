@@ -17,6 +17,9 @@ describe("the settings of etcd's API", () => {
       port: 2379,
       group: "a",
       allowsPassword: false,
+      maxTxnOps: 128,
+      maxRequestBytes: 1.5 * 2 ** 20,
+      keepsHistory: true,
     });
   });
 
@@ -27,6 +30,10 @@ describe("the settings of etcd's API", () => {
     [{ etcdPort: undefined, etcdHost: "localhost" }, "etcdPort", /because etcdHost is given/],
     [{ etcdPort: undefined, etcdUrl: "http://a:1" }, "etcdPort", /because etcdUrl is given/],
     [{ etcdPort: undefined, etcdGroup: "kv" }, "etcdPort", /because etcdGroup is given/],
+    [{ etcdPort: undefined, historyRetention: "1h" }, "etcdPort", /because historyRetention is given/],
+    [{ historyRetention: 1 }, "historyRetention", /1000/],
+    [{ etcdMaxTxnOps: 4097 }, "etcdMaxTxnOps", /from 1 to 4096/],
+    [{ etcdMaxRequestBytes: "16MiB" }, "etcdMaxRequestBytes", /15728640/],
     [{ etcdHost: "localhost:2379" }, "etcdHost", /without a port/],
     [{ etcdHost: "http://localhost" }, "etcdHost", /without a port/],
     [{ etcdUrl: "a:2379" }, "etcdUrl", /such as http:\/\/10\.0\.0\.1:2379, not "a:2379"/],
