@@ -21,7 +21,7 @@ import type * as M from "./messages.js";
 /** etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this number. */
 const MAX_TXN_OPS = 128;
 /** V8 hashes a string of over 16,383 characters by its length alone, so a Map of such keys would take quadratic time in `apply`. */
-const MAX_KEY_BYTES = 8 << 10;
+export const MAX_KEY_BYTES = 8 << 10;
 
 const isUpTo = (value: number, max: number): boolean => value >= 0 && value <= max;
 const orZero = (value: number): number => (value > 0 ? value : 0);

@@ -7,7 +7,7 @@ export { type LeaderOp, type Touched, touchedByQuery, touchedByWrite } from "./c
 export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
-export { ITEM_BYTES } from "./store/items.js";
+export { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf } from "./store/items.js";
 export { closeOptionsOf } from "./client/arguments.js";
 export { JOBS } from "./commands.js";
 export { oldFormat } from "./store/old-format.js";
@@ -23,7 +23,7 @@ export { fromByteString, toByteString } from "./keys.js";
 export { Dispatcher, type WatchGroup } from "./store/dispatcher.js";
 export { UNBOUNDED, type Range } from "./store/range-tree.js";
 export type { Changeset, Removal } from "./store/changeset.js";
-export type { Past } from "./store/history.js";
+export { pastOf, type Past } from "./store/history.js";
 export type { Item } from "./store/items.js";
 export { beforeAppend, fromStored, undecoded } from "./store/stored-value.js";
 export type { StoreListener } from "./store/kv-store.js";
@@ -40,7 +40,8 @@ export { maxBytesOf, savedHistoryOf } from "./server/server.js";
 export { StoreHost } from "./server/store-host.js";
 export { StreamHub, withStreams } from "./server/stream-hub.js";
 export type { WriteContext } from "./store/refusals.js";
-export { RestoredState } from "./store/store-snapshot.js";
+export { encodeChunks, FORMAT, RestoredState, type SnapshotHeader } from "./store/store-snapshot.js";
+export { Pending, type TimedLeaseRow } from "./store/leases.js";
 export { isStreamQuery, prefixOf, StreamKind, type StreamQuery } from "./stream-protocol.js";
 export {
   BranchesAt,

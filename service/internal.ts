@@ -7,7 +7,7 @@ export { WAITING_MS } from "./client/batcher.js";
 export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./client/call.js";
 export { endEarly, fail, settle } from "./client/call.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
-export { batchesIn, randomToken } from "./entries.js";
+export { batchesIn, clusterTag, randomToken } from "./entries.js";
 export { NEVER_OPENED } from "./entries.js";
 export { Method, type Denial } from "./messages.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";
@@ -17,6 +17,7 @@ export { Sessions } from "./server/sessions.js";
 export { SnapshotChunks, joinChunks, splitChunks } from "./snapshot-chunks.js";
 export { splitSessions } from "./snapshot-sessions.js";
 export { NO_LIMITS, stepsOfEntry } from "./state-machine.js";
+export { FIRST_RULES } from "./versions.js";
 export { CLUSTER_VERSION, CLUSTER_VERSION_3, limitsUnder, versionTooLow, type ClusterView } from "./versions.js";
 export { NotLeaderReplyAt, OkReplyAt } from "./messages.js";
 export {

@@ -115,18 +115,24 @@ export interface Type {
 /** The default of every repeated field. */
 export const NO_ITEMS: readonly unknown[] = Object.freeze([]);
 
-export const TYPES = {} as Record<TypeName, Type>;
-for (const name of Object.keys(MESSAGES) as TypeName[]) {
-  TYPES[name] = { name, fields: [], byNumber: [], byName: new Map(), defaults: {}, hasLists: false };
-}
-for (const type of Object.values(TYPES)) {
-  for (const text of MESSAGES[type.name as TypeName].match(/\S+/g) ?? []) addField(type, text);
-}
-for (const type of Object.values(TYPES)) type.hasLists = hasLists(type);
+export const TYPES: Record<TypeName, Type> = typesOf(MESSAGES);
 
-function addField(owner: Type, text: string): void {
+/** Compiles the schema of messages that refer only to each other. */
+export function typesOf<Name extends string>(messages: Readonly<Record<Name, string>>): Record<Name, Type> {
+  const types: Record<string, Type> = {};
+  for (const name of Object.keys(messages)) {
+    types[name] = { name, fields: [], byNumber: [], byName: new Map(), defaults: {}, hasLists: false };
+  }
+  for (const type of Object.values(types)) {
+    for (const text of messages[type.name as Name].match(/\S+/g) ?? []) addField(type, text, types);
+  }
+  for (const type of Object.values(types)) type.hasLists = hasLists(type);
+  return types;
+}
+
+function addField(owner: Type, text: string, types: Readonly<Record<string, Type>>): void {
   const [, name = "", typeName = "int", mark, given] = /^(\w+)(?::(\w+))?([*?])?(?:=(\d+))?$/.exec(text) ?? [];
-  const type = (TYPES as Record<string, Type>)[typeName];
+  const type = types[typeName];
   const names = ENUMS[typeName]?.split(" ") ?? [];
   const kind = type ? Kind.message : names.length > 0 ? Kind.enum : Kind[typeName as keyof typeof Kind];
   const number = given === undefined ? owner.fields.length + 1 : Number(given);
