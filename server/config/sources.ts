@@ -119,7 +119,7 @@ const PREFIX = "KVRAFT_";
  * Recognizes the variables that Kubernetes sets for each Service. Those of a Service named `kvraft` look like misspelt settings, and
  * one named `kvraft-http` even sets KVRAFT_HTTP_PORT, to "tcp://10.0.0.1:80".
  */
-function isServiceLink(variable: string, environment: Environment): boolean {
+export function isServiceLink(variable: string, environment: Environment): boolean {
   if (variable.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(environment[variable] ?? "")) return true;
   return /_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?$/.test(variable);
 }

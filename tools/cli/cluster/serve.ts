@@ -12,6 +12,7 @@ import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { jsonLogger } from "../json-logger.js";
 import { Exit, type Outside } from "../outside.js";
 import { onHangUp, onStop } from "../signals.js";
+import { etcdFlagsError, etcdVariables } from "./etcd-flags.js";
 
 /** The IPC message that `serve` sends to its parent process once it is listening. */
 export interface ReadyMessage {
@@ -41,6 +42,10 @@ export function serveCommand(program: Command, outside: Outside): void {
   const description = "run one node of a cluster, until SIGTERM or SIGINT; SIGHUP reloads secrets and certificates";
   const flags = { ...ownFlags, ...nodeFlags };
   addCommand(program, outside, { usage: "serve", description, flags }, (texts) => serve(texts, outside));
+  program.hook("preSubcommand", ({ args }, command) => {
+    const message = command.name() === "serve" ? etcdFlagsError(args) : null;
+    if (message !== null) command.error(message);
+  });
 }
 
 async function serve(texts: Texts, outside: Outside): Promise<number> {
@@ -48,7 +53,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const path = readFlags(ownFlags, texts).config ?? (environment["KVRAFT_CONFIG"] || undefined);
   const read = (): Partial<NodeConfig> =>
     combine(nodeSettings, { file: path === undefined ? {} : readConfigFile(path), environment, flags: texts });
-  const unknown = unknownVariables(environment);
+  const unknown = [...unknownVariables(environment), ...etcdVariables(environment)];
   const configure = (): [Partial<NodeConfig>, ResolvedNode] => {
     try {
       const given = read();
