@@ -39,8 +39,15 @@ describe("docs/reference", () => {
   test("lists every command with its flags", async () => {
     const program = new Command("kvraft");
     await addCommands(program, processOutside);
-    const flagsByName = (title: string): Map<string | undefined, string | undefined> =>
-      new Map(tableOf(reference("cli"), title).map(([usage, , flags]) => [bare(usage as string).split(" ")[0], flags]));
+    // A command may have a row for each of its actions.
+    const flagsByName = (title: string): Map<string, string> => {
+      const flags = new Map<string, string>();
+      for (const [usage, , own] of tableOf(reference("cli"), title)) {
+        const name = bare(usage as string).split(" ")[0]!;
+        flags.set(name, `${flags.get(name) ?? ""} ${own}`);
+      }
+      return flags;
+    };
     const clients = flagsByName("client command");
     const rows = new Map([...flagsByName("command"), ...clients]);
     expect(new Set(rows.keys())).toEqual(new Set(program.commands.map((command) => command.name())));
@@ -56,7 +63,9 @@ describe("docs/reference", () => {
         .filter(
           (flag) =>
             !(clients.has(name) && shared.has(flag)) &&
-            (["cluster", "check"].includes(name) || (flag === "--groups" && name === "backup") || !settings.has(flag)),
+            (["cluster", "check", "lab"].includes(name) ||
+              (flag === "--groups" && name === "backup") ||
+              !settings.has(flag)),
         );
       const listed = new Set(rows.get(name)?.match(/--[a-z][a-z\d-]*/g));
       expect([...listed].sort(), name).toEqual(wanted.sort());

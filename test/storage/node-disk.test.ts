@@ -97,7 +97,7 @@ describe("the real disk", () => {
     for (const one of both) if (one.status === "rejected") expect(one.reason).toBeInstanceOf(DirectoryLockedError);
     for (const { value } of owners) await value.close();
     const owner = await openStorage({ dir });
-    await expect(openStorage({ dir })).rejects.toThrow(`in use by process ${process.pid}`);
+    await expect(openStorage({ dir })).rejects.toThrow("already open in this process");
     await owner.close();
     expect(readdirSync(dir).filter((name) => name.startsWith("lock"))).toEqual([]);
     await (await openStorage({ dir })).close();
