@@ -13,6 +13,7 @@ import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { Replica } from "./replica.js";
 import type { Rights, Services, Unary } from "./rpc.js";
+import { snapshotService } from "./snapshot-service.js";
 import { watchService } from "./watch/index.js";
 import { CALL_BYTES, listen } from "./wire/index.js";
 
@@ -93,6 +94,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     health,
     leaseKeepAlive,
     observe,
+    ...snapshotService(replica),
     watch: watches.watch,
     authenticate: auth.authenticate,
     identify: (credentials) => {

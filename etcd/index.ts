@@ -3,3 +3,4 @@
 export type { AuthHost } from "./auth.js";
 export type { ClusterHost, HostMember } from "./cluster.js";
 export { openFront, type Front, type FrontOptions } from "./front.js";
+export { SnapshotWriter } from "./snapshot/write-snapshot.js";

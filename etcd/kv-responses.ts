@@ -5,7 +5,7 @@ import type { Branches, DeleteResult, EtcdRow, EtcdStep, EtcdTxnResult, FoundIte
 import type { Item, LocalRangeResult, PutResult, RangeResult, RangeStep, StepResult } from "../kvraft/internal.js";
 import type * as M from "./messages.js";
 
-function keyValueOf(row: EtcdRow): M.KeyValue {
+export function keyValueOf(row: EtcdRow): M.KeyValue {
   return {
     key: row[EtcdRowAt.key],
     createRevision: row[EtcdRowAt.created],

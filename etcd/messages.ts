@@ -274,6 +274,12 @@ export interface AlarmMember {
   readonly alarm: number;
 }
 
+export interface SnapshotResponse extends Response {
+  /** The bytes of the database that follow this blob. The last blob is the hash, which does not count. */
+  readonly remainingBytes: number;
+  readonly blob: Uint8Array;
+}
+
 export interface AlarmRequest extends AlarmMember {
   readonly action: number;
 }

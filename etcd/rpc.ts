@@ -152,6 +152,10 @@ export interface ClusterService {
   readonly health: () => Promise<boolean>;
 }
 
+export interface SnapshotService {
+  readonly snapshot: Stream<object, M.SnapshotResponse>;
+}
+
 export interface AuthService {
   /** The only method that is called without `identify`, so it must not use `call.rights`. */
   readonly authenticate: Unary<M.AuthenticateRequest, M.AuthenticateResponse>;
@@ -159,7 +163,13 @@ export interface AuthService {
   readonly identify: (credentials: Credentials) => Rights | PendingRights;
 }
 
-export type Services = KvService & WatchService & LeaseService & ConcurrencyService & ClusterService & AuthService;
+export type Services = KvService &
+  WatchService &
+  LeaseService &
+  ConcurrencyService &
+  ClusterService &
+  SnapshotService &
+  AuthService;
 
 /** The version of etcd that the API reports. Kubernetes asks for watch progress only from this version on. */
 export const ETCD_VERSION = "3.5.13";

@@ -17,7 +17,7 @@ export { minClusterVersion, minVersionOfQuery, VERSION_GATE } from "./command-ve
 export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
 export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";
-export { boundsOfRange, etcdRowOf } from "./store/etcd/ranges.js";
+export { boundsOfRange, etcdRowOf, sortItems } from "./store/etcd/ranges.js";
 export { MAX_TTL_MS } from "./values.js";
 export { fromByteString, toByteString } from "./keys.js";
 export { Dispatcher, type WatchGroup } from "./store/dispatcher.js";
@@ -86,6 +86,6 @@ export {
   TransactionResultAt,
 } from "./commands.js";
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
-export { prefixEnd } from "./store/ordered-map.js";
+export { OrderedMap, prefixEnd, SortedList } from "./store/ordered-map.js";
 export { setsTtl, stampOf } from "./stamps.js";
 export { isLocalLeaseId } from "./client/ids.js";

@@ -50,6 +50,7 @@ const ROWS: Record<MethodName, Row> = {
   status: ["Maintenance/Status", "maintenance/status", "Empty", "StatusResponse"],
   alarm: ["Maintenance/Alarm", "maintenance/alarm", "AlarmRequest", "AlarmResponse"],
   defragment: ["Maintenance/Defragment", "maintenance/defragment", "Empty", "Response"],
+  snapshot: ["Maintenance/Snapshot", "maintenance/snapshot", "Empty", "SnapshotResponse", "stream"],
   moveLeader: ["Maintenance/MoveLeader", "maintenance/transfer-leadership", "MoveLeaderRequest", "Response"],
   authenticate: ["Auth/Authenticate", "auth/authenticate", "AuthenticateRequest", "AuthenticateResponse"],
 };
@@ -82,7 +83,6 @@ const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
   [/member\/?remove$/i, "use `kvraft member remove ID`"],
   [/member\/?update$/i, "use `kvraft member replace ID ID=HOST:PORT`"],
   [/member\/?promote$/i, "use `kvraft member add ID=HOST:PORT` without --learner"],
-  [/snapshot$/i, "use `kvraft backup FILE`"],
   [/hash(kv)?$/i, "use `kvraft status` to compare the nodes, or `kvraft inspect DIR` to check a data directory"],
   [/downgrade$/i, "`kvraft status` shows the versions of the nodes and of the cluster"],
   [

@@ -52,6 +52,7 @@ const MESSAGES = {
   LeaseTimeToLiveRequest: "ID:id keys:bool",
   LeaseTimeToLiveResponse: "header:Header ID:id TTL grantedTTL keys:key*",
   LeaseLeasesResponse: "header:Header leases:LeaseRequest*",
+  StoredLease: "ID:id TTL RemainingTTL",
 
   LockRequest: "name:key lease:id",
   LockResponse: "header:Header key:key",
@@ -71,6 +72,7 @@ const MESSAGES = {
   AlarmRequest: "action:AlarmAction memberID:uid alarm:AlarmType",
   AlarmMember: "memberID:uid alarm:AlarmType",
   AlarmResponse: "header:Header alarms:AlarmMember*",
+  SnapshotResponse: "header:Header remaining_bytes blob:value",
   MoveLeaderRequest: "targetID:uid",
   AuthenticateRequest: "name:string password:string",
   AuthenticateResponse: "header:Header token:string",

@@ -1,4 +1,4 @@
-// A node's port for etcd's API. This is the only file that loads the module etcd/, and it does so only if the port is set.
+// A node's port for etcd's API. It loads the module etcd/ only if the port is set.
 
 import type { Front, HostMember } from "../../etcd/index.js";
 import type { KVServer } from "../../kvraft/internal.js";

@@ -15,9 +15,15 @@ export interface Capturable {
 }
 
 /**
- * A group's state at one moment, which is encoded a piece at a time. The store's snapshot is copy-on-write, so a capture costs
- * only what later writes replace. A state machine without `hasStableSnapshots` is copied at once.
+ * Freezes a state, and returns the bytes of its snapshot. The store's is copy-on-write, so it costs only what later writes replace.
+ * A state machine without `hasStableSnapshots` is copied at once.
  */
+export function buffersOf(state: Capturable): Iterator<Uint8Array, undefined> {
+  const chunks = state.snapshot();
+  return state.hasStableSnapshots ? joinLazily(chunks) : joinChunks(chunks).values();
+}
+
+/** A group's state at one moment, which is encoded a piece at a time. */
 export class Capture {
   readonly #buffers: Iterator<Uint8Array, undefined>;
   readonly #clock: Clock;
@@ -25,9 +31,8 @@ export class Capture {
   #rest: Uint8Array = new Uint8Array(0);
   #crc = 0;
 
-  constructor(state: Capturable, clock: Clock, pieceBytes: number) {
-    const chunks = state.snapshot();
-    this.#buffers = state.hasStableSnapshots ? joinLazily(chunks) : joinChunks(chunks).values();
+  constructor(buffers: Iterator<Uint8Array, undefined>, clock: Clock, pieceBytes: number) {
+    this.#buffers = buffers;
     this.#clock = clock;
     this.#pieceBytes = pieceBytes;
   }

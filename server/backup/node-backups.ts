@@ -1,5 +1,5 @@
 import { Server, type ClientEnd } from "../../labrpc/internal.js";
-import type { Runtime } from "../../runtime/index.js";
+import { timeOfDay, type Runtime } from "../../runtime/index.js";
 import { StoppedError, type CopyStore, type StateCopy } from "../../service/internal.js";
 import { resolveLimits, type TransportLimits } from "../../transport/index.js";
 import { NODE_GROUP } from "../config/settings.js";
@@ -27,7 +27,13 @@ export class NodeBackups extends BackupSender {
 
   constructor(options: NodeBackupsOptions) {
     const { maxClientFrameBytes } = resolveLimits(options.limits);
-    super({ ...options, clock: options.runtime.clock, maxFrameBytes: maxClientFrameBytes });
+    const { runtime } = options;
+    super({
+      ...options,
+      clock: runtime.clock,
+      timeOfDay: () => timeOfDay(runtime),
+      maxFrameBytes: maxClientFrameBytes,
+    });
     this.#options = options;
     const server = new Server();
     server.addService(this.service);

@@ -4,9 +4,12 @@
 
 import {
   checkOptions,
+  InvalidArgumentError,
   KvraftError,
+  nonEmpty,
   number,
   onAbort,
+  oneOf,
   refusal,
   watchDeadline,
   withDeadline,
@@ -17,9 +20,11 @@ import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { randomToken, type CopyStore, type StateCopy } from "../../service/internal.js";
 import { ShardMemberAt, type ShardController, type ShardGroup } from "../../shards/internal.js";
 import { RELEASE } from "../config/release.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
 import { BackupError } from "./errors.js";
+import { noSuchStore } from "./etcd-format.js";
 import { writeBackup, type BackupPart } from "./format.js";
-import { COMMON_OPTIONS, progressOf, type BackupOptions } from "./options.js";
+import { COMMON_OPTIONS, FORMATS, progressOf, type BackupOptions } from "./options.js";
 import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type PlannedGroup } from "./protocol.js";
 import { IDLE_MS } from "./sender.js";
 import { inGroup, PausedStore, type Closable } from "./sharded.js";
@@ -59,11 +64,16 @@ const OLD_ROUNDS = 5;
 const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
 
 /**
- * Returns a backup of all groups. Nothing is sent before the first read of the stream.
+ * Returns a backup of all groups, or of one in etcd's format. Nothing is sent before the first read of the stream.
  * @throws InvalidArgumentError at once. All other errors come from the stream.
  */
 export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): AsyncIterable<Uint8Array> {
-  checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs"]);
+  checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs", "format", "group"]);
+  const { format = "kvraft", group = route.shards?.group ?? DEFAULT_GROUP } = options;
+  if (oneOf(FORMATS)(format, "format") === "etcd")
+    return new Download(route, options).etcdFile(nonEmpty(group, "group"));
+  if (options.group !== undefined)
+    throw new InvalidArgumentError('group needs the format "etcd"; any other backup covers all groups', "group");
   return writeBackup(new Download(route, options).parts());
 }
 
@@ -101,19 +111,44 @@ class Download {
     this.#progress = progressOf(options);
   }
 
-  async *parts(): AsyncGenerator<BackupPart> {
+  parts(): AsyncGenerator<BackupPart> {
+    return this.#run((plan) => {
+      this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
+      const maps = plan.groups.filter(({ role }) => role?.hasMap);
+      const map = maps.find(({ name }) => name === this.#route.shards?.group) ?? maps[0];
+      if (map === undefined) return this.#cluster(unlessOnlyShards(plan), null);
+      return this.#unlessStalled(this.#store(plan, map));
+    });
+  }
+
+  /** Yields one group in etcd's format, which its leader writes. */
+  etcdFile(group: string): AsyncGenerator<Uint8Array> {
+    return this.#run((plan) => this.#etcdFile(plan, group));
+  }
+
+  async *#etcdFile(plan: Plan, name: string): AsyncGenerator<Uint8Array> {
+    const stores = plan.groups.filter(({ kind }) => kind === "kv");
+    const group = stores.find((each) => each.name === name);
+    if (group === undefined)
+      throw noSuchStore(
+        name,
+        stores.map((each) => each.name),
+      );
+    this.#totalBytes = group.bytes;
+    const [id, { format }] = await this.#capture(name, "etcd");
+    if (format === undefined) throw unsupported(id, "etcd's format");
+    for await (const bytes of this.#pieces(id, name)) if (bytes.length > 0) yield bytes;
+  }
+
+  /** Asks for the plan and follows it, within the caller's limits. */
+  async *#run<T>(follow: (plan: Plan) => AsyncIterable<T>): AsyncGenerator<T> {
     const { runtime } = this.#route;
     const refused = refusal("backup", this.#options);
     if (refused !== undefined) throw refused;
     const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => this.#cancel(limit(false)));
     try {
       this.#createdAtMs = timeOfDay(runtime);
-      const plan = await this.#plan();
-      this.#totalBytes = plan.groups.reduce((sum, { bytes }) => sum + bytes, 0);
-      const maps = plan.groups.filter(({ role }) => role?.hasMap);
-      const map = maps.find(({ name }) => name === this.#route.shards?.group) ?? maps[0];
-      if (map === undefined) yield* this.#cluster(unlessOnlyShards(plan), null);
-      else yield* this.#unlessStalled(this.#store(plan, map));
+      yield* follow(await this.#plan());
     } finally {
       stopWatching?.();
       await this.#close();
@@ -231,9 +266,9 @@ class Download {
   }
 
   /** Makes a group's leader capture its state, and returns that node. */
-  #capture(group: string): Promise<[id: number, opened: Opened]> {
+  #capture(group: string, ...format: readonly "etcd"[]): Promise<[id: number, opened: Opened]> {
     this.#token = randomToken(this.#route.runtime);
-    return this.#find<Opened>("Open", [this.#token, group], `group "${group}" has no leader`);
+    return this.#find<Opened>("Open", [this.#token, group, ...format], `group "${group}" has no leader`);
   }
 
   async *#pieces(id: number, name: string): AsyncGenerator<Uint8Array> {
@@ -356,7 +391,7 @@ function damagedInTransit(id: number, group: string): BackupError {
   return new BackupError("BACKUP_INTERRUPTED", `${what}; ${advice}`);
 }
 
-function unsupported(id: number): BackupError {
+function unsupported(id: number, feature = "online backup"): BackupError {
   const advice = "upgrade it, or stop one node and use `kvraft backup FILE --from-dir DIR`";
-  return new BackupError("BACKUP_UNSUPPORTED", `node ${id} runs a release without online backup; ${advice}`);
+  return new BackupError("BACKUP_UNSUPPORTED", `node ${id} runs a release without ${feature}; ${advice}`);
 }

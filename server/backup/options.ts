@@ -16,10 +16,16 @@ export interface CommonBackupOptions extends CallOptions {
   readonly onProgress?: (progress: BackupProgress) => void;
 }
 
+export const FORMATS = ["kvraft", "etcd"] as const;
+
 /** The options of an online backup. */
 export interface BackupOptions extends CommonBackupOptions {
   /** The backup fails if a group has no leader, or the sending node does not reply, for this long. Default: 30,000. */
   readonly requestTimeoutMs?: number;
+  /** With "etcd", the stream is the file of `etcdctl snapshot save`, which holds one key/value group. Default: "kvraft". */
+  readonly format?: "kvraft" | "etcd";
+  /** The group of a backup in etcd's format. Default: the client's group, or "kv". */
+  readonly group?: string;
 }
 
 export const COMMON_OPTIONS: readonly string[] = [...CALL_OPTIONS, "onProgress"];

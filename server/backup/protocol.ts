@@ -2,6 +2,7 @@
 //
 // `Plan` lists the groups. `Open` makes a group's leader capture its state under a token that the client chose, `Pull` returns
 // the capture's numbered pieces, and `Close` releases it. Every request can be repeated after a lost reply.
+// If the third argument of `Open` is "etcd", the pieces are a file in etcd's format.
 
 import type { GroupKind } from "./format.js";
 
@@ -35,6 +36,8 @@ export interface Plan {
 export interface Opened {
   readonly index: number;
   readonly term: number;
+  /** Confirms the format that `Open` has asked for. Release 0.2.0 ignores that argument. */
+  readonly format?: "etcd";
   /** The role at the moment of the capture. */
   readonly role?: ShardRole;
 }

@@ -12,8 +12,9 @@ import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { BusyError, type Access } from "../users/access.js";
-import { Capture, PIECE_BYTES, type Capturable } from "./capture.js";
+import { buffersOf, Capture, PIECE_BYTES, type Capturable } from "./capture.js";
 import { BackupError } from "./errors.js";
+import { loadEtcdWriter } from "./etcd-format.js";
 import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan, type ShardRole } from "./protocol.js";
 
 export const MAX_CAPTURES = 4;
@@ -46,9 +47,12 @@ export interface SenderOptions {
   readonly allGroups?: ReadonlyMap<string, SendingGroup>;
   readonly access: Pick<Access, "checkOperator" | "operate">;
   readonly clock: Clock;
+  readonly timeOfDay: () => number;
   /** The size limit of a message to a client. */
   readonly maxFrameBytes: number;
 }
+
+type Freezer = () => Iterator<Uint8Array, undefined>;
 
 interface Transfer {
   readonly group: string;
@@ -87,7 +91,9 @@ export class BackupSender {
       };
     this.service = makeService(BACKUP_SERVICE, {
       Plan: handler(() => this.#plan()),
-      Open: handler(([token, group], caller) => this.#open(keyOf(token, caller), group, caller)),
+      Open: handler(([token, group, format], caller) =>
+        this.#open(keyOf(token, caller), group, format === "etcd", caller),
+      ),
       Pull: handler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
       Close: handler(([token], caller) => this.#release(keyOf(token, caller))),
     });
@@ -119,7 +125,7 @@ export class BackupSender {
     return { clusterId: config.clusterId, clusterIdentity, engine: config.engine, groups: list };
   }
 
-  async #open(key: string, name: unknown, caller: Caller | undefined): Promise<Opened> {
+  async #open(key: string, name: unknown, isEtcd: boolean, caller: Caller | undefined): Promise<Opened> {
     const { groups, allGroups = groups, access, config } = this.#options;
     const group = allGroups.get(name as string);
     if (group === undefined) {
@@ -127,19 +133,33 @@ export class BackupSender {
     }
     // A follower's refusal needs neither an audit line nor a place in the queue of operator commands.
     if (group.leader !== config.myid) throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
-    const capture = (): Opened => (this.#transfers.get(key) ?? this.#capture(key, name as string, group)).opened;
-    return access.operate(caller, `${WHAT} of group ${name as string}`, () =>
+    const freeze = isEtcd ? await this.#etcdFreezer(name as string, group) : undefined;
+    const capture = (): Opened =>
+      (this.#transfers.get(key) ?? this.#capture(key, name as string, group, freeze)).opened;
+    return access.operate(caller, `${WHAT} of group ${name as string}${isEtcd ? " in etcd's format" : ""}`, () =>
       group.service.read(capture, { timeoutMs: BARRIER_TIMEOUT_MS }),
     );
   }
 
-  #capture(key: string, name: string, { service, raft, kv }: SendingGroup): Transfer {
+  async #etcdFreezer(name: string, { kv }: SendingGroup): Promise<Freezer> {
+    if (!(kv instanceof NodeShardServer))
+      throw new InvalidArgumentError(`malformed request: group "${name}" is no key/value group`);
+    const write = await loadEtcdWriter();
+    return () => write(name, kv.group, this.#options.timeOfDay());
+  }
+
+  #capture(key: string, name: string, { service, raft, kv }: SendingGroup, freezeForEtcd?: Freezer): Transfer {
     const { clock, config, maxFrameBytes } = this.#options;
     if (this.#isClosed) throw new KvraftError("STOPPED", `node ${config.myid} is closing`);
     this.#makeRoom();
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
-    const capture = ofMachine(name, () => new Capture(service.state, clock, pieceBytes));
-    const opened = { index: service.lastApplied, term: raft.getState().term, ...roleOf(kv) };
+    const capture = new Capture(
+      freezeForEtcd?.() ?? ofMachine(name, () => buffersOf(service.state)),
+      clock,
+      pieceBytes,
+    );
+    const format = freezeForEtcd && ({ format: "etcd" } as const);
+    const opened = { index: service.lastApplied, term: raft.getState().term, ...format, ...roleOf(kv) };
     const transfer: Transfer = { group: name, opened, capture, piece: null, number: -1, usedAtMs: 0, timer: null };
     this.#transfers.set(key, transfer);
     this.#touch(key, transfer);

@@ -127,9 +127,9 @@ test("every operator action of the etcd port has an audit line", async () => {
       const stream = etcd.stream(name);
       stream.send({});
       stream.end();
-      // A stream or a lock may never answer, so a later call on its connection ends the wait.
+      // Any other stream than a snapshot, or a lock, may never answer, so a later call on its connection ends the wait.
       const answered = stream.next().catch(() => {});
-      await (isStream || waitsForOthers ? etcd.call("status") : answered);
+      await ((isStream && name !== "snapshot") || waitsForOthers ? etcd.call("status") : answered);
       stream.cancel();
     };
     trail.clear();
@@ -139,7 +139,7 @@ test("every operator action of the etcd port has an audit line", async () => {
     await call(olga);
     expect(trail.of("olga"), name).toEqual([NO_DENIAL]);
   }
-  expect(actions).toEqual(expect.arrayContaining(["defragment", "moveLeader"]));
+  expect(actions).toEqual(expect.arrayContaining(["defragment", "snapshot", "moveLeader"]));
 });
 
 test("an operator's certificate is logged once for each connection to the etcd port", async () => {

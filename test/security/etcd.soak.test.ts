@@ -65,6 +65,7 @@ describe("permissions hold for every call of etcd's API", () => {
       web.call("unlock", { key: leader.key }),
       web.call("moveLeader", { targetId: 1 }),
       web.call("defragment"),
+      web.call("snapshot"),
     );
     expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: DENIED })));
     const watch = web.stream("watch");

@@ -100,6 +100,7 @@ const REQUESTS = {
   resign: { leader: leaderOf("app/gone") },
   alarm: {},
   defragment: {},
+  snapshot: {},
   moveLeader: { targetId: 1 },
 };
 
@@ -134,6 +135,7 @@ describe("an etcd call waits while its node confirms the users, and a stream sta
         compact: "etcdserver: permission denied",
         proclaim: "election: not leader",
         defragment: "etcdserver: permission denied",
+        snapshot: "etcdserver: permission denied",
         moveLeader: "etcdserver: permission denied",
       });
     }));

@@ -1,15 +1,15 @@
 // Runs the commands and programs of docs/etcd.md as printed, and compares their output with the page. Only the ports differ,
 // because the documented ones may belong to a real etcd on this machine. The tests run in order, and share one cluster.
-import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 
 import { beforeAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
 import { freePorts } from "../../harness/process/nodes.js";
-import { PROGRAM } from "../../harness/process/processes.js";
 import { Authority } from "../../transport/certificates.js";
 import { Child, eventually, program, run, scratchDirectory } from "./harness.js";
+import { blocksOf, pathWithNpx } from "./pages.js";
 import { etcdSources, goVariables, pythonWith } from "./programs.js";
 
 const bash = program("bash");
@@ -21,7 +21,7 @@ program("etcdctl");
 
 const cwd = scratchDirectory();
 const env = {
-  PATH: [join(cwd, "bin"), process.env["PATH"]].join(delimiter),
+  PATH: pathWithNpx(),
   ETCDCTL_DIAL_TIMEOUT: "60s",
   ETCDCTL_COMMAND_TIMEOUT: "120s",
 };
@@ -29,15 +29,7 @@ const env = {
 let page: string;
 let cluster: Child;
 
-/** Returns the code blocks of one language under a heading. */
-function blocks(heading: string, language: string): [string, ...string[]] {
-  const section = page.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
-  const [first, ...rest] = [...section.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm"))].map(
-    ([, code]) => code as string,
-  );
-  if (first === undefined) throw new Error(`docs/etcd.md has no ${language} block under "${heading}"`);
-  return [first, ...rest];
-}
+const blocks = (heading: string, language: string) => blocksOf(page, heading, language);
 
 const shell = (script: string): Promise<string> => run(bash, ["-euo", "pipefail", "-c", script], { cwd, env });
 
@@ -52,10 +44,6 @@ async function consecutivePorts(count: number): Promise<number[]> {
 beforeAll(async () => {
   const ports = await consecutivePorts(3);
   page = readText("docs/etcd.md").replace(/\b23(79|80|81)\b/g, (port) => String(ports[Number(port) - 2379]));
-  // This npx runs the working tree's build, and never asks the registry.
-  mkdirSync(join(cwd, "bin"));
-  writeFileSync(join(cwd, "bin/npx"), `#!/bin/sh\nshift\nexec "${process.execPath}" "${PROGRAM}" "$@"\n`);
-  chmodSync(join(cwd, "bin/npx"), 0o755);
   const start = `exec ${blocks("Start", "bash")[0].trim()} --port 0`;
   cluster = new Child(bash, ["-c", start], { name: "kvraft cluster", cwd, env, orphanSignal: "TERM" });
   await cluster.prints("Ctrl-C stops it");

@@ -1,5 +1,6 @@
 import { generateKeyPairSync, randomUUID } from "node:crypto";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
+import { Agent, request } from "node:https";
 import { join } from "node:path";
 
 import { freePorts } from "../../harness/process/nodes.js";
@@ -7,19 +8,22 @@ import { Child, run, scratchDirectory } from "./children.js";
 import { program } from "./programs.js";
 
 export const NAMESPACE = "trial";
+const CREATES_IN_FLIGHT = 16;
 
 /** A kube-apiserver on loopback, and a kubectl that is configured for it alone. */
 export class ApiServer {
   readonly #programs = { server: program("kube-apiserver"), kubectl: program("kubectl") };
   readonly #directory = scratchDirectory();
   readonly #env = { KUBECONFIG: this.#path("config"), KUBECACHEDIR: this.#path("cache"), KUBERC: "off" };
+  readonly #token = randomUUID();
   #process: Child | undefined;
+  #url = "";
 
   /** Starts the server, in place of a running one, and resolves once it is ready. */
   async start(etcdUrls: readonly string[], flags: readonly string[]): Promise<void> {
     await this.stop();
     const [port] = await freePorts(1);
-    const url = `https://127.0.0.1:${port}`;
+    const url = (this.#url = `https://127.0.0.1:${port}`);
     this.#writeCredentials(url);
     this.#process = new Child(this.#programs.server, [
       `--etcd-servers=${etcdUrls.join(",")}`,
@@ -68,12 +72,28 @@ export class ApiServer {
     return JSON.parse(await this.kubectl([verb, `--raw=${path}`, ...input], body)) as T;
   }
 
+  /** Creates many objects without kubectl, which limits its rate of requests. */
+  async createAll(path: string, objects: readonly object[]): Promise<void> {
+    const ca = readFileSync(this.#path("certs/apiserver.crt"));
+    const agent = new Agent({ ca, keepAlive: true, maxSockets: CREATES_IN_FLIGHT });
+    const headers = { authorization: `Bearer ${this.#token}`, "content-type": "application/json" };
+    const create = (object: object) =>
+      new Promise<void>((resolve, reject) => {
+        const sent = request(this.#url + path, { method: "POST", agent, headers }, (response) => {
+          if (response.resume().statusCode === 201) resolve();
+          else reject(new Error(`POST ${path}: status ${response.statusCode}`));
+        });
+        sent.on("error", reject).end(JSON.stringify(object));
+      });
+    await Promise.all(objects.map(create)).finally(() => agent.destroy());
+  }
+
   #path(name: string): string {
     return join(this.#directory, name);
   }
 
   #writeCredentials(server: string): void {
-    const token = randomUUID();
+    const token = this.#token;
     const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     writeFileSync(this.#path("accounts.key"), privateKey.export({ type: "sec1", format: "pem" }));
     writeFileSync(this.#path("tokens.csv"), `${token},admin,1,system:masters\n`);

@@ -27,6 +27,10 @@ test("the commands back up a sharded store, online or from directories, describe
     for (const key of keys) await old.clerk.put(key, "saved");
   }
   expect((await kvraft(["backup", at("online"), "--nodes", a, "--timeout", "30s"])).code).toBe(0);
+  for (const address of [a, b]) {
+    const { err } = await kvraft(["backup", at("etcd"), "--format", "etcd", "--nodes", address, "--timeout", "30s"]);
+    expect(err).toContain("part of a sharded store, which etcd's format cannot hold");
+  }
   const member = await kvraft(["backup", at("member"), "--nodes", b, "--timeout", "30s"]);
   expect([member.err, existsSync(at("member"))]).toEqual([expect.stringContaining(`shard map (${a})`), false]);
   await stopAll();

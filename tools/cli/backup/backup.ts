@@ -2,9 +2,11 @@ import { createHash } from "node:crypto";
 
 import type { Command } from "commander";
 
-import { boolean, InvalidArgumentError, listOf, nonEmpty, setting } from "../../../runtime/index.js";
+import { boolean, InvalidArgumentError, listOf, nonEmpty, oneOf, setting } from "../../../runtime/index.js";
 import { backupFromDirectory } from "../../../server/backup/directory.js";
-import type { BackupProgress, CommonBackupOptions } from "../../../server/backup/options.js";
+import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
+import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../../server/backup/options.js";
+import { DEFAULT_GROUP } from "../../../server/config/settings.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { interruptible } from "../interruption.js";
 import { clientFlags, withClient } from "../options.js";
@@ -14,8 +16,12 @@ import { bytes } from "../table.js";
 import { visible } from "../visible.js";
 import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
 
+type Begin = (options: CommonBackupOptions) => AsyncIterable<Uint8Array>;
+
 const names = listOf(nonEmpty, "group names");
 const ownFlags = {
+  format: setting(oneOf(FORMATS), "kvraft", "<name>", "kvraft, or etcd for the file of `etcdctl snapshot save`"),
+  group: setting(nonEmpty, DEFAULT_GROUP, "<name>", "with --format etcd: the one key/value group that the file holds"),
   fromDir: setting(nonEmpty, undefined, "<dir>", "read a stopped node's directory; acknowledged writes may be missing"),
   salvage: setting(boolean, false, "", "with --from-dir: save what is intact of damaged files"),
   groups: setting(names, undefined, "<names>", "with --from-dir: the key/value groups (default: kv)"),
@@ -28,20 +34,32 @@ const ownFlags = {
   ),
 };
 
+const etcdHoldsOnly = (group: string): string =>
+  `etcd's format holds only the keys and leases of group ${group}, without users or other groups`;
+
 /** Adds `kvraft backup`. */
 export function backupCommand(program: Command, outside: Outside): void {
-  // A backup always covers all groups.
   const { group: _, ...connection } = clientFlags;
   const description =
     'save all groups, or a whole sharded store, to a file while the cluster runs; "-" writes to a pipe';
   const spec = { usage: "backup <file>", description, flags: { ...ownFlags, ...connection } };
   addCommand(program, outside, spec, async (texts, [file = ""]) => {
-    const { fromDir, ...stored } = readFlags(ownFlags, texts);
+    const { format, group, fromDir, ...stored } = readFlags(ownFlags, texts);
     checkTarget(file, texts, outside);
+    const isEtcd = format === "etcd";
+    if (!isEtcd && texts["group"] !== undefined)
+      throw new InvalidArgumentError("--group needs --format etcd; any other backup covers all groups");
+    const write = async (begin: Begin): Promise<void> => {
+      await save(file, texts, outside, begin);
+      if (isEtcd) warn(outside, etcdHoldsOnly(group));
+    };
     if (fromDir !== undefined) {
       if (texts["nodes"] !== undefined) throw new InvalidArgumentError("give either --from-dir or --nodes, not both");
       const onLoss = (loss: string): void => warn(outside, loss);
-      await save(file, texts, outside, (options) => backupFromDirectory(fromDir, { ...options, ...stored, onLoss }));
+      await write((options) => {
+        const backup = backupFromDirectory(fromDir, { ...options, ...stored, onLoss });
+        return isEtcd ? toEtcdFormat(backup, group, Date.now(), options.signal) : backup;
+      });
       warn(outside, MAY_LACK_WRITES);
       return Exit.ok;
     }
@@ -52,7 +70,7 @@ export function backupCommand(program: Command, outside: Outside): void {
     if (stored.shardDirs !== undefined)
       throw new InvalidArgumentError("--shard-dirs needs --from-dir; an online backup finds the groups in the map");
     return withClient(texts, outside, async ({ client, limits }) => {
-      await save(file, texts, outside, (options) => client.backup({ ...options, requestTimeoutMs: limits.timeoutMs }));
+      await write((options) => client.backup({ ...options, format, requestTimeoutMs: limits.timeoutMs }));
       return Exit.ok;
     });
   });
@@ -67,12 +85,7 @@ function checkTarget(file: string, texts: Texts, { isTerminal }: Outside): void 
 }
 
 /** Writes the backup with a progress bar, and prints its size and checksum. Ctrl-C ends it and leaves no file behind. */
-async function save(
-  file: string,
-  texts: Texts,
-  outside: Outside,
-  begin: (options: CommonBackupOptions) => AsyncIterable<Uint8Array>,
-): Promise<void> {
+async function save(file: string, texts: Texts, outside: Outside, begin: Begin): Promise<void> {
   const { isTTY, columns } = process.stderr;
   const bar = new ProgressBar({ write: outside.err, isTerminal: isTTY, columns });
   const onProgress = ({ group, bytes: done, totalBytes }: BackupProgress): void =>

@@ -1,0 +1,138 @@
+// Writes a store as the file of `etcdctl snapshot save`: its keys, history and leases in etcd's buckets, followed by a SHA-256.
+// etcd's restore adds the members. The file has no users, so authentication is off in a cluster that is restored from it.
+
+import { createHash } from "node:crypto";
+
+import { etcdRowOf, fromByteString, SortedList, toByteString } from "../../kvraft/internal.js";
+import type { ByteString, KvStore } from "../../kvraft/internal.js";
+import { keyValueOf } from "../kv-responses.js";
+import type { KeyValue } from "../messages.js";
+import { encodeFrame, FRAME_HEADER_BYTES } from "../wire/protobuf-encode.js";
+import { TYPES, type Type } from "../wire/schema.js";
+import { Bucket, COMPACTION_KEYS, REVISION_KEY_BYTES, REVISION_SEPARATOR, RevisionKeyAt, TOMBSTONE } from "./format.js";
+import { layOut, type Row, type Rows } from "./write-bolt.js";
+import { FrozenKeys, SLICE_ROWS, type KeyVersion } from "./write-revisions.js";
+
+/** Estimates of the heap that the writer takes for a key, a change in the history, and a lease. */
+const KEY_HEAP_BYTES = 24;
+const CHANGE_HEAP_BYTES = 192;
+const LEASE_HEAP_BYTES = 96;
+const LEASE_ID_BYTES = 8;
+const EMPTY = Buffer.alloc(0);
+
+/** Estimates the heap that writing a store takes. Before the store is frozen, each revision of its history counts as one change. */
+export function heapToWrite(store: KvStore, changes = store.revision + 1 - store.history.oldest): number {
+  return store.size * KEY_HEAP_BYTES + changes * CHANGE_HEAP_BYTES + store.leases.size * LEASE_HEAP_BYTES;
+}
+
+/** A store at one moment, which is encoded lazily. The store may change meanwhile. */
+export class SnapshotWriter {
+  readonly revision: number;
+  readonly heapBytes: number;
+  /** The size of the database, without the hash. It is known once `chunks` has yielded a byte. */
+  databaseBytes = 0;
+  readonly #keys: FrozenKeys;
+  readonly #leases: Generator<void, Rows>;
+  readonly #bytesOfKey: (key: string) => ByteString;
+
+  /** `nowMs` is the time of day, from which keys with a TTL get the time that they have left. */
+  constructor(store: KvStore, nowMs: number) {
+    this.#keys = new FrozenKeys(store);
+    this.#leases = leaseRows(store.leases, store.leases.list(), nowMs);
+    this.#bytesOfKey = store.view.clusterVersion < 2 ? (key) => toByteString(fromByteString(key)) : (key) => key;
+    this.revision = this.#keys.revision;
+    this.heapBytes = heapToWrite(store, this.#keys.changeCount);
+  }
+
+  /** Yields the file, with the hash as its last chunk. Each chunk takes about a millisecond, and the first ones are empty. */
+  *chunks(): Generator<Buffer, undefined> {
+    const { mark, versions } = yield* pausing(this.#keys.revisions());
+    const buckets = new Map<string, Rows>(Object.values(Bucket).map((name) => [name, () => []]));
+    buckets.set(Bucket.key, () => this.#keyRows(versions()));
+    buckets.set(Bucket.lease, yield* pausing(this.#leases));
+    buckets.set(Bucket.meta, () => COMPACTION_KEYS.map((name) => rowOf(Buffer.from(name), revisionKey(mark, 0))));
+    const { bytes, nodes } = yield* pausing(layOut(buckets));
+    this.databaseBytes = bytes;
+    const hash = createHash("sha256");
+    for (const node of nodes) {
+      hash.update(node);
+      yield node;
+    }
+    yield hash.digest();
+  }
+
+  *#keyRows(versions: Iterable<KeyVersion>): Generator<Row> {
+    let last = 0;
+    let sub = 0;
+    for (const { revision, key: stored, item } of versions) {
+      // etcd has no empty key.
+      if (stored === "") continue;
+      sub = revision === last ? sub + 1 : 0;
+      last = revision;
+      const key = this.#bytesOfKey(stored);
+      if (item === null) yield rowOf(revisionKey(revision, sub, true), encode(TYPES.KeyValue, { key }));
+      else yield keyValueRow(revisionKey(revision, sub), { ...keyValueOf(etcdRowOf(item)), key });
+    }
+    // etcd continues at the revision of the last row. A row without a key only raises that.
+    if (last < this.revision) yield rowOf(revisionKey(this.revision, 0), EMPTY);
+  }
+}
+
+/** Yields an empty chunk at each pause of `steps`. */
+function* pausing<T>(steps: Generator<void, T>): Generator<Buffer, T> {
+  for (let step = steps.next(); ; step = steps.next()) {
+    if (step.done === true) return step.value;
+    yield EMPTY;
+  }
+}
+
+/**
+ * Sorts the leases by their unsigned ids. A lease gets its full TTL, as in etcd's own restore, and that of a key with a TTL gets the
+ * time that is left. No row has a remaining TTL, because etcd would then grant only that at every keep-alive.
+ */
+function* leaseRows(
+  leases: KvStore["leases"],
+  granted: ReturnType<KvStore["leases"]["list"]>,
+  nowMs: number,
+): Generator<void, Rows> {
+  const sorted = new SortedList<{ key: ByteString; modified: number; ttl: number }>();
+  const idBytes = Buffer.alloc(LEASE_ID_BYTES);
+  for (const [i, lease] of granted.entries()) {
+    const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, leases.ttlClock.readAt(nowMs)) : lease.ttlMs;
+    idBytes.writeBigInt64BE(BigInt(lease.id));
+    sorted.add({ key: idBytes.toString("latin1"), modified: 0, ttl: Math.max(1, Math.ceil(ttlMs / 1000)) });
+    if (i % SLICE_ROWS === SLICE_ROWS - 1) yield;
+  }
+  return function* () {
+    for (const { key, ttl } of sorted.from()) {
+      const id = Buffer.from(key, "latin1");
+      yield rowOf(id, encode(TYPES.StoredLease, { id: id.readBigInt64BE(), ttl }));
+    }
+  };
+}
+
+function revisionKey(revision: number, sub: number, isDelete = false): Buffer {
+  const key = Buffer.allocUnsafe(REVISION_KEY_BYTES + Number(isDelete));
+  key.writeBigInt64BE(BigInt(revision), RevisionKeyAt.revision);
+  key[RevisionKeyAt.separator] = REVISION_SEPARATOR;
+  key.writeBigInt64BE(BigInt(sub), RevisionKeyAt.sub);
+  if (isDelete) key[RevisionKeyAt.tombstone] = TOMBSTONE;
+  return key;
+}
+
+/** Encodes a message that has no repeated field, and so is never sliced. */
+function encode(type: Type, message: object): Buffer {
+  return (encodeFrame(type, message) as Buffer).subarray(FRAME_HEADER_BYTES);
+}
+
+function rowOf(key: Uint8Array, value: Uint8Array): Row {
+  return { key, valueBytes: value.length, value: () => value };
+}
+
+/** Measures the row without copying its value, whose field is a tag, a varint of its length, and its bytes. */
+function keyValueRow(key: Uint8Array, keyValue: KeyValue): Row {
+  const bytes = Buffer.byteLength(keyValue.value ?? "");
+  const fieldBytes = bytes === 0 ? 0 : 1 + Math.ceil((32 - Math.clz32(bytes)) / 7) + bytes;
+  const valueBytes = encode(TYPES.KeyValue, { ...keyValue, value: "" }).length + fieldBytes;
+  return { key, valueBytes, value: () => encode(TYPES.KeyValue, keyValue) };
+}

@@ -1,0 +1,46 @@
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import { onlineBackup } from "../../../server/backup/online.js";
+import { realRuntime } from "../../../runtime/index.js";
+import { collect } from "../../harness/backups.js";
+import { kvraft } from "../../harness/process/command-line.js";
+import { scratch, TestNodes } from "../../harness/process/nodes.js";
+
+test("a backup in etcd's format holds one group, and is the same online and from a directory", async () => {
+  const nodes = await TestNodes.start(1, { groups: ["kv", "other"] });
+  await nodes.node(1).clerk.put("a", "only in kv");
+  const [{ host, port }] = nodes.addresses;
+  const file = join(scratch(), "kv.db");
+  const backUp = (...flags: string[]) => kvraft(["backup", file, "--format", "etcd", ...flags]);
+  const online = ["--nodes", `${host}:${port}`, "--timeout", "30s"];
+
+  expect((await backUp(...online, "--group", "none")).err).toContain("(there are: kv, other)");
+  expect((await kvraft(["backup", file, ...online, "--group", "kv"])).err).toContain("--group needs --format etcd");
+  expect(existsSync(file)).toBe(false);
+  expect((await backUp(...online, "--group", "other")).code).toBe(0);
+  expect(readFileSync(file).includes("only in kv")).toBe(false);
+  expect(await backUp(...online)).toMatchObject({ code: 0, err: expect.stringContaining("without users") });
+  const expected = readFileSync(file);
+  expect(expected.includes("only in kv")).toBe(true);
+
+  await nodes.stop(1);
+  const fromDir = ["--from-dir", join(nodes.dataDir, "node-1"), "--groups", "kv,other"];
+  expect((await backUp(...fromDir, "--group", "none")).err).toContain("(there are: kv, other)");
+  expect(await backUp(...fromDir)).toMatchObject({ code: 0, err: expect.stringContaining("may be missing") });
+  expect(readFileSync(file).equals(expected)).toBe(true);
+});
+
+test("a leader that ignores the format is refused, and its capture is released", async () => {
+  const replies = {
+    "Backup.Plan": { groups: [{ name: "kv", kind: "kv", bytes: 0 }] },
+    "Backup.Open": { index: 1, term: 1 },
+  };
+  const calls: string[] = [];
+  const call = async (_id: number, method: string) => (calls.push(method), { ok: true, value: replies[method] });
+  const route = { runtime: realRuntime(), ids: () => [1], call, fatalError: () => null };
+  await expect(collect(onlineBackup(route, { format: "etcd" }))).rejects.toMatchObject({ code: "BACKUP_UNSUPPORTED" });
+  expect(calls).toEqual(["Backup.Plan", "Backup.Open", "Backup.Close"]);
+});
