@@ -2,14 +2,19 @@
  * An online backup of a large store under writes: its speed, its cost in memory, and its elections. Three `kvraft serve` processes
  * with synced disks on loopback, and this process as the reader. See --help.
  */
+import { execFile } from "node:child_process";
+import { statSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { parseArgs } from "node:util";
+import { parseArgs, promisify } from "node:util";
 
 import { readParts } from "../server/backup/format.js";
+import type { KvClient } from "../server/index.js";
+import { freePorts } from "../tools/launcher/index.js";
 import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
-import { residentOf } from "./resident.js";
+import { residentOf, takePeakOf } from "./resident.js";
 import { fillState, runSteadyLoad } from "./steady-load.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
@@ -21,38 +26,91 @@ const MAX_GROWTH_BYTES = 200 * MB;
 const HELP = `npm run bench -- backup [options]
 
   --megabytes 1000    the size of the store
+  --format kvraft     or etcd, which also measures etcdctl snapshot save and needs that program
   --dir build/bench   where the data are, on a disk; removed afterwards
 `;
 
 const { values: options } = parseArgs({
   options: {
     megabytes: { type: "string", default: "1000" },
+    format: { type: "string", default: "kvraft" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
 });
 
-async function measure(): Promise<Finding[]> {
+/** Takes a backup, and resolves to its size. */
+type Reader = (client: KvClient, etcdPort: number, nodes: Nodes) => Promise<number>;
+
+const READERS: Record<string, Record<string, Reader>> = {
+  kvraft: {
+    async "backup, read and verified"(client) {
+      let bytes = 0;
+      for await (const part of readParts(client.backup())) if (part.type === "snapshot") bytes += part.bytes.length;
+      return bytes;
+    },
+  },
+  etcd: {
+    async "backup in etcd's format"(client) {
+      let bytes = 0;
+      for await (const chunk of client.backup({ format: "etcd" })) bytes += chunk.length;
+      return bytes;
+    },
+    async "etcdctl snapshot save"(_client, etcdPort, { directory }) {
+      const file = join(directory, "snapshot.db");
+      await promisify(execFile)("etcdctl", [`--endpoints=127.0.0.1:${etcdPort}`, "snapshot", "save", file]);
+      return statSync(file).size;
+    },
+  },
+};
+
+async function measureAll(): Promise<Finding[]> {
+  const readers = READERS[options.format];
+  if (readers === undefined) throw new Error(`--format must be kvraft or etcd, not ${options.format}`);
   const bytes = Number(options.megabytes) * MB;
   const flags = ["--max-old-space-size=4096", "--import", PROBE];
-  await using nodes = await Nodes.prepare(PROGRAM, options.dir, 3, serving({ maxStateBytes: 2 * bytes }), flags);
+  const etcdPorts = await freePorts(3);
+  const argumentsOf: Parameters<typeof Nodes.prepare>[3] = (id, all) => {
+    const etcd = options.format === "etcd" && { etcdPort: etcdPorts[id - 1] as number };
+    return serving({ maxStateBytes: 2 * bytes, ...etcd })(id, all);
+  };
+  await using nodes = await Nodes.prepare(PROGRAM, options.dir, 3, argumentsOf, flags);
   await nodes.startAll();
   await using client = nodes.connect();
   const plan = { keys: Math.ceil(bytes / VALUE_BYTES), valueBytes: VALUE_BYTES, putsPerSecond: PUTS_PER_SECOND };
   await fillState([client.clerk], plan);
-  const { id } = await nodes.until(client, isLeader);
+  const findings: Finding[] = [];
+  for (const [name, reader] of Object.entries(readers)) {
+    const { id } = await nodes.until(client, isLeader);
+    const take = (): Promise<number> => reader(client, etcdPorts[id - 1] as number, nodes);
+    findings.push(...(await measure(name, take, { nodes, client, id, plan })));
+  }
+  return findings;
+}
+
+interface Scene {
+  readonly nodes: Nodes;
+  readonly client: KvClient;
+  /** The leader. */
+  readonly id: number;
+  readonly plan: { readonly keys: number; readonly valueBytes: number; readonly putsPerSecond: number };
+}
+
+async function measure(
+  what: string,
+  take: () => Promise<number>,
+  { nodes, client, id, plan }: Scene,
+): Promise<Finding[]> {
   const pids = [nodes.process(id).pid as number, process.pid];
   const before = pids.map(residentOf);
-  let peaks = before;
+  let peaks = pids.map(takePeakOf);
   let read = 0;
   let seconds = 0;
   const backUp = async (): Promise<void> => {
     const begun = performance.now();
-    for await (const part of readParts(client.backup())) {
-      if (part.type === "snapshot") read += part.bytes.length;
-      peaks = pids.map((pid, i) => Math.max(peaks[i] as number, residentOf(pid)));
-    }
+    read = await take();
     seconds = (performance.now() - begun) / 1000;
+    peaks = pids.map(takePeakOf);
   };
   await ask(nodes, id, "pause");
   const { result: puts, elections } = await countElections(nodes, client, async () => {
@@ -71,8 +129,8 @@ async function measure(): Promise<Finding[]> {
     );
   };
   return [
-    finding("backup, read and verified", `${megabytes(read)} in ${seconds.toFixed(1)} s`),
-    ...["leader", "reader"].map(growthOf),
+    finding(what, `${megabytes(read)} in ${seconds.toFixed(1)} s`),
+    ...["leader", "benchmark"].map(growthOf),
     finding("elections", `${elections}`, "0", elections === 0),
     finding("longest pause of the leader", `${pause.ownMs.toFixed(0)} ms`),
     finding("p50 and p99 of puts meanwhile", `${puts.p50Ms.toFixed(0)}, ${puts.p99Ms.toFixed(0)} ms`),
@@ -83,7 +141,7 @@ async function measure(): Promise<Finding[]> {
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 if (options.help) console.log(HELP);
 else {
-  const findings = await measure();
+  const findings = await measureAll();
   const load = (loadavg()[0] as number).toFixed(1);
   console.log(`${availableParallelism()} cores with a load of ${load}, node ${process.version}`);
   console.log(findingsTable(findings));
