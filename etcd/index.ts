@@ -4,3 +4,6 @@ export type { AuthHost } from "./auth.js";
 export type { ClusterHost, HostMember } from "./cluster.js";
 export { openFront, type Front, type FrontOptions } from "./front.js";
 export { SnapshotWriter } from "./snapshot/write-snapshot.js";
+export { EtcdDatabase, type Rebase } from "./snapshot/read-database.js";
+export { EtcdFileError } from "./snapshot/read-file.js";
+export { nearestRights, type NearestRights } from "./snapshot/read-rights.js";

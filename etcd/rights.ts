@@ -39,7 +39,7 @@ function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[]
 }
 
 /** As in etcd, the last byte below 0xff is incremented. If there is none, the result has a character above every byte. */
-function endOf(start: ByteString): ByteString {
+export function endOf(start: ByteString): ByteString {
   const stem = start.replace(/\xff+$/, "") || start;
   return stem && stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1);
 }

@@ -5,6 +5,7 @@
 export { DataLostError } from "./identity/admission.js";
 export { backupFromDirectory, type DirectoryBackupOptions } from "./backup/directory.js";
 export { BackupError, BackupFileError } from "./backup/errors.js";
+export type { EtcdContents, EtcdUser } from "./backup/etcd-contents.js";
 export type { BackupBytes, BackupHeader, GroupKind } from "./backup/format.js";
 export { inspectBackup, type BackupInspection, type InspectedGroup } from "./backup/inspect.js";
 export type { BackupOptions, BackupProgress, CommonBackupOptions } from "./backup/options.js";

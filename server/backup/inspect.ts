@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { tmpdir } from "node:os";
 
 import {
   checkOptions,
@@ -9,8 +10,14 @@ import {
   type CallOptions,
 } from "../../runtime/index.js";
 import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
-import { chunksOf, type BackupBytes, type BackupHeader, type GroupKind } from "./format.js";
+import { nodeDisk } from "../../storage/index.js";
+import { DEFAULT_GROUP } from "../config/settings.js";
+import type { EtcdContents } from "./etcd-contents.js";
+import { etcdHeader, locate, withEtcdFile, type EtcdFile } from "./etcd-file.js";
+import type { BackupBytes, BackupHeader, GroupKind } from "./format.js";
 import { Replayed, type GroupSummary, type ReplayedCluster } from "./replayed.js";
+import { openSource, type Source } from "./source.js";
+import { Spool } from "./spool.js";
 
 /** The contents of one group of a backup, as a restore would find them. */
 export interface InspectedGroup {
@@ -55,10 +62,13 @@ export interface BackupInspection extends Omit<BackupHeader, "groups"> {
   };
   /** Set if `restore` would refuse the backup, because it has only a part of a sharded store. It gives the reason. */
   readonly problem?: string;
+  /** Set for a file of etcd, whose `release` is "etcd" and whose `createdAtMs` is 0: its contents, and what would not carry over. */
+  readonly etcd?: EtcdContents;
 }
 
 /**
- * Checks a backup and describes it. It loads one group at a time, as a restore does, and writes nothing.
+ * Checks a backup and describes it. It loads one group at a time, as a restore does, and writes nothing. It also takes a
+ * snapshot or database file of etcd, which it copies to a temporary file if it is large.
  * @throws BackupFileError, TimeoutError, AbortError
  * @example
  * const { createdAtMs, groups } = await inspectBackup(createReadStream("kvraft.backup"));
@@ -73,10 +83,12 @@ export async function inspectBackup(backup: BackupBytes, options: CallOptions = 
 
 /** Does the work of `inspectBackup`, without a clock. */
 export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promise<BackupInspection> {
+  const source = await openSource(backup);
+  if (source.isEtcd) return inspectEtcd(source, () => signal?.throwIfAborted());
   const hash = createHash("sha256");
   let bytes = 0;
   async function* hashed(): AsyncGenerator<Uint8Array> {
-    for await (const chunk of chunksOf(backup)) {
+    for await (const chunk of source.chunks) {
       signal?.throwIfAborted();
       hash.update(chunk);
       bytes += chunk.length;
@@ -103,6 +115,31 @@ export async function inspect(backup: BackupBytes, signal?: AbortSignal): Promis
     ...(config && { shards: { count: config.shards.length, config: config.number, clusters } }),
     ...(problem !== null && { problem }),
   };
+}
+
+async function inspectEtcd(source: Source, checkCancelled: () => void): Promise<BackupInspection> {
+  const runtime = realRuntime();
+  const retryAdvice = "or set TMPDIR to a larger disk, then inspect the file again";
+  const spool = new Spool({ directory: tmpdir(), disk: nodeDisk, runtime, retryAdvice });
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of source.chunks) {
+      checkCancelled();
+      yield chunk;
+    }
+  }
+  try {
+    const located = await locate({ ...source, chunks: chunks() }, spool);
+    return await withEtcdFile(source, located, { keepsHistory: true, runtime, checkCancelled }, inspectionOf);
+  } finally {
+    await spool.close();
+  }
+}
+
+function inspectionOf({ database, contents, jobs }: EtcdFile): BackupInspection {
+  const { counts, file, revision, sha256 } = database;
+  const group = { name: DEFAULT_GROUP, kind: "kv", lastIndex: 0, snapshotBytes: file.size, entries: 0 } as const;
+  const groups = [{ ...group, store: { ...counts, revision, jobs } }];
+  return { ...etcdHeader(contents, DEFAULT_GROUP), bytes: file.size, sha256, groups, users: [], etcd: contents };
 }
 
 function inspectGroup(replayed: Replayed, { stores }: ReplayedCluster, group: GroupSummary): InspectedGroup {

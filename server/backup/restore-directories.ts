@@ -187,7 +187,8 @@ async function writeGroup(cluster: NewCluster & WriteContext, dir: string, group
     onHealth: (health) => void (health.state !== "ok" && fail(health.error)),
   });
   async function* pieces(): AsyncGenerator<Uint8Array> {
-    for (const piece of coalesce(group.snapshot())) {
+    const bytes = group.snapshot();
+    for await (const piece of Symbol.asyncIterator in bytes ? bytes : coalesce(bytes)) {
       checkCancelled();
       yield piece;
     }

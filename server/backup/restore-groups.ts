@@ -2,14 +2,16 @@
 // anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 
 import { EntryType } from "../../consensus/index.js";
-import { JOBS, oldFormat, type KvStore } from "../../kvraft/internal.js";
-import { decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
+import { JOBS, oldFormat, type Value } from "../../kvraft/internal.js";
+import { concatBytes, decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, clusterTag, FIRST_RULES } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
 import { GroupStore } from "../../shards/internal.js";
+import { USERS_GROUP } from "../config/settings.js";
 import { SystemState } from "../membership/system-state.js";
 import { BackupFileError } from "./errors.js";
-import type { BackupEntry, BackupGroup } from "./format.js";
+import type { BackupEntry, BackupGroup, GroupKind } from "./format.js";
 
 /** The state with which each node of the new cluster begins a group. */
 export interface FirstState {
@@ -18,7 +20,7 @@ export interface FirstState {
   readonly index: number;
   readonly term: number;
   /** Returns the snapshot's bytes. It is called once for each node. */
-  readonly snapshot: () => Iterable<Uint8Array>;
+  readonly snapshot: () => Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
   /** The entries behind the snapshot. Their terms never fall. */
   readonly entries: readonly BackupEntry[];
 }
@@ -82,11 +84,13 @@ const endOf = ({ name, index, entries }: BackupGroup): Parameters<typeof compact
   lastIndex: index + entries.length,
 });
 
+const frameOf = (chunk: Uint8Array): Uint8Array[] => joinChunks([chunk]).slice(1, -1);
+
 /** Like `joinChunks`, but holds only one chunk at a time. */
 function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   const [magic, end] = joinChunks([]) as [Uint8Array, Uint8Array];
   yield magic;
-  for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);
+  for (const chunk of chunks) yield* frameOf(chunk);
   yield end;
 }
 
@@ -115,18 +119,21 @@ export interface Job {
   readonly lastRunMs: number;
 }
 
-export function jobsOf(store: KvStore): Job[] {
+type Entries = { entries(): Iterable<{ readonly key: string; readonly value: Value }> };
+
+export const isProgressKey = (key: string): boolean => key.startsWith(JOBS) && key.endsWith(PROGRESS_KEY);
+
+export function jobsOf(store: Entries): Job[] {
   const jobs: Job[] = [];
   for (const { key, value } of store.entries()) {
-    const isProgress = key.startsWith(JOBS) && key.endsWith(PROGRESS_KEY) && typeof value === "string";
-    if (!isProgress || !/^-?\d+$/.test(value)) continue;
+    if (!isProgressKey(key) || typeof value !== "string" || !/^-?\d+$/.test(value)) continue;
     jobs.push({ name: key.slice(JOBS.length, -PROGRESS_KEY.length), lastRunMs: Number(value) });
   }
   return jobs;
 }
 
-export const progressKeysOf = (store: KvStore): Set<string> =>
-  new Set(jobsOf(store).map(({ name }) => JOBS + name + PROGRESS_KEY));
+export const progressKeysOf = (jobs: readonly Job[]): Set<string> =>
+  new Set(jobs.map(({ name }) => JOBS + name + PROGRESS_KEY));
 
 /** Keeps the users of the system group, and forgets the members that it wants, which are those of the old cluster. */
 export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
@@ -137,6 +144,29 @@ export async function replaySystem(group: BackupGroup): Promise<{ state: FirstSt
     return system.list().map(({ name }) => name);
   });
   return { state: compacted(endOf(group), sessions, () => system.snapshot()), users };
+}
+
+/** Returns a group whose log only puts cluster version 3 into force, as the first leader of a new cluster does. */
+function newGroup(name: string, kind: GroupKind): BackupGroup {
+  const versions = encode([EntryKind.rules, ...clusterTag(CLUSTER_VERSION_3), FIRST_RULES]);
+  return { name, kind, index: 0, term: 0, snapshot: null, entries: [[FIRST_TERM, EntryType.command, versions]] };
+}
+
+/** Returns the system group of a new cluster. */
+export async function newSystem(): Promise<FirstState> {
+  return (await replaySystem(newGroup(USERS_GROUP, "system"))).state;
+}
+
+/** Returns a key/value group of a new cluster, whose store has the snapshot that `state` yields. */
+export async function newStore(name: string, state: () => AsyncIterable<Uint8Array>): Promise<FirstState> {
+  const empty = (await replayStore(newGroup(name, "kv"))).beginWith(() => []);
+  const frames = [...(empty.snapshot() as Iterable<Uint8Array>)];
+  async function* snapshot(): AsyncGenerator<Uint8Array> {
+    yield concatBytes(frames.slice(0, -1));
+    for await (const chunk of state()) yield concatBytes(frameOf(chunk));
+    yield* frames.slice(-1);
+  }
+  return { ...empty, snapshot };
 }
 
 /** Stands in for a program's state machine while the sessions of its group are replayed. */

@@ -16,22 +16,25 @@ import {
   timeOfDay,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
-import { randomToken } from "../../service/internal.js";
+import { CLUSTER_VERSION_3, randomToken } from "../../service/internal.js";
 import type { NewStore } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
 import { ConfigError, configured } from "../config/error.js";
-import { nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
+import { DEFAULT_ENGINE, DEFAULT_GROUP, nodeSettings, type EngineName, type NodeAddress } from "../config/settings.js";
 import { expandHome } from "../config/typed-files.js";
 import { newClusterIdentity, newInstanceId } from "../protocol/instance.js";
 import { BackupFileError } from "./errors.js";
+import type { EtcdContents } from "./etcd-contents.js";
+import { etcdHeader, locate, withEtcdFile, type EtcdFile } from "./etcd-file.js";
 import { floorAt, MAX_FLOOR, scaleWarning } from "./floor.js";
 import type { BackupBytes, BackupHeader } from "./format.js";
 import { Replayed, type ReplayedCluster } from "./replayed.js";
 import { checkEmpty, nodeDirectory, RETRY_ADVICE, writeClusters } from "./restore-directories.js";
 import type { NewCluster, WriteContext } from "./restore-directories.js";
-import { progressKeysOf, type FirstState } from "./restore-groups.js";
+import { jobsOf, newStore, newSystem, progressKeysOf, type FirstState } from "./restore-groups.js";
 import { groupsAt, placeClusters, serversOf, type Destination, type PlacedCluster } from "./restore-shards.js";
+import { openSource } from "./source.js";
 import { Spool } from "./spool.js";
 
 /** The options of `restore`. */
@@ -62,6 +65,15 @@ export interface RestoreOptions extends CallOptions {
    * backup. Default: false.
    */
   readonly trial?: boolean | undefined;
+  /**
+   * For a file of etcd: keeps its revisions and history, so that watches resume. Use it only if all writers stopped before the
+   * snapshot, and only once for a file. Otherwise revisions and fencing tokens repeat. Default: false.
+   */
+  readonly keepRevisions?: boolean | undefined;
+  /** For a file of etcd: the group that gets its keys. Default: "kv". */
+  readonly etcdGroup?: string | undefined;
+  /** With `keepRevisions`: the memory of a new node, which bounds the history. Default: that of this machine. */
+  readonly maxMemoryBytes?: number | undefined;
   readonly runtime?: Runtime | undefined;
   /** The file system. Default: the real one. */
   readonly disk?: Disk | undefined;
@@ -93,9 +105,11 @@ export interface RestoredCluster {
 
 /** The result of `restore`, with the things that an operator should check before the nodes start. */
 export interface RestoreReport extends RestoredCluster {
-  /** When, how and from which cluster the backup was taken. */
+  /** When, how and from which cluster the backup was taken. For a file of etcd, `release` is "etcd" and `createdAtMs` is 0. */
   readonly backup: BackupHeader;
-  /** The first revision of the new cluster, and the version of every key. */
+  /** Set for a file of etcd: its contents, and what does not carry over. */
+  readonly etcd?: EtcdContents;
+  /** The first revision of the new cluster. Without `keepRevisions`, it is also the version of every key. */
   readonly revision: number;
   /** Says in which case this restore or a later one would lower revisions, and how to prevent that. */
   readonly revisionWarning: string;
@@ -111,8 +125,13 @@ export interface RestoreReport extends RestoredCluster {
   readonly users: readonly string[];
 }
 
-const OPTIONS =
-  "dataDir nodes shardGroups engine clusterId above skipMissedJobs trial runtime disk signal timeoutMs".split(" ");
+const OPTIONS = [
+  ..."dataDir nodes shardGroups engine clusterId above skipMissedJobs trial".split(" "),
+  ..."keepRevisions etcdGroup maxMemoryBytes runtime disk signal timeoutMs".split(" "),
+];
+const KEPT_WARNING =
+  "if etcd took writes after this file was saved, or the file has been restored before, revisions and fencing tokens repeat; " +
+  "in that case discard this restore, and repeat it without keepRevisions (--keep-revisions)";
 /** The clock of the machine that took the backup may be this far ahead of this one. */
 const MAX_SKEW_MS = 60_000;
 
@@ -121,6 +140,9 @@ const MAX_SKEW_MS = 60_000;
  * the old cluster's. Revisions, versions and fencing tokens continue above all that the old cluster has given out. The whole backup
  * is checked before a node is written, and a restore that fails removes what it wrote. One group is in memory at a time, and the others
  * wait in a temporary file in `dataDir`. The backup of a sharded store makes all of its clusters at once, and needs `shardGroups`.
+ *
+ * It also takes a file of `etcdctl snapshot save`, or a stopped etcd member's database. That is copied to the temporary file, and only
+ * its keys are held in memory.
  *
  * @example
  * import { createReadStream } from "node:fs";
@@ -148,16 +170,68 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   const directory = nodeDirectory(chosen.dataDir, idsOf(chosen.nodes)[0] as number);
   const spool = new Spool({ directory, disk, runtime, retryAdvice: RETRY_ADVICE });
   try {
-    const reading = Replayed.of(backup, { spool });
-    const replayed = await withDeadline(clock, "restore", limits, reading).catch((error: unknown) => {
+    const reading = openSource(backup).then(async (source) => {
+      const misfit = optionThatMisfits(chosen, source.isEtcd);
+      if (misfit !== null) await source.close().then(() => Promise.reject(misfit));
+      return source.isEtcd ? { source, located: await locate(source, spool) } : Replayed.of(source.chunks, { spool });
+    });
+    const read = await withDeadline(clock, "restore", limits, reading).catch((error: unknown) => {
       // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
       checkCancelled();
       throw error;
     });
-    return await write(replayed, chosen, { runtime, disk, checkCancelled });
+    const context = { runtime, disk, checkCancelled };
+    if (read instanceof Replayed) return await write(read, chosen, context);
+    const how = { ...context, keepsHistory: chosen.keepRevisions, maxMemoryBytes: chosen.maxMemoryBytes };
+    return await withEtcdFile(read.source, read.located, how, (file) => writeEtcd(file, chosen, context));
   } finally {
     await spool.close();
   }
+}
+
+function optionThatMisfits({ keepRevisions, shardGroups }: ResolvedOptions, isEtcd: boolean): ConfigError | null {
+  if (isEtcd && shardGroups.size > 0)
+    return new ConfigError("shardGroups", "a file of etcd makes one cluster; leave out shardGroups (--shard-groups)");
+  if (isEtcd || !keepRevisions) return null;
+  const what = "this is not a file of etcd, and only those can keep their revisions";
+  return new ConfigError("keepRevisions", `${what}; leave out keepRevisions (--keep-revisions)`);
+}
+
+/** The cluster gets a new identity, so no running client of another kvraft cluster takes it for its successor. */
+async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
+  const { dataDir, nodes, above = 0, etcdGroup: group, keepRevisions, skipMissedJobs, trial } = chosen;
+  const { database, contents, jobs } = file;
+  const { runtime } = context;
+  const header = etcdHeader(contents, group);
+  const nowMs = timeOfDay(runtime);
+  const floor = floorAt(nowMs, Math.max(above, database.highestNumber), CLUSTER_VERSION_3);
+  const rebase = keepRevisions ? null : { floor, dropped: progressKeysOf(skipMissedJobs ? jobs : []) };
+  const revision = rebase?.floor ?? database.revision;
+  const ids = idsOf(nodes);
+  const cluster = {
+    clusterId: chosen.clusterId ?? header.clusterId,
+    engine: chosen.engine ?? DEFAULT_ENGINE,
+    clusterIdentity: newClusterIdentity(runtime),
+    instanceId: newInstanceId(revision, trial ? "trial" : "successor", runtime),
+  };
+  let index = 0;
+  const groups = [newSystem, () => newStore(group, () => file.chunks(rebase, { index: index++, count: ids.length }))];
+  context.checkCancelled();
+  await writeClusters([{ ...cluster, dataDir, ids, addresses: addressesOf(nodes), groups }], context);
+  return {
+    backup: header,
+    etcd: contents,
+    ...cluster,
+    nodes: ids.map((id) => ({ id, directory: nodeDirectory(dataDir, id) })),
+    stores: [{ group, ...database.counts }],
+    customGroups: [],
+    revision,
+    revisionWarning: keepRevisions ? KEPT_WARNING : scaleWarning(floor, nowMs),
+    jobs: jobs.map((job) => ({ group, ...job })),
+    isTrial: trial,
+    areMissedJobsSkipped: skipMissedJobs,
+    users: [],
+  };
 }
 
 async function write(replayed: Replayed, chosen: ResolvedOptions, context: WriteContext): Promise<RestoreReport> {
@@ -181,7 +255,7 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
     floor,
     address: serversOf(placed[0] as PlacedCluster).join(","),
     groups: groupsAt(placed, identities),
-    droppedFrom: (store: KvStore) => (skipMissedJobs ? progressKeysOf(store) : new Set()),
+    droppedFrom: (store: KvStore) => (skipMissedJobs ? progressKeysOf(jobsOf(store)) : new Set()),
   };
   const clusters: NewCluster[] = [];
   for (const [i, { cluster, dataDir, nodes, clusterId }] of placed.entries()) {
@@ -191,7 +265,7 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
     clusters.push({
       dataDir,
       ids: idsOf(nodes),
-      addresses: Object.fromEntries(nodes?.map((node) => [node.id, addressText(node)]) ?? []),
+      addresses: addressesOf(nodes),
       clusterId,
       clusterIdentity: identities[i] as string,
       instanceId: newInstanceId(floor, trial ? "trial" : kind, runtime),
@@ -216,6 +290,8 @@ async function write(replayed: Replayed, chosen: ResolvedOptions, context: Write
 }
 
 const idsOf = (nodes: Destination["nodes"]): number[] => nodes?.map(({ id }) => id) ?? [1];
+const addressesOf = (nodes: Destination["nodes"] = []): NewCluster["addresses"] =>
+  Object.fromEntries(nodes.map((node) => [node.id, addressText(node)]));
 
 function firstStates({ sharded }: Replayed, cluster: ReplayedCluster, next: NewStore): NewCluster["groups"] {
   const { system, customs, stores } = cluster;
@@ -268,6 +344,9 @@ interface ResolvedOptions extends Destination {
   readonly above: number | undefined;
   readonly skipMissedJobs: boolean;
   readonly trial: boolean;
+  readonly keepRevisions: boolean;
+  readonly etcdGroup: string;
+  readonly maxMemoryBytes: number | undefined;
 }
 
 function resolveOptions(options: RestoreOptions): ResolvedOptions {
@@ -275,6 +354,12 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
   const { dataDir, nodes, shardGroups = {}, engine, clusterId, above, skipMissedJobs = false } = options ?? {};
   if (Object.prototype.toString.call(shardGroups) !== "[object Object]")
     throw mustBe("shardGroups", "an object with the nodes of each group", shardGroups);
+  const { etcdGroup = DEFAULT_GROUP, maxMemoryBytes } = options ?? {};
+  const keepRevisions = boolean(options?.keepRevisions ?? false, "keepRevisions");
+  if (keepRevisions && (above !== undefined || skipMissedJobs)) {
+    const other = above === undefined ? "skipMissedJobs (--skip-missed-jobs)" : "above (--above)";
+    throw new ConfigError("keepRevisions", `keepRevisions (--keep-revisions) excludes ${other}; leave out one of them`);
+  }
   return {
     dataDir: resolve(expandHome(nonEmpty(dataDir, "dataDir"))),
     nodes: nodes === undefined ? undefined : nodesOf(nodes, "nodes"),
@@ -286,6 +371,10 @@ function resolveOptions(options: RestoreOptions): ResolvedOptions {
     above: above === undefined ? undefined : integer(0, MAX_FLOOR)(above, "above"),
     skipMissedJobs: boolean(skipMissedJobs, "skipMissedJobs"),
     trial: boolean(options.trial ?? false, "trial"),
+    keepRevisions,
+    etcdGroup: nodeSettings.groups([nodeSettings.etcdGroup(etcdGroup, "etcdGroup")], "etcdGroup")[0] as string,
+    maxMemoryBytes:
+      maxMemoryBytes === undefined ? undefined : nodeSettings.maxMemoryBytes(maxMemoryBytes, "maxMemoryBytes"),
   };
 }
 

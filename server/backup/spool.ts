@@ -6,7 +6,7 @@
 
 import { dirname, join } from "node:path";
 
-import { KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
+import { concatBytes, KvraftError, type Disk, type DiskFile, type Runtime } from "../../runtime/index.js";
 import { randomToken } from "../../service/internal.js";
 import { DiskFailedError, DiskFullError, isDiskFull, writeAll } from "../../storage/index.js";
 import { PIECE_BYTES } from "./capture.js";
@@ -61,6 +61,34 @@ export class Spool {
     } catch (error) {
       throw this.#explain(error);
     }
+  }
+
+  /** Stores a whole stream, for a reader that needs random access. @throws DiskFullError, DiskFailedError, and the stream's errors */
+  async addBytes(chunks: AsyncIterable<Uint8Array>): Promise<Pick<DiskFile, "read" | "size">> {
+    const fail = (error: unknown): Promise<never> => Promise.reject(this.#explain(error));
+    const start = this.#fileBytes;
+    let waiting: Uint8Array[] = [];
+    let size = 0;
+    const flush = async (): Promise<DiskFile> => {
+      if (this.#isClosed) throw new KvraftError("ABORTED", "the backup is no longer needed");
+      const file = await (this.#file ??= this.#open());
+      await writeAll(file, concatBytes(waiting), this.#fileBytes);
+      this.#fileBytes = start + size;
+      waiting = [];
+      return file;
+    };
+    for await (const chunk of chunks) {
+      // A source may reuse its buffer.
+      waiting.push(new Uint8Array(chunk));
+      size += chunk.length;
+      if (start + size - this.#fileBytes > MEMORY_BYTES) await flush().catch(fail);
+    }
+    if (this.#fileBytes === start) {
+      const bytes = concatBytes(waiting);
+      return { size: async () => size, read: async (at, length) => bytes.subarray(at, at + length) };
+    }
+    const file = await flush().catch(fail);
+    return { size: async () => size, read: (at, length) => file.read(start + at, length).catch(fail) };
   }
 
   async close(): Promise<void> {

@@ -19,8 +19,8 @@ const MAX_RETIRED_KEY_BYTES = 4096;
 const MAX_USERS = 10_000;
 /** Beyond this number, the name that was removed first is forgotten. */
 export const MAX_REMOVED = 10_000;
-const MAX_PREFIXES = 100;
-const MAX_PREFIX_LENGTH = 1024;
+export const MAX_PREFIXES = 100;
+export const MAX_PREFIX_LENGTH = 1024;
 const VERIFIER_BYTES = 32;
 export const USER_NAME = /^(?!\d+$)[\w.@-]{1,64}$/;
 

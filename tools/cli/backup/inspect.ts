@@ -9,16 +9,21 @@ import { inspect } from "../../../server/group/inspect.js";
 import { formatInspection } from "../../../storage/index.js";
 import { addCommand } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
+import { ProgressBar } from "../progress.js";
 import { visible } from "../visible.js";
+import { describeEtcdFile, withHints } from "./etcd-report.js";
 import { describeBackup, fileBytes } from "./files.js";
 
 /** Adds `kvraft inspect`, which reads a backup or a data directory without modifying it. */
 export function inspectCommand(program: Command, outside: Outside): void {
-  const description = "show the contents of a backup, or of a data, node or group directory, and any corruption";
+  const description =
+    "show the contents of a backup, a file of etcd, or a data, node or group directory, and any corruption";
   addCommand(program, outside, { usage: "inspect <path>", description, flags: {} }, async (texts, [path = ""]) => {
     if (isFile(path)) {
-      const backup = await inspectBackup(fileBytes(path, outside));
-      outside.out(visible(`${texts["json"] ? JSON.stringify(backup) : describeBackup(backup, Date.now())}\n`));
+      const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && !texts["json"] });
+      const backup = await inspectBackup(withHints(fileBytes(path, outside), path, bar)).finally(() => bar.clear());
+      const text = backup.etcd ? describeEtcdFile(backup, backup.etcd) : describeBackup(backup, Date.now());
+      outside.out(visible(`${texts["json"] ? JSON.stringify(backup) : text}\n`));
       return Exit.ok;
     }
     const found = await Promise.all(logDirectories(path).map((each) => inspect(each)));

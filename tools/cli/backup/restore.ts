@@ -14,6 +14,7 @@ import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { visible } from "../visible.js";
+import { describeHistory, describeMove, listed, nameOfFile, withHints } from "./etcd-report.js";
 import { counted, describeShards } from "./files.js";
 
 const ownFlags = {
@@ -41,14 +42,29 @@ const ownFlags = {
   ),
   skipMissedJobs: setting(boolean, false, "", "do not run the jobs of every() again for the periods since the backup"),
   trial: setting(boolean, false, "", "make a copy for testing, which no client or node of the real cluster follows"),
+  keepRevisions: setting(
+    boolean,
+    false,
+    "",
+    "keep etcd's revisions and history; only if its writers stopped before the snapshot",
+  ),
+  etcdGroup: setting(
+    nonEmpty,
+    undefined,
+    "<name>",
+    "the group for etcd's keys (default: the one that etcd's API serves)",
+  ),
+  maxMemoryBytes: setting(
+    nonEmpty,
+    undefined,
+    "<bytes>",
+    "memory of a new node, which bounds etcd's history (default: this machine's)",
+  ),
 };
-
-/** The report names at most this many jobs and users. `--json` has them all. */
-const MAX_LISTED = 20;
 
 /** Adds `kvraft restore`, which writes the data directories of a new cluster. */
 export function restoreCommand(program: Command, outside: Outside): void {
-  const description = 'make a new cluster from a backup, offline; "-" reads standard input';
+  const description = 'make a new cluster from a backup or a snapshot of etcd, offline; "-" reads standard input';
   addCommand(program, outside, { usage: "restore <file>", description, flags: ownFlags }, (texts, [file = ""]) =>
     run(file, texts, outside),
   );
@@ -61,22 +77,30 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
     above,
     skipMissedJobs,
     trial,
+    keepRevisions,
   } = readFlags(ownFlags, texts);
   const shardGroups = texts["shardGroups"] === undefined ? undefined : parseGroups(texts["shardGroups"]);
   const { nodes, dataDir, engine, clusterId } = nodeSettings;
   const shared = { nodes, dataDir, engine, clusterId };
   // The nodes will start with this file, so what it leaves out must get their defaults and not the backup's values.
   const inFile = config === undefined ? {} : { ...defaultsOf(shared), ...readConfigFile(config) };
-  const given = combine(shared, { file: inFile, environment, flags: texts });
+  const { etcdGroup, groups, maxMemoryBytes } = nodeSettings;
+  const given = combine({ ...shared, etcdGroup, groups, maxMemoryBytes }, { file: inFile, environment, flags: texts });
   if (given.nodes === undefined) {
     throw new ConfigError("nodes", "name the nodes of the new cluster with --nodes 1=host:port,... or --config FILE");
   }
   if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
   const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
-  const report = await interruptible((signal) =>
-    restore(read(file, outside, bar, signal), { ...options, shardGroups, above, skipMissedJobs, trial, signal }),
-  ).finally(() => bar.clear());
+  const ofEtcd = {
+    keepRevisions,
+    etcdGroup: given.etcdGroup ?? given.groups?.[0],
+    maxMemoryBytes: given.maxMemoryBytes,
+  };
+  const report = await interruptible((signal) => {
+    const bytes = withHints(read(file, outside, bar, signal), file, bar);
+    return restore(bytes, { ...options, ...ofEtcd, shardGroups, above, skipMissedJobs, trial, signal });
+  }).finally(() => bar.clear());
   outside.out(visible(`${texts["json"] === undefined ? describe(report) : JSON.stringify(report)}\n`));
   return Exit.ok;
 }
@@ -129,16 +153,15 @@ async function inputOf(outside: Outside): Promise<AsyncIterable<Uint8Array> | Ui
 }
 
 function describe(report: RestoreReport): string {
-  const { backup, jobs, users, revision, shardClusters = [] } = report;
+  const { backup, etcd, jobs, users, stores, shardClusters = [] } = report;
+  const origin = etcd === undefined ? `the backup of ${timeOf(backup.createdAtMs)}` : nameOfFile(etcd);
   const lines = [
-    `restored the backup of ${timeOf(backup.createdAtMs)} as cluster "${report.clusterId}", engine ${report.engine}`,
+    `restored ${origin} as cluster "${report.clusterId}", engine ${report.engine}`,
     ...[report, ...shardClusters].flatMap(describeGroups),
-    `revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`,
+    ...describeRevisions(report),
   ];
-  if (revision > revisionOfClock(Date.now(), revision)) {
-    lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
-  } else if (!report.isTrial) lines.push(report.revisionWarning);
-  if (backup.source === "directory")
+  if (etcd !== undefined) lines.push(...describeMove(etcd, stores[0]?.leases ?? 0));
+  else if (backup.source === "directory")
     lines.push("the backup is from one node's directory, and may lack acknowledged writes");
   lines.push(...(backup.losses ?? []));
   if (jobs.length > 0) {
@@ -156,7 +179,8 @@ function describe(report: RestoreReport): string {
     `engine ${engine} and cluster id "${clusterId}"`;
   const directoriesOf = ({ nodes }: RestoredCluster): string[] => nodes.map(({ directory }) => `  ${directory}`);
   const old = report.shardClusters === undefined ? "all old nodes" : "all old nodes, of the map and of every group";
-  const first = report.isTrial ? "this is a trial, which no client of the real cluster follows;" : `stop ${old}, then`;
+  const stop = etcd === undefined ? `stop ${old}, then` : "stop etcd, then";
+  const first = report.isTrial ? "this is a trial, which no client of the real cluster follows;" : stop;
   lines.push(
     "",
     `${first} copy each directory to its machine and start the node there, with ${settingsOf(report)}:`,
@@ -166,7 +190,25 @@ function describe(report: RestoreReport): string {
     const names = cluster.shardGroups?.map(({ name }) => name).join(" and ");
     lines.push(`the cluster of ${names}, with ${settingsOf(cluster)}:`, ...directoriesOf(cluster));
   }
+  if (etcd !== undefined && report.nodes.length > 1)
+    lines.push("unlike with etcd, do not restore on each machine: every run makes a different cluster");
   return lines.join("\n");
+}
+
+function describeRevisions({ etcd, revision, revisionWarning, isTrial }: RestoreReport): string[] {
+  if (etcd?.history !== undefined) {
+    const kept = `revisions continue from etcd's ${revision}; history: ${describeHistory(etcd)}`;
+    return isTrial ? [kept] : [kept, revisionWarning];
+  }
+  const lines = [`revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`];
+  if (revision > revisionOfClock(Date.now(), revision))
+    lines.push("that is ahead of the clock, so a later restore needs --above with a number above all that follow");
+  else if (!isTrial && etcd === undefined) lines.push(revisionWarning);
+  if (etcd !== undefined)
+    lines.push(
+      "watches end as compacted, and clients list again; if etcd's writers had stopped, --keep-revisions avoids that",
+    );
+  return lines;
 }
 
 function describeGroups({ stores, customGroups, shardGroups, emptiedGroups }: RestoredCluster): string[] {
@@ -180,11 +222,6 @@ function describeGroups({ stores, customGroups, shardGroups, emptiedGroups }: Re
       : `group ${group}: ${content}`;
   });
   return [...lines, ...customGroups.map((group) => `group ${group}: a program's own state, unchanged`)];
-}
-
-function listed(items: readonly string[]): string[] {
-  const more = items.length > MAX_LISTED ? [`and ${items.length - MAX_LISTED} more`] : [];
-  return [...items.slice(0, MAX_LISTED), ...more].map((item) => `  ${item}`);
 }
 
 /** Any client may have written any number into a job's progress key. */

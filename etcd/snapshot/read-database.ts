@@ -1,0 +1,239 @@
+// Reads etcd's snapshot or database file, and converts it to a snapshot of the store.
+//
+// `read` checks the whole file and indexes it. `chunks` then fetches the values, a batch at a time. It emits the live keys in the order
+// of the file, because a store takes them in any order and the reads are then sequential.
+
+import { encodeChunks, FORMAT, fromByteString, MAX_TTL_MS, pastOf, Pending, Surcharge } from "../../kvraft/internal.js";
+import type { Int64, Item, Past, SnapshotHeader, TimedLeaseRow, Value } from "../../kvraft/internal.js";
+import { MAX_KEY_BYTES } from "../kv-requests.js";
+import { Bucket, COMPACTION_KEYS } from "./format.js";
+import { damage, DatabaseFile, type OnProgress, type ReadableFile } from "./read-file.js";
+import { KeyIndex, type HistoryBudget, type IndexedItem, type Memory } from "./read-keys.js";
+import { keyValueOf, leaseOf, revisionOf, roleOf, userOf, type LeaseRow, type Permission } from "./read-rows.js";
+import { Trees, type Row } from "./read-tree.js";
+
+export interface ReadOptions {
+  /** Null if the history is not needed. */
+  readonly history: HistoryBudget | null;
+  /** Receives the completed fraction of each pass. It may throw to cancel the reading. */
+  readonly onProgress: (pass: "checking" | "reading", fraction: number) => void;
+}
+
+/** If it is set, the store begins anew at `floor`, without a history and without the keys in `dropped`. */
+export interface Rebase {
+  readonly floor: number;
+  readonly dropped: ReadonlySet<string>;
+}
+
+export interface EtcdAuth {
+  isEnabled: boolean;
+  readonly users: { readonly name: string; readonly roles: readonly string[] }[];
+  readonly roles: Map<string, readonly Permission[]>;
+}
+
+interface Contents {
+  /** etcd's compaction mark, or -1. */
+  readonly compacted: number;
+  readonly index: KeyIndex;
+  readonly leases: ReadonlyMap<Int64, LeaseRow>;
+  readonly auth: EtcdAuth;
+}
+
+const BATCH_BYTES = 1 << 20;
+const KNOWN_BUCKETS: readonly string[] = Object.values(Bucket);
+
+async function readContents(trees: Trees, budget: HistoryBudget | null): Promise<Contents> {
+  const buckets = new Map<string, Row>();
+  await trees.visitRoot((row) => {
+    const name = row.key.toString("latin1");
+    if (KNOWN_BUCKETS.includes(name)) buckets.set(name, row);
+  });
+  for (const name of [Bucket.key, Bucket.meta])
+    if (!buckets.has(name)) throw damage(`it has no bucket "${name}", so it may be another program's bbolt database`);
+  const visit = async (name: string, onRow: (row: Row) => void): Promise<void> => {
+    const bucket = buckets.get(name);
+    if (bucket !== undefined) await trees.visitBucket(bucket, onRow);
+  };
+  let compacted = -1;
+  await visit(Bucket.meta, ({ key, value, position }) => {
+    if (COMPACTION_KEYS.some((name) => name === key.toString()))
+      compacted = Math.max(compacted, revisionOf(value, position));
+  });
+  const leases = new Map<Int64, LeaseRow>();
+  await visit(Bucket.lease, (row) => {
+    const lease = leaseOf(row);
+    const isOwnRow = row.key.length === 8 && row.key.readBigInt64BE() === BigInt(lease.id);
+    if (!isOwnRow || lease.id === 0) throw damage(`the lease at byte ${row.position} has a wrong id`);
+    leases.set(lease.id, lease);
+  });
+  const auth: EtcdAuth = { isEnabled: false, users: [], roles: new Map() };
+  await visit(Bucket.auth, ({ key, value }) => {
+    if (key.toString() === "authEnabled") auth.isEnabled = value[0] === 1;
+  });
+  await visit(Bucket.authUsers, (row) => {
+    const { name, roles } = userOf(row);
+    auth.users.push({ name, roles });
+  });
+  await visit(Bucket.authRoles, (row) => {
+    const { name, permissions } = roleOf(row);
+    auth.roles.set(name, permissions);
+  });
+  const index = new KeyIndex(compacted, budget);
+  index.state.count(1, null, leases.size * Surcharge.lease);
+  await visit(Bucket.key, (row) => index.add(row));
+  return { compacted, index, leases, auth };
+}
+
+export class EtcdDatabase {
+  readonly file: DatabaseFile;
+  readonly sha256: string;
+  readonly auth: EtcdAuth;
+  readonly compacted: number;
+  /** The keys that etcd's port does not let a client put. */
+  readonly longKeys: IndexedItem[] = [];
+  /** The number of keys whose lease is not in the file. They never expire in etcd, and get no lease here. */
+  readonly keysWithLostLease: number = 0;
+  readonly largestValueBytes: number = 0;
+  readonly #index: KeyIndex;
+  readonly #leases: Contents["leases"];
+  readonly #items: IndexedItem[];
+
+  /** @throws EtcdFileError, and what `source` or `onProgress` throw. */
+  static async read(source: ReadableFile, { history, onProgress }: ReadOptions): Promise<EtcdDatabase> {
+    const file = await DatabaseFile.open(source);
+    try {
+      const sha256 = await file.checkHash((fraction) => onProgress("checking", fraction));
+      const trees = new Trees(file, (fraction) => onProgress("reading", fraction));
+      return new EtcdDatabase(file, sha256, await readContents(trees, history));
+    } finally {
+      // A change explains any damage that was found, so its error takes precedence.
+      await file.checkUnchanged();
+    }
+  }
+
+  private constructor(file: DatabaseFile, sha256: string, { compacted, index, leases, auth }: Contents) {
+    this.file = file;
+    this.sha256 = sha256;
+    this.auth = auth;
+    this.compacted = compacted;
+    this.#index = index;
+    this.#leases = leases;
+    this.#items = [...index.items.values()].sort((a, b) => a.position - b.position);
+    index.items.clear();
+    for (const item of this.#items) {
+      if (item.key.length > MAX_KEY_BYTES) this.longKeys.push(item);
+      this.largestValueBytes = Math.max(this.largestValueBytes, item.bytes);
+      if (item.lease === 0 || leases.has(item.lease)) continue;
+      this.keysWithLostLease++;
+      index.state.count(-1, null, Surcharge.leasedKey);
+      item.lease = 0;
+    }
+  }
+
+  get revision(): number {
+    return this.#index.revision;
+  }
+
+  /** The highest revision or version. */
+  get highestNumber(): number {
+    return Math.max(this.revision, this.#index.highestVersion);
+  }
+
+  get hasHistory(): boolean {
+    return this.#index.budget !== null;
+  }
+
+  /** The first revision of the history that has been kept. */
+  get oldestRevision(): number {
+    return this.#index.oldest;
+  }
+
+  get counts(): { readonly keys: number; readonly leases: number } {
+    return { keys: this.#items.length, leases: this.#leases.size };
+  }
+
+  get state(): Memory {
+    return this.#index.state;
+  }
+
+  get history(): Memory {
+    return this.#index.history;
+  }
+
+  /** Returns the live keys for which `isWanted` is true, as the Clerk names them, with their values. */
+  async entries(isWanted: (key: string) => boolean): Promise<{ key: string; value: Value }[]> {
+    const found = [];
+    for (const item of this.#items) {
+      const key = fromByteString(item.key);
+      if (isWanted(key)) found.push({ key, value: await this.#valueOf(item) });
+    }
+    return found;
+  }
+
+  /**
+   * Yields the chunks of the store's snapshot. Without `rebase`, the file must have been read with a history.
+   * @throws EtcdFileError
+   */
+  async *chunks(rebase: Rebase | null, onProgress: OnProgress): AsyncGenerator<Uint8Array> {
+    const { revision, deletedVersion, oldest, state, history } = this.#index;
+    const { clockMs, rows } = leaseRowsOf([...this.#leases.values()]);
+    const header: SnapshotHeader =
+      rebase === null
+        ? [FORMAT, revision, deletedVersion, revision + 1 - oldest, clockMs, 0, 0, this.compacted]
+        : [FORMAT, rebase.floor, rebase.floor, 0, clockMs, 0, rebase.floor];
+    const total = state.bytes + (rebase === null ? history.bytes : 0);
+    let done = 0;
+    let batch = { items: [] as Item[], pasts: [] as Past[], bytes: 0 };
+    const flush = (): Uint8Array[] => {
+      const [, ...withoutHeader] = copied(encodeChunks(header, [], batch.items, batch.pasts));
+      onProgress((done += batch.bytes) / Math.max(1, total));
+      batch = { items: [], pasts: [], bytes: 0 };
+      return withoutHeader;
+    };
+    try {
+      yield* copied(encodeChunks(header, rows, [], []));
+      for (const indexed of this.#items) {
+        if (rebase?.dropped.has(fromByteString(indexed.key))) continue;
+        batch.items.push(itemOf(indexed, await this.#valueOf(indexed), rebase?.floor));
+        if ((batch.bytes += indexed.cost) >= BATCH_BYTES) yield* flush();
+      }
+      for (const { revision: at, key, before } of rebase === null ? this.#index.changes : []) {
+        const past = pastOf(at, key, before && itemOf(before, await this.#valueOf(before)));
+        batch.pasts.push(past);
+        if ((batch.bytes += past.bytes) >= BATCH_BYTES) yield* flush();
+      }
+      yield* flush();
+    } finally {
+      await this.file.checkUnchanged();
+    }
+  }
+
+  async #valueOf({ position, length }: IndexedItem): Promise<Value> {
+    return keyValueOf({ value: await this.file.read(position, length), position }).value;
+  }
+}
+
+/** The encoder reuses its buffer, and other code may run between two steps of an asynchronous generator. */
+const copied = (chunks: Iterable<Uint8Array>): Uint8Array[] => Array.from(chunks, (chunk) => new Uint8Array(chunk));
+
+/** With a floor, the Clerk's version becomes that floor, and etcd's version (`version - base`) stays. */
+function itemOf(
+  { key, bytes, version, base, created, modified, lease }: IndexedItem,
+  value: Value,
+  floor = version,
+): Item {
+  return { key, value, bytes, version: floor, base: floor - (version - base), created, modified, lease };
+}
+
+/** A lease starts anew, unless etcd has written a checkpoint of it. The lease clock begins at the longest time that one has run. */
+function leaseRowsOf(leases: readonly LeaseRow[]): { clockMs: number; rows: TimedLeaseRow[] } {
+  const msOf = (seconds: number): number => Math.min(Math.max(1, seconds) * 1000, MAX_TTL_MS);
+  const elapsedMs = ({ ttl, remainingTtl }: LeaseRow): number =>
+    remainingTtl > 0 ? msOf(ttl) - msOf(remainingTtl) : 0;
+  const clockMs = leases.reduce((longest, lease) => Math.max(longest, elapsedMs(lease)), 0);
+  const rows = leases.map((lease): TimedLeaseRow => {
+    const startMs = elapsedMs(lease) > 0 ? clockMs - elapsedMs(lease) : Pending.renewing;
+    return [lease.id, msOf(lease.ttl), false, startMs, null];
+  });
+  return { clockMs, rows };
+}

@@ -1,0 +1,150 @@
+// Replays the rows of the `key` bucket into an index of the live keys and an undo log. Both hold the position of a row instead of
+// its value, so their memory depends on the number of keys and not on the size of the file.
+
+import { ITEM_BYTES, offHeapBytesOf, pastOf, Surcharge, surchargeOf } from "../../kvraft/internal.js";
+import type { ByteString, Item } from "../../kvraft/internal.js";
+import { ChunkedArray, KeyMap, KeySet, utf8Length } from "../../runtime/index.js";
+import { damage } from "./read-file.js";
+import { isTombstone, keyValueOf, MAX_NUMBER, revisionOf } from "./read-rows.js";
+import type { Row } from "./read-tree.js";
+
+/** Memory as a node counts it, and the part of it that lies on V8's heap. */
+export interface Memory {
+  readonly bytes: number;
+  readonly heapBytes: number;
+}
+
+/** An item whose value is still in the file, in the row of `length` bytes at `position`. */
+export interface IndexedItem extends Omit<Item, "value"> {
+  readonly position: number;
+  readonly length: number;
+  /** The memory of the item without its lease, and how much of that takes no room on the heap. */
+  readonly cost: number;
+  readonly offHeapBytes: number;
+}
+
+export interface Change {
+  readonly revision: number;
+  readonly key: ByteString;
+  readonly before: IndexedItem | null;
+}
+
+/** The history may use what the keys leave of `memory`, and `minBytes` in any case. */
+export interface HistoryBudget {
+  readonly memory: Memory;
+  readonly minBytes: number;
+}
+
+/** The memory of a record of the history, without its key and item. */
+const PAST_BYTES = pastOf(0, "", null).bytes;
+
+class Tally implements Memory {
+  bytes = 0;
+  heapBytes = 0;
+
+  count(sign: 1 | -1, item: IndexedItem | null, moreBytes: number): void {
+    const bytes = (item?.cost ?? 0) + moreBytes;
+    this.bytes += sign * bytes;
+    this.heapBytes += sign * (bytes - (item?.offHeapBytes ?? 0));
+  }
+
+  countItem(sign: 1 | -1, item: IndexedItem): void {
+    this.count(sign, item, item.lease === 0 ? 0 : Surcharge.leasedKey);
+  }
+
+  countChange(sign: 1 | -1, { key, before }: Change): void {
+    this.count(sign, before, PAST_BYTES + (before === null ? 2 * key.length : 0));
+  }
+}
+
+export class KeyIndex {
+  readonly items = new KeyMap<IndexedItem>();
+  readonly state = new Tally();
+  readonly history = new Tally();
+  revision: number;
+  /** The first revision whose changes are all in the undo log. */
+  oldest: number;
+  /** The highest version of a deleted key, and of any key. */
+  deletedVersion = 0;
+  highestVersion = 0;
+  readonly #changes = new ChunkedArray<Change>(0);
+  readonly budget: HistoryBudget | null;
+  #changedKeys = new KeySet();
+
+  /** `compacted` is etcd's compaction mark, or -1. Without a budget, no history is kept. */
+  constructor(compacted: number, budget: HistoryBudget | null) {
+    this.revision = Math.max(1, compacted);
+    this.oldest = Math.max(0, compacted) + 1;
+    this.budget = budget;
+  }
+
+  get changes(): readonly Change[] {
+    return this.#changes.slice(this.#changes.base + 1, this.#changes.last) as Change[];
+  }
+
+  /** Applies the next row. @throws EtcdFileError */
+  add(row: Row): void {
+    const { position } = row;
+    const revision = revisionOf(row.key, position);
+    if (revision > this.revision) this.#changedKeys = new KeySet();
+    this.revision = Math.max(this.revision, revision);
+    const { key, createRevision: created, modRevision: modified, version, value, lease } = keyValueOf(row);
+    // A row without a key only raises the revision, and etcd ignores the rows of revision 0.
+    if (key === "" || revision === 0) return;
+    const before = this.items.get(key) ?? null;
+    if (isTombstone(row.key)) {
+      if (before === null) return;
+      this.#retire(before);
+      this.items.delete(key);
+    } else {
+      if (before?.created === created) this.state.countItem(-1, before);
+      else if (before !== null) this.#retire(before);
+      const base = before?.created === created ? before.base : this.deletedVersion;
+      if (modified !== revision || created < 0 || created > revision || version < 1 || base + version > MAX_NUMBER)
+        throw damage(`the row at byte ${position} has revisions or a version that do not fit revision ${revision}`);
+      const bytes = typeof value === "string" ? utf8Length(value) : value.length;
+      const item: IndexedItem = {
+        key: before?.key ?? key,
+        bytes,
+        version: base + version,
+        base,
+        created,
+        modified,
+        lease,
+        position,
+        length: row.value.length,
+        cost: ITEM_BYTES + key.length + bytes + surchargeOf(value, bytes),
+        offHeapBytes: offHeapBytesOf(value, bytes),
+      };
+      this.items.set(key, item);
+      this.state.countItem(1, item);
+      this.highestVersion = Math.max(this.highestVersion, item.version);
+    }
+    this.#record({ revision, key: before?.key ?? key, before });
+  }
+
+  #retire(item: IndexedItem): void {
+    this.state.countItem(-1, item);
+    this.deletedVersion = Math.max(this.deletedVersion, item.version);
+  }
+
+  /** Keeps a key's first change in each revision, and drops the oldest revisions that exceed the budget. */
+  #record(change: Change): void {
+    if (this.budget === null || change.revision < this.oldest || this.#changedKeys.has(change.key)) return;
+    const { state, history } = this;
+    const { memory, minBytes } = this.budget;
+    const changes = this.#changes;
+    this.#changedKeys.add(change.key);
+    changes.set(changes.last + 1, change);
+    history.countChange(1, change);
+    while (changes.base < changes.last) {
+      const first = changes.at(changes.base + 1) as Change;
+      const fits =
+        state.bytes + history.bytes <= memory.bytes && state.heapBytes + history.heapBytes <= memory.heapBytes;
+      if (first.revision >= this.oldest && (fits || history.bytes <= minBytes)) return;
+      this.oldest = first.revision + 1;
+      history.countChange(-1, first);
+      changes.drop(changes.base + 1);
+    }
+  }
+}

@@ -1,0 +1,128 @@
+// Describes a file of etcd: what it holds, the node that it needs, and what does not carry over.
+
+import type { EtcdDatabase, nearestRights, NearestRights } from "../../etcd/index.js";
+import { DEFAULT_HISTORY_BYTES, fromByteString } from "../../kvraft/internal.js";
+import { shell, type Runtime } from "../../runtime/index.js";
+import type { StateLimits } from "../../service/internal.js";
+import { DEFAULT_USER } from "../../transport/index.js";
+import { DEFAULT_GROUP, nodeSettings } from "../config/settings.js";
+import { stateLimitsOf } from "../config/state-limits.js";
+import { MAX_PREFIX_LENGTH, MAX_PREFIXES, USER_NAME } from "../users/users.js";
+
+/** A user of etcd. A restore does not create it, because its password and its ranges have no equivalent. */
+export interface EtcdUser {
+  readonly name: string;
+  readonly roles: readonly string[];
+  /** The `kvraft user add` commands that create the nearest user, quoted for a shell. */
+  readonly commands: readonly string[];
+  /** Says how that user's rights differ, or why there is no command. */
+  readonly notes: readonly string[];
+}
+
+/** The contents of etcd's snapshot or database file. */
+export interface EtcdContents {
+  /** A member's database has no checksum, and lacks the last writes unless etcd stopped cleanly. */
+  readonly kind: "snapshot" | "database";
+  /** Whether one of the two meta pages is invalid, so that the last transaction may be missing. */
+  readonly hasTornMeta: boolean;
+  /** etcd's revision. */
+  readonly revision: number;
+  /** The revision of etcd's last compaction, or 0. */
+  readonly compactedRevision: number;
+  /** Set if the history is kept: its size, and its first revision. Older changes are compacted, or exceed the node's memory. */
+  readonly history?: { readonly bytes: number; readonly firstRevision: number };
+  readonly isAuthEnabled: boolean;
+  readonly users: readonly EtcdUser[];
+  readonly roles: readonly string[];
+  /** The size of the keys and leases, as `maxStateBytes` counts it. */
+  readonly stateBytes: number;
+  /** The least memory and V8 heap with which the default limits of a node with one group allow that state. */
+  readonly needs: { readonly memoryBytes: number; readonly heapBytes: number };
+  readonly largestValueBytes: number;
+  /** The keys above 8 KiB, which etcd's port can read and delete, but not put. */
+  readonly longKeys: readonly { readonly start: string; readonly bytes: number }[];
+  /** The number of keys whose lease is not in the file. They get none. */
+  readonly keysWithLostLease: number;
+}
+
+const ROOT = "root";
+const SHOWN_KEY_BYTES = 60;
+/** Needs begin at the size of a small node, and are rounded up to a step. */
+const MIN_NEEDED_BYTES = 256 << 20;
+const STEP_BYTES = 64 << 20;
+
+/** Returns the default limits of a node with one group. */
+export function limitsOfNode(
+  maxMemoryBytes: number | undefined,
+  machine: Pick<Runtime, "heapBytes" | "memoryBytes">,
+): StateLimits {
+  const defaults = { maxValueBytes: nodeSettings.maxValueBytes.defaultValue, maxHistoryBytes: DEFAULT_HISTORY_BYTES };
+  const unset = { maxStateBytes: undefined, maxKeys: undefined };
+  return stateLimitsOf({ groups: [DEFAULT_GROUP], maxMemoryBytes, ...defaults, ...unset }, machine);
+}
+
+function leastBytes(isEnough: (bytes: number) => boolean): number {
+  let bytes = MIN_NEEDED_BYTES;
+  while (!isEnough(bytes)) bytes += STEP_BYTES;
+  return bytes;
+}
+
+export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRights): EtcdContents {
+  const { file, auth, state, revision, largestValueBytes, keysWithLostLease } = database;
+  return {
+    kind: file.hasHash ? "snapshot" : "database",
+    hasTornMeta: file.hasTornMeta,
+    revision,
+    compactedRevision: Math.max(0, database.compacted),
+    ...(database.hasHistory && { history: { bytes: database.history.bytes, firstRevision: database.oldestRevision } }),
+    isAuthEnabled: auth.isEnabled,
+    users: auth.users.map(({ name, roles }) => {
+      const rights = rightsOf([...new Set(roles)].flatMap((role) => auth.roles.get(role) ?? []));
+      return { name, roles, ...nearestUser(name, roles.includes(ROOT), rights) };
+    }),
+    roles: [...auth.roles.keys()],
+    stateBytes: state.bytes,
+    needs: {
+      memoryBytes: leastBytes((bytes) => limitsOfNode(bytes, {}).stateBytes >= state.bytes),
+      // If the memory is not known, the heap alone limits the state.
+      heapBytes: leastBytes((heapBytes) => limitsOfNode(undefined, { heapBytes }).stateBytes >= state.heapBytes),
+    },
+    largestValueBytes,
+    longKeys: database.longKeys.map(({ key }) => ({
+      start: fromByteString(key.slice(0, SHOWN_KEY_BYTES)),
+      bytes: key.length,
+    })),
+    keysWithLostLease,
+  };
+}
+
+function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick<EtcdUser, "commands" | "notes"> {
+  const without = (note: string): Pick<EtcdUser, "commands" | "notes"> => ({ commands: [], notes: [note] });
+  if (name === ROOT) return without("needs no user: root logs in with the nodes' secret as its password");
+  if (name === DEFAULT_USER)
+    return without("this name stands for every caller without a user; add it under another one");
+  if (!USER_NAME.test(name) || name.startsWith("-"))
+    return without('add it under a name of up to 64 letters, digits, ".", "_", "@" and "-"');
+  const add = (...flags: string[]): string => shell`kvraft user add ${name} ${flags}`;
+  if (isRoot) return { commands: [add("--all", "--role", "operator")], notes: [] };
+
+  const notes = new Set<string>();
+  const quoted = (key: string): string => JSON.stringify(key.slice(0, SHOWN_KEY_BYTES));
+  for (const key of rights.widened) notes.add(`gains the keys that begin with ${quoted(key)}, which was a single key`);
+  for (const [start, end] of rights.omitted)
+    notes.add(`lacks the range from ${quoted(start)} to ${quoted(end)}, which is no prefix of text`);
+  const flagsOf = (right: "read" | "write"): string[] => {
+    if (rights[right][0] === "") return [];
+    // The flag splits at commas and drops the blanks after them, and a terminal does not show control characters.
+    const fits = (prefix: string): boolean => prefix.length <= MAX_PREFIX_LENGTH && !/^\s|[,\p{C}]/u.test(prefix);
+    const kept = new Set(rights[right].filter(fits).slice(0, MAX_PREFIXES));
+    for (const prefix of rights[right])
+      if (!kept.has(prefix)) notes.add(`lacks the prefix ${quoted(prefix)}, which the command cannot take`);
+    return [`--${right}`, [...kept].join(",")];
+  };
+  const flags = [flagsOf("read"), flagsOf("write")];
+  // Only --all grants all keys, and it sets both rights. A second command then narrows one of them.
+  const commands = flags.some((each) => each.length === 0) ? [add("--all")] : [];
+  if (flags.flat().length > 0) commands.push(add(...flags.flat()));
+  return { commands, notes: [...notes] };
+}

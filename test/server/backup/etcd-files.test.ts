@@ -1,0 +1,119 @@
+import { createHash } from "node:crypto";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
+import { fileOf, message, Model } from "../../etcd/snapshot/files.js";
+import { kvraft } from "../../harness/process/command-line.js";
+import { scratch } from "../../harness/process/nodes.js";
+
+const small = (): Model =>
+  new Model()
+    .grant(7n, 600)
+    .commit(["a", "1"])
+    .commit(["a", "2"], ["b", "leased", 7n])
+    .commit(["c", "3"])
+    .commit(["c", null]);
+
+test("with kept revisions, a Clerk reads etcd's history, resumes a watch and writes on", async () => {
+  const dataDir = scratch();
+  // Single bytes in one reused buffer are the hardest stream to recognize.
+  function* bytes(): Generator<Uint8Array> {
+    const buffer = new Uint8Array(1);
+    for (const byte of fileOf(small())) yield buffer.fill(byte);
+  }
+  const report = await restore(bytes(), { dataDir, keepRevisions: true });
+  expect(report).toMatchObject({ revision: 5, stores: [{ group: "kv", keys: 2, leases: 1 }] });
+  await using kv = await openStore({ dataDir });
+  expect(await kv.entry("a")).toMatchObject({ value: "2", version: 2, created: 2, modified: 3 });
+  await kv.put("c", "again");
+  expect(await kv.entry("c")).toMatchObject({ version: 2, modified: 6 });
+  const seen = [];
+  for await (const { revision, changes } of kv.watch("", { from: 4 }))
+    if (seen.push(`${changes[0]?.key}@${revision}`) === 3) break;
+  expect(seen).toEqual(["c@4", "c@5", "c@6"]);
+  await using lock = await kv.lock("job");
+  expect(lock.token).toBeGreaterThan(6);
+});
+
+test("otherwise revisions rise, jobs can be skipped, and a lease ends at its checkpoint", async () => {
+  const dataDir = scratch();
+  const model = small().grant(8n, 600, 1).commit(["ending", "", 8n], ["every/report/.last", "5"]);
+  const { revision, jobs } = await restore([fileOf(model)], { dataDir, skipMissedJobs: true, above: 5e13 });
+  expect([revision, jobs]).toEqual([5e13 + 1, [{ group: "kv", name: "report", lastRunMs: 5 }]]);
+  await using kv = await openStore({ dataDir });
+  expect(await kv.entry("a")).toMatchObject({ value: "2", version: revision, modified: 3 });
+  await expect.poll(() => kv.entry("ending"), { timeout: 20_000 }).toBeNull();
+  expect([await kv.get("b"), await kv.entry("every/report/.last")]).toEqual(["leased", null]);
+});
+
+test("a stream that exceeds the memory for it goes through a temporary file, which leaves no trace", async () => {
+  const dataDir = scratch();
+  const value = "0123456789".repeat(300_000);
+  const file = fileOf(new Model().commit(["a", value]).commit(["b", value]), { pageSize: 4096 });
+  const chunks = [file.subarray(0, 5e6), file.subarray(5e6)];
+  expect((await inspectBackup(chunks)).sha256).toBe(createHash("sha256").update(file).digest("hex"));
+  await restore(chunks, { dataDir });
+  expect(readdirSync(dataDir)).toEqual(["node-1"]);
+  await using kv = await openStore({ dataDir });
+  expect((await kv.get("b")) === value).toBe(true);
+});
+
+test("a bad file, or an option that does not fit it, is refused before anything is written", async () => {
+  const folder = scratch();
+  const dataDir = join(folder, "new");
+  const file = fileOf(small());
+  await (await openStore({ dataDir: join(folder, "old") })).close();
+  const own = backupFromDirectory(join(folder, "old/node-1"));
+  await expect(restore(own, { dataDir, keepRevisions: true })).rejects.toThrow("this is not a file of etcd");
+  await expect(restore([file], { dataDir, keepRevisions: true, above: 9 })).rejects.toThrow("excludes above");
+  await expect(restore([file], { dataDir, shardGroups: { a: "1=h:1" } })).rejects.toThrow("makes one cluster");
+  await expect(restore([file], { dataDir, etcdGroup: "users" })).rejects.toThrow("etcdGroup");
+  const truncated = { name: "BackupFileError", code: "BACKUP_TRUNCATED" };
+  await expect(restore([file.subarray(0, -1)], { dataDir })).rejects.toMatchObject(truncated);
+  await expect(restore([file.fill(1, 2000, 2001)], { dataDir })).rejects.toThrow("its SHA-256 is wrong");
+  expect(existsSync(dataDir)).toBe(false);
+});
+
+test("the commands read a file or a pipe, and say what does not carry over", async () => {
+  const model = small()
+    .commit(["k".repeat(9000), ""])
+    .add("auth", "authEnabled", Uint8Array.of(1));
+  const roles = {
+    app: [message(2, "app/", "app0"), message(0, "it's", ""), message(1, "a", "f"), message(0, "x,y", "x,z")],
+    viewer: [message(0, "\0", "\0")],
+  };
+  for (const [name, permissions] of Object.entries(roles)) model.add("authRoles", name, message(name, permissions));
+  const users = { root: ["root"], admin: ["root"], web: ["app"], audit: ["viewer"], idle: [], "a\nb": ["app"] };
+  for (const [name, own] of Object.entries(users)) model.add("authUsers", name, message(name, "bcrypt", own));
+  const folder = scratch();
+  const at = (name: string): string => join(folder, name);
+  const input = fileOf(model);
+  writeFileSync(at("etcd.db"), input);
+  const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7000 + id }));
+  writeFileSync(at("config.json"), JSON.stringify({ nodes, dataDir: at("new"), groups: ["main"] }));
+
+  const inspected = await kvraft(["inspect", at("etcd.db")]);
+  expect(inspected.out).toContain("3 keys, 1 lease, revision 6");
+  expect((await kvraft(["inspect", "-"], {}, { input })).out).toBe(inspected.out);
+  const { out } = await kvraft(["restore", "-", "--config", at("config.json"), "--keep-revisions"], {}, { input });
+  expect(out).toContain("group main: 3 keys, 1 lease\nrevisions continue from etcd's 6");
+  expect(out).toMatch(/6 users and 2 roles do not carry over[^]*each node needs at least[^]*\(9000 bytes\)/);
+  expect(out.split("\n").filter((line) => /^ {2}(#|kvraft)/.test(line))).toEqual([
+    expect.stringContaining('# "a\\nb": add it under a name'),
+    "  kvraft user add admin --all --role operator",
+    "  kvraft user add audit --all",
+    "  kvraft user add audit --write ''",
+    "  kvraft user add idle --read '' --write ''",
+    expect.stringContaining('# "root": needs no user'),
+    expect.stringContaining('gains the keys that begin with "it\'s"'),
+    expect.stringContaining('lacks the range from "a" to "f"'),
+    expect.stringContaining('lacks the prefix "x,y"'),
+    "  kvraft user add web --read 'app/,it'\\''s' --write app/",
+    expect.stringContaining("# until this runs"),
+    "  kvraft user remove default",
+  ]);
+  expect(readdirSync(at("new/node-3")).sort()).toEqual(["main", "node.json", "users"]);
+});
