@@ -24,6 +24,7 @@ export { Dispatcher, type WatchGroup } from "./store/dispatcher.js";
 export { UNBOUNDED, type Range } from "./store/range-tree.js";
 export type { Changeset, Removal } from "./store/changeset.js";
 export { pastOf, type Past } from "./store/history.js";
+export type { Retention } from "./store/retention.js";
 export type { Item } from "./store/items.js";
 export { beforeAppend, fromStored, undecoded } from "./store/stored-value.js";
 export type { StoreListener } from "./store/kv-store.js";

@@ -13,6 +13,7 @@ import type { Granted } from "../store/leases.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { oldFormat } from "../store/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
+import type { Retention } from "../store/retention.js";
 import { isProbe, StoreHost, type HostLog } from "./store-host.js";
 import { emptyTotals, StreamHub, withStreams, type StreamTotals } from "./stream-hub.js";
 import { isStreamQuery, type StreamQuery } from "../stream-protocol.js";
@@ -44,8 +45,10 @@ export type KVServerOptions = MemberOptions &
     readonly maxWatches?: number | undefined;
     /** Whether TTLs stand still while there is no leader, as they do if the runtime has no `timeOfDay`. Default: false. */
     readonly ttlIgnoresDowntime?: boolean | undefined;
-    /** @internal Whether the next snapshot may hold the history. */
-    readonly savesHistory?: (() => boolean) | undefined;
+    /** @internal Returns how many bytes of history the next snapshot may hold. */
+    readonly maxSavedHistory?: (() => number) | undefined;
+    /** @internal */
+    readonly retention?: Retention | undefined;
   };
 
 /** @internal The type makes the compiler check that this list is complete. */
@@ -67,7 +70,8 @@ export const OPTION_NAMES = Object.keys({
   limits: 0,
   maxWatches: 0,
   ttlIgnoresDowntime: 0,
-  savesHistory: 0,
+  maxSavedHistory: 0,
+  retention: 0,
   maxSessions: 0,
   sessionIdleMs: 0,
   maxClusterVersion: 0,
@@ -138,6 +142,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
         isQuery(query) || isStreamQuery(query) || extension?.isQuery(query) === true,
       guard,
     };
+    store.retention = options.retention;
     const totals = emptyTotals();
     const streams = new StreamHub({ ...options, store, totals });
     const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
@@ -287,9 +292,9 @@ export function maxBytesOf({ bytes, heapBytes, limits }: KVServerStatus): number
 }
 
 /** @internal Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */
-export function savedHistoryOf({ limits, maxRaftState, savesHistory }: KVServerOptions): () => number {
+export function savedHistoryOf({ limits, maxRaftState, maxSavedHistory }: KVServerOptions): () => number {
   const bytes = limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
-  return () => (savesHistory?.() === false ? 0 : bytes);
+  return () => Math.min(bytes, maxSavedHistory?.() ?? Infinity);
 }
 
 /** @internal Returns the reply size limit. Like a log entry, a reply must fit into one frame. */

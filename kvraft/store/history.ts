@@ -6,7 +6,7 @@
 
 import { charge, ChunkedArray, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { isVersion1Key, upgradedKey, utf16LengthOf } from "../keys.js";
-import { costOf, surchargeOf, type Item } from "./items.js";
+import { costOf, offHeapBytesOf, surchargeOf, type Item } from "./items.js";
 import { OrderedMap, prefixEnd } from "./ordered-map.js";
 import { beforeAppend } from "./stored-value.js";
 
@@ -29,6 +29,11 @@ export function pastOf(revision: number, key: string, before: Item | null, appen
   if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
   const valueBytes = appendedAt < 0 ? surchargeOf(before.value, before.bytes) : -before.bytes;
   return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
+}
+
+/** Returns the part of a record's `bytes` that takes no room on V8's heap. */
+function offHeapOf({ before, appendedAt }: Past): number {
+  return before === null || appendedAt >= 0 ? 0 : offHeapBytesOf(before.value, before.bytes);
 }
 
 /** Returns a key's current item. */
@@ -73,6 +78,7 @@ const MAX_COMPACTED = 65_536;
 export class History {
   readonly #changes = new ChunkedArray<Past | undefined>(0);
   #bytes = 0;
+  #offHeapBytes = 0;
   /** The reservations, oldest first, and the limit of bytes at the time of the newest change. */
   #reserved: Reserved[] = [];
   #maxBytes = Infinity;
@@ -88,11 +94,15 @@ export class History {
     return this.#bytes;
   }
 
+  get offHeapBytes(): number {
+    return this.#offHeapBytes;
+  }
+
   /** Compacts the oldest changes beyond `maxBytes`. */
   add(past: Past, maxBytes: number): void {
     charge(1);
     this.#changes.set(this.#changes.last + 1, past);
-    this.#bytes += past.bytes;
+    this.#count(past, 1);
     this.#maxBytes = maxBytes;
     this.#compact();
   }
@@ -114,6 +124,20 @@ export class History {
     this.#compact();
   }
 
+  /** Compacts up to `count` changes from before `revision`, while there are over `minBytes`. Returns whether more may be left. */
+  release(revision: number, minBytes: number, count: number): boolean {
+    for (let left = count; left > 0; left--) {
+      if (this.#bytes <= minBytes || this.#at(this.#changes.base + 1).revision >= revision) return false;
+      this.#compactFirst();
+    }
+    return true;
+  }
+
+  #count(past: Past, sign: 1 | -1): void {
+    this.#bytes += sign * past.bytes;
+    this.#offHeapBytes += sign * offHeapOf(past);
+  }
+
   /** Builds up to `count` reserved records, and compacts to make room for them. Returns whether more are left. */
   fill(count: number): boolean {
     const [first] = this.#reserved;
@@ -128,7 +152,7 @@ export class History {
       const item = reserved.items.next().value as Item;
       const past = pastOf(reserved.revision, item.key, item);
       this.#changes.set(reserved.next, past);
-      this.#bytes += past.bytes;
+      this.#count(past, 1);
     }
     if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);
   }
@@ -151,8 +175,9 @@ export class History {
 
   #compactFirst(): void {
     const position = this.#changes.base + 1;
-    const { bytes, key, revision } = this.#at(position);
-    this.#bytes -= bytes;
+    const past = this.#at(position);
+    const { key, revision } = past;
+    this.#count(past, -1);
     this.oldest = revision + 1;
     this.#changes.drop(position);
     if (position > this.#indexedTo) return;
@@ -170,7 +195,7 @@ export class History {
     if (this.#bytes === 0 && this.#reserved.length === 0) return;
     this.#reserved = [];
     this.#changes.clear(this.#changes.last);
-    this.#bytes = 0;
+    this.#bytes = this.#offHeapBytes = 0;
     this.#dropIndex();
   }
 

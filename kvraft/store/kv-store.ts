@@ -10,6 +10,7 @@ import {
   ChangesQueryAt,
   ChangesResultAt,
   EntryQueryAt,
+  OpKind,
   QueryKind,
   RenewLeaseQueryAt,
   revisionOf,
@@ -27,6 +28,7 @@ import type { Granted, Leases } from "./leases.js";
 import type { LockQueues } from "./lock-queues.js";
 import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type StoreView } from "./reads.js";
 import type { WriteContext } from "./refusals.js";
+import { spareBytes, type Retention } from "./retention.js";
 import { record, rowsOf } from "./revisions.js";
 import { encodeChunks, headerOf, RestoredState } from "./store-snapshot.js";
 import { fromStored } from "./stored-value.js";
@@ -60,6 +62,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   onRestore: (() => void) | undefined;
   /** @internal */
   listener: StoreListener | undefined;
+  /** @internal Set it before the first restore. */
+  retention: Retention | undefined;
+  /** @internal The revisions that a lasting history has lost before they were compacted. */
+  evictedRevisions = 0;
+  /** The history's limit at the last compaction. So much stays in any case, because Compact does not bind the Clerk. */
+  #minHistoryBytes = Infinity;
   #keys = new Keyspace();
   #history = new History();
   #writer = this.#writerAt(0);
@@ -132,7 +140,29 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
   work(): boolean {
-    return [this.fanout.work(), this.#history.fill(SLICE_KEYS), this.#keys.collect(SLICE_KEYS)].includes(true);
+    return [this.fanout.work(), this.#workOnHistory(), this.#keys.collect(SLICE_KEYS)].includes(true);
+  }
+
+  #workOnHistory(): boolean {
+    const history = this.#history;
+    const { oldest } = history;
+    const isFilling = history.fill(SLICE_KEYS);
+    if (!this.#isHistoryLasting) return isFilling;
+    this.#countEvictions(oldest);
+    return history.release(this.#keys.compacted, this.#minHistoryBytes, SLICE_KEYS) || isFilling;
+  }
+
+  /** Below cluster version 2 there is no Compact. */
+  get #isHistoryLasting(): boolean {
+    return this.retention?.lastsUntilCompacted === true && this.#clusterVersion >= 2;
+  }
+
+  /** Counts the revisions from `oldest` on that the history has lost although they were not compacted. */
+  #countEvictions(oldest: number): void {
+    const evicted = this.#history.oldest - Math.max(oldest, this.#keys.compacted);
+    if (evicted <= 0 || !this.#isHistoryLasting) return;
+    this.evictedRevisions += evicted;
+    this.retention?.onEvicted(this.#history.oldest);
   }
 
   /** @internal Frees all deleted items at once, after which `bytes` is the same on every replica. */
@@ -249,6 +279,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.onRules(context.rules);
     const result = yield* this.#writer.apply(op, context);
     this.#revision = this.#writer.revision;
+    if (op[0] === OpKind.compact && this.#isHistoryLasting) {
+      this.#minHistoryBytes = context.limits.historyBytes ?? 0;
+      this.onWork?.();
+    }
     return result;
   }
 
@@ -260,12 +294,16 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   /** Hands a revision to the history and the watches, and empties `steps`. Returns the rest of that work, if any. */
-  #commit(steps: Step[], { limits: { historyBytes = 0 } }: WriteContext): Steps | undefined {
+  #commit(steps: Step[], { limits }: WriteContext): Steps | undefined {
+    const spare = this.#isHistoryLasting ? spareBytes(this.retention as Retention, this, this.#history) : 0;
+    const historyBytes = (limits.historyBytes ?? 0) + spare;
     const first = steps[0] as Step;
     if (steps.length > 1 || isRemoval(first) || this.fanout.size > 0 || this.listener !== undefined)
       return this.#commitAll(steps.splice(0), historyBytes);
     // Most writes change one key that is not watched.
+    const { oldest } = this.#history;
     this.#history.add(first, historyBytes);
+    this.#countEvictions(oldest);
     steps.pop();
     this.#endRevision();
     return undefined;
@@ -278,8 +316,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       changes.add(step);
       if (mustPause()) yield;
     }
+    const { oldest } = view.history;
     // The snapshots of cluster version 1 depend on when the history is compacted.
     yield* record(changes, view, historyBytes, this.#clusterVersion >= 2 && this.onWork !== undefined);
+    this.#countEvictions(oldest);
     const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);
     if (this.listener !== undefined) yield* this.listener.onChanges(changes);
     // No pause may come between these two, or a long poll that times out would skip the revision.
@@ -316,6 +356,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   restore(chunks: Iterable<Uint8Array>): void | Promise<void> {
     const restored = this.beginRestore();
+    restored.retention = this.retention;
     if (chunks instanceof SnapshotChunks && chunks.areMany) return this.#restoreInSlices(chunks, restored);
     for (const chunk of chunks) restored.add(chunk);
     while (restored.finish());

@@ -9,6 +9,7 @@ import { History, pastOf, type Past } from "./history.js";
 import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
+import { spareBytes, type Retention } from "./retention.js";
 import { fromStored, toStored } from "./stored-value.js";
 
 /**
@@ -156,6 +157,8 @@ export class RestoredState {
   revision = 0;
   /** The cluster version that the snapshot's format implies. */
   clusterVersion = 1;
+  /** Bounds the history, because the snapshot may come from a node with more memory. */
+  retention: Retention | undefined;
   /**
    * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of a
    * transaction; only a key's first row holds its state before the revision.
@@ -182,10 +185,18 @@ export class RestoredState {
       item: (item) => keyspace.add(item),
       past: (past) => {
         if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new Set() };
-        if (!this.#seen.keys.has(past.key)) history.add(past, Infinity);
+        if (!this.#seen.keys.has(past.key)) history.add(past, this.#maxHistoryBytes);
         this.#seen.keys.add(past.key);
       },
     });
+  }
+
+  /** A snapshot has its history after its keys, so their size is known by then. */
+  get #maxHistoryBytes(): number {
+    const { history, keyspace, retention } = this;
+    if (retention === undefined) return Infinity;
+    const keys = { bytes: keyspace.bytesIn(this.clusterVersion), heapBytes: keyspace.heapBytes };
+    return retention.historyBytes + spareBytes(retention, keys, history);
   }
 
   /**

@@ -5,7 +5,7 @@
 // short values get a third of a group's share of it, and the history a sixteenth. The log keeps its bytes outside the heap, but
 // each entry has objects in it.
 
-import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
+import { DEFAULT_HISTORY_BYTES, type Retention } from "../../kvraft/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { StateLimits } from "../../service/internal.js";
 import type { ResolvedNode } from "./config.js";
@@ -72,6 +72,16 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   if (maxStateBytes !== undefined || byMemory === Infinity)
     return { valueBytes, stateBytes: maxStateBytes ?? heapBytes, keys, historyBytes };
   return { valueBytes, stateBytes: byMemory, keys, historyBytes, heapBytes };
+}
+
+/** Returns the memory that a group's keys share with a history beyond its limit. A high `maxStateBytes` does not raise it. */
+export function historyBudgetOf(config: Config, heap: Heap): Pick<Retention, "bytes" | "heapBytes" | "historyBytes"> {
+  const {
+    stateBytes,
+    heapBytes = stateBytes,
+    historyBytes = 0,
+  } = stateLimitsOf({ ...config, maxStateBytes: undefined }, heap);
+  return { bytes: Math.min(stateBytes, config.maxStateBytes ?? Infinity), heapBytes, historyBytes };
 }
 
 /** How much state and history all groups of a node together may have. */

@@ -20,6 +20,7 @@ import { localEnd } from "../peers/local-end.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { addsNoKeys } from "../space/deletes.js";
 import { watchDisk } from "./disk-watch.js";
+import { retentionOf, savedHistoryBytes } from "./history.js";
 import { Integrity } from "./integrity.js";
 import type { AnyStateMachine, GroupOptions } from "./options.js";
 import { diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
@@ -122,9 +123,10 @@ export class Group {
       ...(watch && { watch: <E, R>(replicated: Replicated<E, R>) => watch.state(replicated) }),
     };
     if (state.kind === "kv") {
-      const savesHistory = (): boolean => space.hasRoomForHistory(this.kv?.status().historyBytes ?? 0);
+      const maxSavedHistory = (): number => (this.kv ? savedHistoryBytes(this.kv, space) : Infinity);
       const { maxWatches, ttlIgnoresDowntime } = state.settings;
-      this.kv = new NodeShardServer({ ...common, guard: state.guard, maxWatches, ttlIgnoresDowntime, savesHistory });
+      const history = { maxSavedHistory, retention: retentionOf(state.settings, options) };
+      this.kv = new NodeShardServer({ ...common, ...history, guard: state.guard, maxWatches, ttlIgnoresDowntime });
       this.kv.onShards = () => {
         for (const listener of this.#shardListeners) listener();
       };

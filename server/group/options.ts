@@ -5,6 +5,7 @@ import type { RaftConfig } from "../../raft/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { ClusterView, Guard, ServiceOptions, StateLimits, StateMachine } from "../../service/internal.js";
 import type { Logger } from "../../transport/index.js";
+import type { ResolvedNode } from "../config/config.js";
 import type { LogLimits } from "../config/state-limits.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { AuditLog } from "../audit/audit-log.js";
@@ -80,7 +81,7 @@ interface StoreOptions {
   /** Authorizes the requests. */
   readonly guard: Guard<WriteOp, Query> | undefined;
   readonly audit?: AuditLog;
-  readonly settings: { readonly maxWatches?: number | undefined; readonly ttlIgnoresDowntime: boolean };
+  readonly settings: ResolvedNode;
 }
 
 /** The state of a group with a custom state machine. */

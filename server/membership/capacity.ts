@@ -28,9 +28,9 @@ export function shortageOf(
   leader: { readonly memory: MemoryCapacity; readonly status: NodeStatus },
 ): string | null {
   const { stateBytes, heapBytes = stateBytes, historyBytes, freeDiskBytes } = joiner.capacity;
-  // The leader's limit decides how much history every replica keeps, so any excess takes the room of keys.
+  // The leader's limit decides how much history every replica must keep, so any excess takes the room of keys.
   const history = total(leader.status, ({ store }) => store?.historyBytes ?? 0);
-  const excess = Math.max(0, history - historyBytes);
+  const excess = Math.max(0, Math.min(history, leader.memory.historyBytes) - historyBytes);
   const onHeap = excess + total(leader.status, ({ store, snapshotBytes }) => store?.heapBytes ?? snapshotBytes);
   if (onHeap > heapBytes && heapBytes < leader.memory.heapBytes) {
     const what = `has memory for ${heapBytes} bytes of state, but the cluster's groups hold ${onHeap}`;

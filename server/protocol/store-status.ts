@@ -9,7 +9,7 @@ export interface StoreStatus {
   readonly maxBytes: number | null;
   /** The part of `bytes` that lies on V8's heap. Release 0.2.0 does not report it. */
   readonly heapBytes?: number;
-  /** The size of the change history, which `maxHistoryBytes` bounds. */
+  /** The size of the change history. See `maxHistoryBytes`. */
   readonly historyBytes: number;
   readonly revision: number;
   readonly sessions: number;

@@ -1,0 +1,29 @@
+// Decides how much history one replica keeps beyond the replicated `limits.historyBytes`.
+//
+// No write depends on the history, so this is a local choice. The history borrows the memory that the keys may take but do not
+// use yet, and returns it as they grow. It therefore never makes a write fail, and never raises the node's peak memory.
+
+import type { History } from "./history.js";
+
+/** The memory that a replica's keys and its additional history share. */
+export interface Retention {
+  readonly bytes: number;
+  /** The part of `bytes` that may lie on V8's heap. */
+  readonly heapBytes: number;
+  /** This node's own limit for the history. It counts during a restore, which does not know the leader's. */
+  readonly historyBytes: number;
+  /** Whether the history lasts until etcd's Compact. If not, the memory only bounds what is restored from a snapshot. */
+  readonly lastsUntilCompacted: boolean;
+  /** Called inside `apply` when a lasting history has lost revisions that were not compacted. `oldest` is the first that is left. */
+  readonly onEvicted: (oldest: number) => void;
+}
+
+/** Returns how many bytes of history fit into the memory that the keys leave. */
+export function spareBytes(
+  retention: Retention,
+  keys: { readonly bytes: number; readonly heapBytes: number },
+  history: History,
+): number {
+  const byHeap = Math.max(0, retention.heapBytes - keys.heapBytes) + history.offHeapBytes;
+  return Math.max(0, Math.min(retention.bytes - keys.bytes, byHeap));
+}

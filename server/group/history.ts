@@ -1,0 +1,47 @@
+// How much of a key/value group's history a node keeps in memory and in its snapshots.
+
+import type { KVServer, Retention } from "../../kvraft/internal.js";
+import type { Clock } from "../../runtime/index.js";
+import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import type { Logger } from "../../transport/index.js";
+import type { ResolvedNode } from "../config/config.js";
+import { historyBudgetOf } from "../config/state-limits.js";
+import type { GroupOptions, GroupSpaceGate } from "./options.js";
+
+/** A full history loses revisions with every write, so the warning is repeated only at this interval. */
+const WARNING_INTERVAL_MS = 600_000;
+const EVICTED =
+  "the history has lost revisions that no client has compacted, because memory is short or one write changed too many keys; " +
+  "compact more often, set historyRetention, or give the node more memory";
+
+/** The history lasts until it is compacted in the group that etcd's API serves, unless `maxHistoryBytes` is set. */
+export function retentionOf(
+  config: ResolvedNode,
+  { name, runtime, logger }: Pick<GroupOptions, "name" | "runtime" | "logger">,
+): Retention {
+  return {
+    ...historyBudgetOf(config, runtime),
+    lastsUntilCompacted: config.etcd?.group === name && config.etcd.keepsHistory,
+    onEvicted: evictionWarning(name, runtime.clock, logger),
+  };
+}
+
+function evictionWarning(group: string, clock: Clock, logger: Logger): Retention["onEvicted"] {
+  let warnedAtMs = -Infinity;
+  return (oldest) => {
+    if (clock.now() - warnedAtMs < WARNING_INTERVAL_MS) return;
+    warnedAtMs = clock.now();
+    logger.warn({ group, oldest }, EVICTED);
+  };
+}
+
+/** Returns how many bytes of history the next snapshot may hold: all, the part within the cluster's limit, or none. */
+export function savedHistoryBytes(server: KVServer, space: GroupSpaceGate): number {
+  const { historyBytes, limits } = server.status();
+  const isLasting = server.store.retention?.lastsUntilCompacted === true;
+  // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory.
+  const maySaveAll = !isLasting || server.versions.cluster >= CLUSTER_VERSION_3;
+  if (maySaveAll && space.hasRoomForHistory(historyBytes)) return Infinity;
+  const limited = limits.historyBytes ?? 0;
+  return isLasting && space.hasRoomForHistory(Math.min(historyBytes, limited)) ? limited : 0;
+}
