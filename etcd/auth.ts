@@ -77,6 +77,7 @@ export function authService(replica: Replica, host: AuthHost): AuthService & { c
     }
   };
   return {
+    authStatus: async () => ({ header: replica.header(), enabled: authenticator !== null }),
     authenticate: async (request, call) => {
       checkCertificate(call.credentials, "log in on the etcd port");
       if (authenticator === null) throw etcdError("authNotEnabled");

@@ -25,6 +25,8 @@ export interface ClusterHost {
   /** Whether the node as a whole is ready, as its /readyz says. */
   readonly isReady?: () => boolean;
   readonly isDiskFull?: () => boolean;
+  /** Whether the node has damaged files, or its replica differs from the others. */
+  readonly isCorrupt?: () => boolean;
 }
 
 /** A health check or a status waits this long for the leader, as etcd's health check does. */

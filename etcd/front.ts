@@ -4,18 +4,21 @@ import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
 import type { Logger, Memory, Keyring } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
+import { compactPeriodically } from "./auto-compaction.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
 import { CommitNotices } from "./commit-notices.js";
 import { concurrencyService } from "./concurrency.js";
 import { confirmed } from "./confirmed-calls.js";
 import { etcdError, SHARDED_REASON, shardedError, Status } from "./errors.js";
+import { hashService } from "./hashes.js";
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
+import { probeService } from "./probes.js";
 import { Replica } from "./replica.js";
 import type { Rights, Services, Unary } from "./rpc.js";
 import { snapshotService } from "./snapshot-service.js";
 import { watchService } from "./watch/index.js";
-import { CALL_BYTES, listen } from "./wire/index.js";
+import { CALL_BYTES, listen, type MetricsSource } from "./wire/index.js";
 
 export interface FrontOptions {
   readonly host: string;
@@ -39,6 +42,11 @@ export interface FrontOptions {
   readonly instanceId: () => string;
   readonly maxWatches: number | undefined;
   readonly electionTimeoutMs: number;
+  readonly maxTxnOps: number;
+  readonly maxRequestBytes: number;
+  /** The age at which this node compacts revisions, if it does. */
+  readonly retentionMs: number | undefined;
+  readonly metrics: MetricsSource;
 }
 
 export interface Front {
@@ -75,10 +83,11 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const notices = new CommitNotices(replica, () => listener.connections > 0);
   const watches = watchService(replica, { memory, maxWatches });
   const auth = authService(replica, options.auth);
-  const { range, txn, ...kv } = kvService(replica);
+  const { range, txn, ...kv } = kvService(replica, options.maxTxnOps);
   const { health, status, memberList, ...cluster } = clusterService(replica, options.cluster);
   const { leaseKeepAlive, ...leases } = leaseService(replica);
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
+  const maintenance = { ...cluster, ...hashService(replica), authStatus: auth.authStatus };
   const maxInFlight = Math.min(MAX_CALLS_IN_FLIGHT, Math.floor((0.75 * memory.calls.limit) / CALL_BYTES));
   // These may work by the last confirmed rights. Range and Txn decide that for each request.
   const withoutMajority = { range, txn, status, memberList };
@@ -89,8 +98,9 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     return rights;
   };
   const services: Services = {
-    ...bounded({ ...withoutMajority, ...confirmed({ ...kv, ...leases, ...concurrency, ...cluster }) }, maxInFlight),
+    ...bounded({ ...withoutMajority, ...confirmed({ ...kv, ...leases, ...concurrency, ...maintenance }) }, maxInFlight),
     ...confirmed({ lock, campaign }),
+    ...probeService(replica, options.cluster, health),
     health,
     leaseKeepAlive,
     observe,
@@ -108,7 +118,9 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     if (byStatus === undefined) counts.set(method, (byStatus = []));
     byStatus[code] = (byStatus[code] ?? 0) + 1;
   };
+  const stopped = new AbortController();
   const stop = (): void => {
+    stopped.abort();
     notices.close();
     watches.close();
     auth.close();
@@ -125,6 +137,8 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     clock: runtime.clock,
     logger,
     onCall,
+    metrics: options.metrics,
+    limits: { maxRequestBytes: options.maxRequestBytes },
     hasLeader: () => replica.leader !== null,
     leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
   }).catch((error: unknown) => {
@@ -132,6 +146,11 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     throw error;
   });
   replica.warmUp();
+  if (options.retentionMs !== undefined) {
+    compactPeriodically(replica, options.retentionMs, stopped.signal).catch((err: unknown) => {
+      if (!stopped.signal.aborted) logger.error({ err }, "automatic compaction has stopped; restart the node");
+    });
+  }
   let closing: Promise<void> | undefined;
   return {
     address: listener.address,
@@ -199,7 +218,7 @@ function named(byStatus: readonly number[]): Record<string, number> {
 
 /** Converts the name of a service's method to gRPC's, such as "LeaseGrant". */
 function capitalized(name: string): string {
-  return name.charAt(0).toUpperCase() + name.slice(1);
+  return name.charAt(0).toUpperCase() + name.slice(1).replace(/Kv$/, "KV");
 }
 
 function snakeCase(name: string): string {

@@ -74,9 +74,9 @@ export class ParsedTxn {
   #serializableRanges = 0;
 
   /** `compacted` returns the revision of the last compaction. @throws EtcdError if the request is invalid. */
-  constructor(request: M.TxnRequest, compacted = (): number => -1) {
+  constructor(request: M.TxnRequest, compacted = (): number => -1, maxOps = MAX_TXN_OPS) {
     this.#compacted = compacted;
-    this.branches = this.#branchesOf(request, MAX_TXN_OPS, 1);
+    this.branches = this.#branchesOf(request, maxOps, 1);
     if (this.writes.length < 2) return;
     checkDuplicates(this.branches[BranchesAt.success]);
     checkDuplicates(this.branches[BranchesAt.failure]);

@@ -30,7 +30,7 @@ const MAX_TXN_ROWS = 500_000;
 /** A compaction affects all users, so it needs the right to write this key, in which Kubernetes records its compactions. */
 const COMPACTION_KEY = "compact_rev_key";
 
-export function kvService(replica: Replica): KvService {
+export function kvService(replica: Replica, maxTxnOps?: number): KvService {
   const compacted = (): number => replica.store.view.compacted;
   return {
     async range(request, call) {
@@ -71,7 +71,7 @@ export function kvService(replica: Replica): KvService {
     },
 
     async txn(request, call) {
-      const txn = new ParsedTxn(request, compacted);
+      const txn = new ParsedTxn(request, compacted, maxTxnOps);
       const [result, oldRanges] = await (txn.writes.length === 0
         ? readOnly(replica, txn, call)
         : whenConfirmed(call, () => write(replica, txn, call)));

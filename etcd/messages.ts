@@ -288,6 +288,20 @@ export interface AlarmResponse extends Response {
   readonly alarms?: readonly AlarmMember[];
 }
 
+export interface HashResponse extends Response {
+  readonly hash: number;
+}
+
+export interface HashKvResponse extends HashResponse {
+  /** The revision of the last compaction, or -1. */
+  readonly compactRevision: number;
+  readonly hashRevision: number;
+}
+
+export interface AuthStatusResponse extends Response {
+  readonly enabled: boolean;
+}
+
 export interface AuthenticateRequest {
   readonly name: string;
   readonly password: string;
@@ -295,4 +309,16 @@ export interface AuthenticateRequest {
 
 export interface AuthenticateResponse extends Response {
   readonly token: string;
+}
+
+// ---- gRPC's health service --------------------------------------------------------------------------------------------------------
+
+export const ServingStatus = { serving: 1, notServing: 2, serviceUnknown: 3 } as const;
+
+export interface HealthCheckRequest {
+  readonly service: string;
+}
+
+export interface HealthCheckResponse {
+  readonly status: number;
 }

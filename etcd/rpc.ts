@@ -156,8 +156,24 @@ export interface SnapshotService {
   readonly snapshot: Stream<object, M.SnapshotResponse>;
 }
 
+export interface HashService {
+  readonly hash: Unary<object, M.HashResponse>;
+  readonly hashKv: Unary<{ readonly revision: number }, M.HashKvResponse>;
+}
+
+/** The checks of a probe, by name. Each returns why it fails, or null. */
+export type Checks = Readonly<Record<string, () => string | null | Promise<string | null>>>;
+
+/** These are called without `identify`, so they must not use `call.rights`. */
+export interface ProbeService {
+  readonly checks: { readonly livez: Checks; readonly readyz: Checks };
+  readonly healthCheck: Unary<M.HealthCheckRequest, M.HealthCheckResponse>;
+  readonly healthWatch: Stream<M.HealthCheckRequest, M.HealthCheckResponse>;
+}
+
 export interface AuthService {
-  /** The only method that is called without `identify`, so it must not use `call.rights`. */
+  readonly authStatus: Unary<object, M.AuthStatusResponse>;
+  /** It is called without `identify`, so it must not use `call.rights`. */
   readonly authenticate: Unary<M.AuthenticateRequest, M.AuthenticateResponse>;
   /** Authenticates a call before its request is read. @throws EtcdError */
   readonly identify: (credentials: Credentials) => Rights | PendingRights;
@@ -169,6 +185,8 @@ export type Services = KvService &
   ConcurrencyService &
   ClusterService &
   SnapshotService &
+  HashService &
+  ProbeService &
   AuthService;
 
 /** The version of etcd that the API reports. Kubernetes asks for watch progress only from this version on. */

@@ -106,7 +106,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     this.#parts.rotation.reload(settings);
   }
 
-  /** Returns the metrics in Prometheus format. Latencies are measured only if `httpPort` or `measure` is set. */
+  /** Returns the metrics in Prometheus format. Latencies are measured only if `httpPort`, `etcdPort` or `measure` is set. */
   metrics(): Promise<string> {
     return (this.#parts.metrics ?? this.#parts.makeMetrics()).text();
   }

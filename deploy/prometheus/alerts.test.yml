@@ -417,6 +417,20 @@ tests:
           - exp_labels: { severity: warning, job: kvraft, group: kv }
             exp_annotations:
               summary: "Group kv is over 80 % full. Delete keys, or raise maxStateBytes or maxKeys."
+  - name: KvraftHistoryEvicted
+    interval: 1m
+    input_series:
+      - series: 'kvraft_etcd_evicted_revisions_total{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 500x90
+    alert_rule_test:
+      - { alertname: KvraftHistoryEvicted, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftHistoryEvicted
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "a drops revisions that no client has compacted. Compact more often, or set historyRetention."
+      - { alertname: KvraftHistoryEvicted, eval_time: 30m, exp_alerts: [] }
   - name: KvraftHeapNearlyFull
     interval: 1m
     input_series:

@@ -123,6 +123,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} is over 80 % full. Delete keys, or raise maxStateBytes or maxKeys."
+      - alert: KvraftHistoryEvicted
+        expr: increase(kvraft_etcd_evicted_revisions_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} drops revisions that no client has compacted. Compact more often, or set historyRetention."
       - alert: KvraftHeapNearlyFull
         expr: kvraft_memory_heap_bytes / kvraft_memory_heap_limit_bytes > 0.9
         for: 10m

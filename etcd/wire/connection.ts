@@ -35,8 +35,8 @@ export class Connection implements Evictable {
   /** The memory of `#replies`. */
   replyBytes = 0;
   readonly #host: Host;
-  /** The unfinished responses that belong to no call, such as refusals, and the time since which none of them has finished. */
-  readonly #replies = new Set<Link>();
+  /** The unfinished responses that belong to no call, such as refusals, with their memory, and the time since which none has finished. */
+  readonly #replies = new Map<Link, number>();
   #repliesSinceMs = 0;
   #drainingSinceMs: number | undefined;
   #hadLastRequest = false;
@@ -47,13 +47,17 @@ export class Connection implements Evictable {
     this.id = idOf(socket);
     this.holder = this.strangerHolder = holderOf(undefined, this.address);
     this.namelessHolder = holderOf("", this.address);
-    this.isPlainLoopback = !isTls && /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
+    this.isPlainLoopback = !isTls && this.isLoopback;
     this.#host = host;
     this.idleSinceMs = host.clock.now();
   }
 
   get certificate(): X509Certificate | undefined {
     return this.chain[0];
+  }
+
+  get isLoopback(): boolean {
+    return /^(::1$|(::ffff:)?127\.)/.test(this.socket.localAddress ?? "");
   }
 
   get isDraining(): boolean {
@@ -92,18 +96,23 @@ export class Connection implements Evictable {
 
   /** Charges a request that is not a call until its response is complete, which a client that does not read can delay. */
   trackReply(link: Link): void {
-    const { budget, clock } = this.#host;
+    const { clock } = this.#host;
     if (this.#replies.size === 0) this.#repliesSinceMs = clock.now();
-    this.#replies.add(link);
-    const bytes = callBytesOf(link.headers);
+    this.#replies.set(link, 0);
     link.onClose(() => {
-      if (!this.#replies.delete(link)) return;
-      this.#repliesSinceMs = clock.now();
-      this.replyBytes -= bytes;
-      budget.changeBuffered(-bytes);
+      this.chargeReply(link, -(this.#replies.get(link) ?? 0));
+      if (this.#replies.delete(link)) this.#repliesSinceMs = clock.now();
     });
+    this.chargeReply(link, callBytesOf(link.headers));
+  }
+
+  /** Adds to the memory of a tracked response. Does nothing if it has ended. */
+  chargeReply(link: Link, bytes: number): void {
+    const charged = this.#replies.get(link);
+    if (charged === undefined) return;
+    this.#replies.set(link, charged + bytes);
     this.replyBytes += bytes;
-    budget.changeBuffered(bytes);
+    this.#host.budget.changeBuffered(bytes);
   }
 
   costAt(nowMs: number): number {

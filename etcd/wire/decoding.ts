@@ -27,7 +27,7 @@ export const REQUEST_LIMITS: MessageLimits = {
   jsonValues: 3 * MAX_TXN_STEPS,
 };
 
-/** The limits for the one request that is read before the caller has authenticated. */
+/** The limits for the requests that are read before the caller has authenticated. */
 export const LOGIN_LIMITS: MessageLimits = { bytes: 8192, elements: 0, fields: 64, jsonValues: 64 };
 
 /** Each level of transactions nests two messages. The rest is for the header and keys of a response. */

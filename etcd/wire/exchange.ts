@@ -11,7 +11,7 @@ import { cancelledError, deadlineError, etcdError, EtcdError, Status } from "../
 import type { Call, Credentials, Inbound, Outbound, Rights, Services, Stream, Unary } from "../rpc.js";
 import type { Budget, Evictable } from "./budget.js";
 import { ReservedMemory } from "./call-memory.js";
-import { LOGIN_LIMITS, REQUEST_LIMITS } from "./decoding.js";
+import { LOGIN_LIMITS, type MessageLimits } from "./decoding.js";
 import type { Deframer } from "./framing.js";
 import { WINDOW_BYTES, type WireLimits } from "./limits.js";
 import type { Link } from "./links.js";
@@ -29,6 +29,7 @@ export interface Host {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: WireLimits;
+  readonly requestLimits: MessageLimits;
   readonly budget: Budget;
   readonly decoding: FairSlicer;
   readonly encoding: FairSlicer;
@@ -108,7 +109,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     this.method = method;
     this.#host = host;
     this.#admitted = admitted;
-    this.#deframer = protocol.deframer(method, method.name === "authenticate" ? LOGIN_LIMITS : REQUEST_LIMITS);
+    this.#deframer = protocol.deframer(method, method.isPublic ? LOGIN_LIMITS : host.requestLimits);
     this.#outbox = new Outbox(link, protocol, method, host.encoding, this);
     this.#startMs = this.#inputSinceMs = host.clock.now();
     host.calls.change(this.holder, 1);

@@ -44,6 +44,7 @@ function valueText({ kind, type, names }: Field, value: unknown): string {
   if (kind === Kind.bool) return "true";
   if (kind === Kind.string) return JSON.stringify(value);
   if (kind === Kind.enum) return JSON.stringify(names[value as number] ?? value);
+  if (kind === Kind.uint32) return String(value);
   if (kind === Kind.uid && (value as Int64) < 0) return `"${BigInt.asUintN(64, BigInt(value as Int64))}"`;
   if (kind < Kind.key) return `"${value as Int64}"`;
   if (typeof value === "string") {

@@ -1,7 +1,11 @@
 import type { IncomingHttpHeaders } from "node:http";
 
+import { MAX_REQUEST_BYTES } from "../rpc.js";
+
 /** The limits of the port. Times are in milliseconds. */
 export const WIRE_LIMITS = {
+  /** Maximum size of a request message; see `MessageLimits.bytes`. */
+  maxRequestBytes: MAX_REQUEST_BYTES,
   /**
    * Maximum connections, or fewer if they would take more than a quarter of the buffers or a twelfth of the heap. See connections.ts
    * for the one that gives way.
@@ -11,7 +15,7 @@ export const WIRE_LIMITS = {
   maxCallsPerConnection: 4096,
   /** Maximum concurrent calls and streams in all, with a share for each user. Further ones fail with "too many requests". */
   maxCalls: 16_384,
-  /** Maximum concurrent calls of Authenticate, with a share for each address. At the limit, a new one replaces a stalled one. */
+  /** Maximum concurrent calls without authentication, with a share for each address. At the limit, a new one replaces a stalled one. */
   maxLogins: 1024,
   /** The timeout for the TLS handshake, and the HTTP/2 preface or the headers of the first HTTP/1.1 request. */
   handshakeMs: 10_000,

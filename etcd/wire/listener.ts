@@ -22,9 +22,11 @@ import type { Services } from "../rpc.js";
 import { Budget } from "./budget.js";
 import { Connection, idOf } from "./connection.js";
 import { Connections } from "./connections.js";
+import { REQUEST_LIMITS } from "./decoding.js";
 import type { Exchange, Host, OnCall } from "./exchange.js";
 import { CALL_BYTES, CONNECTION_BYTES, CONNECTION_HEAP_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
+import type { MetricsSource } from "./pages.js";
 import { readPreface } from "./preface.js";
 import { Router } from "./router.js";
 import { makeWireSlicer } from "./slices.js";
@@ -48,6 +50,7 @@ export interface ListenOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly onCall?: OnCall | undefined;
+  readonly metrics?: MetricsSource | undefined;
   readonly limits?: Partial<WireLimits> | undefined;
 }
 
@@ -110,9 +113,16 @@ class Listener implements WireServer {
     const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
     const slicers = { decoding: makeWireSlicer(), encoding: makeWireSlicer() };
     const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
-    this.#host = { services, clock, logger, limits, budget, onCall, calls, slowResponses, ...slicers };
+    const requestLimits = { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes };
+    this.#host = { services, clock, logger, limits, requestLimits, budget, onCall, calls, slowResponses, ...slicers };
     this.#connections = new Connections(this.#host);
-    this.#router = new Router(this.#host, this.#connections, options.hasLeader, [options.host, ...names]);
+    this.#router = new Router(
+      this.#host,
+      this.#connections,
+      options.hasLeader,
+      [options.host, ...names],
+      options.metrics,
+    );
     this.#http2 = createHttp2Server({
       ...CANCELLATIONS,
       // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.

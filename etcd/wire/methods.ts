@@ -4,18 +4,20 @@ import { EtcdError, Status } from "../errors.js";
 import type { Services } from "../rpc.js";
 import { TYPES, type Type, type TypeName } from "./schema.js";
 
-export type MethodName = Exclude<keyof Services, "health" | "identify">;
+export type MethodName = Exclude<keyof Services, "health" | "checks" | "identify">;
 
 export interface Method {
   readonly name: MethodName;
   readonly grpcPath: string;
-  /** The paths below /v3/. All but the first are deprecated in etcd. */
+  /** The paths below /v3/. All but the first are deprecated in etcd. gRPC's health service has none. */
   readonly jsonPaths: readonly string[];
   readonly request: Type;
   readonly response: Type;
   readonly isStream: boolean;
   /** Whether a unary call may wait for other clients, without a timeout. */
   readonly waitsForOthers: boolean;
+  /** Whether the method is served without authentication, under the tighter limits of a login. */
+  readonly isPublic: boolean;
   /** How many copies of a request's bytes its service holds. */
   readonly copies: number;
 }
@@ -52,11 +54,17 @@ const ROWS: Record<MethodName, Row> = {
   defragment: ["Maintenance/Defragment", "maintenance/defragment", "Empty", "Response"],
   snapshot: ["Maintenance/Snapshot", "maintenance/snapshot", "Empty", "SnapshotResponse", "stream"],
   moveLeader: ["Maintenance/MoveLeader", "maintenance/transfer-leadership", "MoveLeaderRequest", "Response"],
+  hash: ["Maintenance/Hash", "maintenance/hash", "Empty", "HashResponse"],
+  hashKv: ["Maintenance/HashKV", "maintenance/hashkv", "HashKvRequest", "HashKvResponse"],
+  authStatus: ["Auth/AuthStatus", "auth/status", "Empty", "AuthStatusResponse"],
   authenticate: ["Auth/Authenticate", "auth/authenticate", "AuthenticateRequest", "AuthenticateResponse"],
+  healthCheck: ["grpc.health.v1.Health/Check", "", "HealthCheckRequest", "HealthCheckResponse"],
+  healthWatch: ["grpc.health.v1.Health/Watch", "", "HealthCheckRequest", "HealthCheckResponse", "stream"],
 };
 
 /** These methods also hold both ends of their wait queue's range, each as long as the name in the request. */
 const QUEUE_METHODS: ReadonlySet<MethodName> = new Set(["lock", "campaign", "observe"]);
+const PUBLIC_METHODS: ReadonlySet<MethodName> = new Set(["authenticate", "healthCheck", "healthWatch"]);
 
 export const METHODS = {} as Record<MethodName, Method>;
 export const BY_GRPC_PATH = new Map<string, Method>();
@@ -65,10 +73,11 @@ export const BY_JSON_PATH = new Map<string, Method>();
 for (const name of Object.keys(ROWS) as MethodName[]) {
   const [grpc, json, request, response, kind] = ROWS[name];
   const grpcPath = grpc.includes(".") ? `/${grpc}` : `/etcdserverpb.${grpc}`;
-  const jsonPaths = json.split(" ");
+  const jsonPaths = json === "" ? [] : json.split(" ");
   const kinds = {
     isStream: kind === "stream",
     waitsForOthers: kind === "waits",
+    isPublic: PUBLIC_METHODS.has(name),
     copies: QUEUE_METHODS.has(name) ? 3 : 1,
   };
   const method = { name, grpcPath, jsonPaths, request: TYPES[request], response: TYPES[response], ...kinds };
@@ -83,12 +92,8 @@ const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
   [/member\/?remove$/i, "use `kvraft member remove ID`"],
   [/member\/?update$/i, "use `kvraft member replace ID ID=HOST:PORT`"],
   [/member\/?promote$/i, "use `kvraft member add ID=HOST:PORT` without --learner"],
-  [/hash(kv)?$/i, "use `kvraft status` to compare the nodes, or `kvraft inspect DIR` to check a data directory"],
   [/downgrade$/i, "`kvraft status` shows the versions of the nodes and of the cluster"],
-  [
-    /auth\/(auth)?(enable|disable|status)$/i,
-    "authentication is on if the cluster has a secret; see `kvraft user add --help`",
-  ],
+  [/auth\/(auth)?(enable|disable)$/i, "authentication is on if the cluster has a secret; see `kvraft user add --help`"],
   [/auth\/(user|role)\/?(get|list)$/i, "use `kvraft user list`"],
   [/auth\/user\/?delete$/i, "use `kvraft user remove NAME`"],
   [

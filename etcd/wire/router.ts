@@ -7,22 +7,25 @@ import { cancelledError, etcdError, EtcdError, Status } from "../errors.js";
 import { ETCD_VERSION, type PendingRights, type Rights } from "../rpc.js";
 import type { Connection } from "./connection.js";
 import type { Connections } from "./connections.js";
-import { REQUEST_LIMITS } from "./decoding.js";
 import { Exchange, publicError, type Admitted, type Host } from "./exchange.js";
 import { maxJsonBytes } from "./framing.js";
 import { callBytesOf } from "./limits.js";
 import { Http2Link, type Link } from "./links.js";
 import { Lobby } from "./lobby.js";
 import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
+import { probePage, type MetricsSource } from "./pages.js";
 import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
 
 const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION.replace(/\d+$/, "0") };
+
+const PROBE_PATH = /^\/(livez|readyz)(?:\/(\w+))?$/;
+const TEXT_HEADERS = { ...JSON_HEADERS, "content-type": "text/plain; charset=utf-8" };
 
 function deny(): never {
   throw etcdError("permissionDenied");
 }
 
-/** The rights of a caller of `authenticate`. */
+/** The rights of a caller of a public method. */
 const NO_RIGHTS: Rights = { user: "(unauthenticated)", check: deny, checkGrant: deny, checkLease: deny, operate: deny };
 
 /** A request for a method of the API. The method is undefined if it is not implemented. */
@@ -43,12 +46,22 @@ export class Router {
   readonly #names: ReadonlySet<string>;
   /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
   #health: Promise<boolean> | undefined;
+  readonly #metrics: MetricsSource | undefined;
+  /** The scrape in progress, which concurrent ones share. */
+  #scrape: Promise<Buffer> | undefined;
   readonly #connections: Connections;
-  /** The open calls of Authenticate with their connections, oldest first, and their count by address. */
+  /** The open calls of public methods with their connections, oldest first, and their count by address. */
   readonly #logins = new Map<Exchange, Connection>();
   readonly #loginShares: Shares;
 
-  constructor(host: Host, connections: Connections, hasLeader: () => boolean, names: readonly string[]) {
+  constructor(
+    host: Host,
+    connections: Connections,
+    hasLeader: () => boolean,
+    names: readonly string[],
+    metrics?: MetricsSource,
+  ) {
+    this.#metrics = metrics;
     this.#host = host;
     this.#lobby = new Lobby(host);
     this.#connections = connections;
@@ -75,12 +88,49 @@ export class Router {
     }
     connection.trackReply(link);
     if (refusal !== undefined) return refuse(link, 403, Status.permissionDenied, refusal);
-    if (path === "/version" || path === "/health") {
-      if (link.verb !== "GET" && link.verb !== "HEAD") return refuseVerb(link, "GET, HEAD");
-      return path === "/version" ? replyJson(link, 200, VERSIONS) : this.#replyHealth(link);
+    if (isApi) return refuseVerb(link, "POST");
+    const reply = this.#pageAt(path, link, connection);
+    if (reply === undefined) {
+      const paths = "/v3/..., /version, /health, /livez, /readyz and /metrics";
+      return refuse(link, 404, Status.notFound, `not found; the paths are ${paths}`);
     }
-    if (isApi) refuseVerb(link, "POST");
-    else refuse(link, 404, Status.notFound, "not found; the paths are /v3/..., /version and /health");
+    if (link.verb !== "GET" && link.verb !== "HEAD") return refuseVerb(link, "GET, HEAD");
+    reply().catch((error: unknown) => GATEWAY.refuse(link, publicError(error, path, this.#host.logger), false));
+  }
+
+  /** Returns the function that answers a GET request, or undefined if there is no such page. */
+  #pageAt(path: string, link: Link, connection: Connection): (() => Promise<void>) | undefined {
+    const metrics = this.#metrics;
+    if (path === "/version") return async () => replyJson(link, 200, VERSIONS);
+    if (path === "/health") return () => this.#replyHealth(link);
+    if (path === "/metrics") return metrics && (() => this.#replyMetrics(link, connection, metrics));
+    const [, probe, only] = PROBE_PATH.exec(path) ?? [];
+    if (probe !== "livez" && probe !== "readyz") return undefined;
+    return async () => {
+      const query = new URLSearchParams(link.path.slice(path.length));
+      const { status, text } = await probePage(this.#host.services.checks[probe], only, query);
+      link.reply(status, TEXT_HEADERS, Buffer.from(text));
+    };
+  }
+
+  async #replyMetrics(link: Link, connection: Connection, metrics: MetricsSource): Promise<void> {
+    if (!metrics.isExposed && !connection.isLoopback) {
+      // Prometheus sends a token with a scheme, and etcd's clients without one.
+      const token = link.headers.authorization?.replace(/^Bearer /i, "");
+      const rights = this.#host.services.identify({
+        token,
+        certificate: connection.certificate,
+        address: connection.address,
+      });
+      if (typeof rights === "function") await this.#lobby.wait(link, connection.strangerHolder, Infinity, rights);
+    }
+    this.#scrape ??= metrics
+      .text()
+      .then((text) => Buffer.from(text))
+      .finally(() => (this.#scrape = undefined));
+    const body = await this.#scrape;
+    connection.chargeReply(link, body.length);
+    link.reply(200, { ...TEXT_HEADERS, "content-type": metrics.contentType }, body);
   }
 
   /**
@@ -97,9 +147,10 @@ export class Router {
     return `unknown host name ${JSON.stringify(name.slice(0, 100))}; use this node's IP address or its advertised URL`;
   }
 
-  #replyHealth(link: Link): void {
+  async #replyHealth(link: Link): Promise<void> {
     this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined));
-    void this.#health.then((isHealthy) => replyJson(link, isHealthy ? 200 : 503, { health: String(isHealthy) }));
+    const isHealthy = await this.#health;
+    replyJson(link, isHealthy ? 200 : 503, { health: String(isHealthy) });
   }
 
   async #checkHealth(): Promise<boolean> {
@@ -118,7 +169,7 @@ export class Router {
       if (this.#isClosing) throw etcdError("stopped");
       const token = protocol.metadata(link.headers, "token") ?? link.headers.authorization;
       const credentials = { token, certificate: connection.certificate, address: connection.address };
-      const rights = method.name === "authenticate" ? NO_RIGHTS : this.#host.services.identify(credentials);
+      const rights = method.isPublic ? NO_RIGHTS : this.#host.services.identify(credentials);
       const call = { link, connection, protocol, method, credentials, ...this.#termsOf(arrival) };
       if (typeof rights === "function") this.#admitLater(call, rights).catch((error) => this.#refuse(arrival, error));
       else this.#admit(call, rights).start();
@@ -165,12 +216,16 @@ export class Router {
     const { link, connection, protocol, method, credentials, requiresLeader, timeoutMs } = routed;
     const host = this.#host;
     const { headers } = link;
-    const isLogin = method.name === "authenticate";
+    const isLogin = method.isPublic;
     const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
     if (!isLogin && !connection.hasAuthenticated && !this.#connections.authenticate(connection, holder)) {
       throw new EtcdError(Status.unavailable, "kvraft: this node has too many connections; try another node");
     }
-    if (protocol === GATEWAY && !method.isStream && Number(headers["content-length"]) > maxJsonBytes(REQUEST_LIMITS)) {
+    if (
+      protocol === GATEWAY &&
+      !method.isStream &&
+      Number(headers["content-length"]) > maxJsonBytes(host.requestLimits)
+    ) {
       throw etcdError("requestTooLarge");
     }
     const bytes = callBytesOf(headers);

@@ -13,6 +13,7 @@ const ENUMS: Record<string, string> = {
   FilterType: "NOPUT NODELETE",
   AlarmAction: "GET ACTIVATE DEACTIVATE",
   AlarmType: "NONE NOSPACE CORRUPT",
+  ServingStatus: "UNKNOWN SERVING NOT_SERVING SERVICE_UNKNOWN",
 };
 
 const MESSAGES = {
@@ -74,12 +75,30 @@ const MESSAGES = {
   AlarmResponse: "header:Header alarms:AlarmMember*",
   SnapshotResponse: "header:Header remaining_bytes blob:value",
   MoveLeaderRequest: "targetID:uid",
+  HashResponse: "header:Header hash:uint32",
+  HashKvRequest: "revision",
+  HashKvResponse: "header:Header hash:uint32 compact_revision hash_revision",
+  AuthStatusResponse: "header:Header enabled:bool",
   AuthenticateRequest: "name:string password:string",
   AuthenticateResponse: "header:Header token:string",
+
+  HealthCheckRequest: "service:string",
+  HealthCheckResponse: "status:ServingStatus",
 };
 
 /** The kinds before `key` are varints in protobuf, and the others are length-delimited. */
-export const Kind = { int: 0, id: 1, uid: 2, bool: 3, enum: 4, key: 5, value: 6, string: 7, message: 8 } as const;
+export const Kind = {
+  int: 0,
+  id: 1,
+  uid: 2,
+  bool: 3,
+  enum: 4,
+  uint32: 5,
+  key: 6,
+  value: 7,
+  string: 8,
+  message: 9,
+} as const;
 export type Kind = (typeof Kind)[keyof typeof Kind];
 
 export type TypeName = keyof typeof MESSAGES;

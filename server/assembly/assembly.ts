@@ -147,13 +147,13 @@ export class Assembly implements NodeParts {
       limits: this.#limits,
       peers: () => this.#peers,
     });
-    if (options.measure ?? config.http !== undefined) this.metrics = this.makeMetrics();
+    if (options.measure ?? (config.http ?? config.etcd) !== undefined) this.metrics = this.makeMetrics();
     this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
   }
 
   makeMetrics(): NodeMetrics {
     const status = (): NodeStatus => this.#node.status();
-    return new NodeMetrics(status, () => clusterStatus(this), this.credentials);
+    return new NodeMetrics(status, () => clusterStatus(this), this.credentials, this.config.etcd?.group);
   }
 
   get peers(): Peers {

@@ -31,6 +31,8 @@ type EtcdParts = StatusParts &
     | "credentials"
     | "transport"
     | "transportOptions"
+    | "metrics"
+    | "makeMetrics"
   >;
 
 /**
@@ -67,6 +69,8 @@ export async function loadEtcdPort(
         return { id, isVoter, peerUrl, clientUrl: urls[id] };
       });
     };
+    const server = group.kv as KVServer;
+    const metrics = parts.metrics ?? parts.makeMetrics();
     const options = {
       host,
       port,
@@ -75,8 +79,12 @@ export async function loadEtcdPort(
       logger,
       maxWatches,
       electionTimeoutMs,
+      maxTxnOps: etcd.maxTxnOps,
+      maxRequestBytes: etcd.maxRequestBytes,
+      retentionMs: etcd.retentionMs,
+      metrics: { isExposed: config.exposeMetrics, contentType: metrics.contentType, text: () => metrics.text() },
       names: [config.address.host, ...(etcd.url === undefined ? [] : [new URL(etcd.url).hostname])],
-      server: group.kv as KVServer,
+      server,
       client: parts.clients.pooledOf(group),
       memory: parts.transportOptions.memory as Memory,
       auth: authHostOf(parts),
@@ -85,6 +93,10 @@ export async function loadEtcdPort(
         members,
         isReady: () => notReady(nodeStatus(parts)).length === 0,
         isDiskFull: () => parts.files.space.keeper.state === "full",
+        isCorrupt: () => {
+          const { comparison, isRebuilding } = group.status();
+          return identity.isDamaged || isRebuilding === true || comparison?.verdict === "conflict";
+        },
       },
       storeName: `${config.clusterId} ${group.name}`,
       instanceId: () => identity.instanceId ?? "",
@@ -110,6 +122,8 @@ export async function loadEtcdPort(
         group: group.name,
         connections: front.connections,
         watches: front.watches,
+        compactRevision: Math.max(0, server.store.view.compacted),
+        evictedRevisions: server.store.evictedRevisions,
         calls: front.calls(),
         peerUrls: others.urls,
       }),

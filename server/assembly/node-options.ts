@@ -13,7 +13,7 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly stateMachines?: Readonly<Record<string, AnyStateMachine | OpaqueOnePieceMachine>>;
   /** The settings of the groups in `stateMachines`, by name. */
   readonly groupSettings?: Readonly<Record<string, GroupSettings>>;
-  /** Whether to measure latencies for `metrics()`. The default is true if `httpPort` is set. */
+  /** Whether to measure latencies for `metrics()`. The default is true if `httpPort` or `etcdPort` is set. */
   readonly measure?: boolean;
   /** A pino-compatible logger. By default nothing is logged. */
   readonly logger?: Logger;

@@ -63,6 +63,8 @@ export interface NodeParts {
   readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory" | "keyring">;
   readonly http: HttpServer | undefined;
   readonly etcd: EtcdPort | undefined;
+  /** Returns metrics for a node that has no `metrics`. They lack the latencies. */
+  makeMetrics(): NodeMetrics;
   /** @throws InvalidArgumentError if there is no such group. */
   group(name: string): Group;
 }

@@ -46,6 +46,7 @@ export interface HttpServer {
  *   /members   the members and how many voters may fail, as `kvraft member list --json` prints them
  *   /flags     the flags for the command that the page offers, as JSON; never a secret
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
+ *   /livez     the same, under the name that etcd and Kubernetes use
  *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
  *   /status    JSON
  *   /metrics   for Prometheus
@@ -88,7 +89,7 @@ const MAX_CONNECTIONS = 64;
  * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host names that
  * the node does not know.
  */
-const PROBE_PATHS = ["/healthz", "/readyz", "/metrics"];
+const PROBE_PATHS = ["/healthz", "/livez", "/readyz", "/metrics"];
 
 async function handle(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
   if (request.method !== "GET" && request.method !== "HEAD") {
@@ -113,6 +114,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
     case "/flags":
       return send(response, 200, "application/json", `${JSON.stringify(options.clientFlags(isLocal))}\n`);
     case "/healthz":
+    case "/livez":
       return sendReasons(response, notHealthy(options.status()));
     case "/readyz":
       return sendReasons(response, notReady(options.status()));
@@ -125,7 +127,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
         response,
         404,
         "text/plain",
-        "not found; the paths are /, /report, /cluster, /members, /healthz, /readyz, /status and /metrics\n",
+        "not found; the paths are /, /report, /cluster, /members, /healthz, /livez, /readyz, /status and /metrics\n",
       );
   }
 }

@@ -9,6 +9,7 @@ import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
 import type { NodeCredentials } from "../users/node-credentials.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
+import { EtcdMetrics } from "./etcd-metrics.js";
 import { healthOf } from "./health.js";
 import type { GroupObserver } from "./observer.js";
 import type { Sample } from "./rates.js";
@@ -84,6 +85,7 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   kvraft_rebuilds: ["times that the replica has diverged since the node started", (group) => group.rebuilds ?? null],
   kvraft_keys: ["keys in the store", (group) => group.store?.keys ?? null],
   kvraft_store_bytes: ["size of the keys and values, plus an overhead per key", (group) => group.store?.bytes ?? null],
+  kvraft_history_bytes: ["size of the change history", (group) => group.store?.historyBytes ?? null],
   kvraft_store_fullness: [
     "used fraction of the store's byte or key limit, whichever is higher",
     (group) => group.store && fullness(group.store),
@@ -166,6 +168,10 @@ export class NodeMetrics {
     "method",
     "status",
   );
+  readonly #evicted = this.#counter(
+    "kvraft_etcd_evicted_revisions_total",
+    "revisions that the history has lost before they were compacted",
+  );
   readonly #sync = this.#histogram("kvraft_sync_seconds", "duration of one fsync");
   readonly #append = this.#histogram("kvraft_append_seconds", "time from a log write until it is durable on this node");
   readonly #commit = this.#histogram("kvraft_commit_seconds", "time from a log write until it is committed");
@@ -181,13 +187,16 @@ export class NodeMetrics {
   /** The poll of the peers that is in flight. Scrapes need no authentication, so concurrent ones share it. */
   #polling: Promise<readonly Sample[]> | undefined;
   #failuresTolerated: number | null = null;
+  readonly #etcd: EtcdMetrics | undefined;
 
-  /** `readCluster` returns the status of every node. */
+  /** `readCluster` returns the status of every node. `etcdGroup` also gets metrics under etcd's names. */
   constructor(
     readStatus: () => NodeStatus,
     readCluster?: () => Promise<readonly Sample[]>,
     credentials?: NodeCredentials,
+    etcdGroup?: string,
   ) {
+    if (etcdGroup !== undefined) this.#etcd = new EtcdMetrics(etcdGroup, this.#registry);
     this.#readStatus = readStatus;
     this.#readCluster = readCluster;
     const status = (): NodeStatus => this.#status as NodeStatus;
@@ -248,12 +257,15 @@ export class NodeMetrics {
     this.#polling ??= this.#readCluster?.().finally(() => (this.#polling = undefined));
     if (this.#polling !== undefined) this.#failuresTolerated = healthOf(await this.#polling).failuresTolerated;
     this.#status = this.#readStatus();
-    if (this.#status.etcd !== undefined) this.#copyCalls(this.#status.etcd);
+    if (this.#status.etcd !== undefined) this.#copyCounts(this.#status.etcd);
+    this.#etcd?.update(this.#status);
     return this.#registry.metrics();
   }
 
   /** The etcd port counts its calls itself, because a labelled counter is too slow for every call. */
-  #copyCalls({ group, calls }: EtcdStatus): void {
+  #copyCounts({ group, calls, evictedRevisions = 0 }: EtcdStatus): void {
+    this.#evicted.reset();
+    this.#evicted.inc({ group }, evictedRevisions);
     this.#etcdCalls.reset();
     for (const [method, counts] of Object.entries(calls)) {
       for (const [status, count] of Object.entries(counts)) this.#etcdCalls.inc({ group, method, status }, count);
@@ -266,6 +278,7 @@ export class NodeMetrics {
 
   leaderChanged(group: string): void {
     this.#leaders.inc({ group });
+    if (group === this.#etcd?.group) this.#etcd.leaderChanges.inc();
   }
 
   snapshotStored(group: string, isInstalled: boolean): void {
@@ -292,8 +305,13 @@ export class NodeMetrics {
       return (ms) => own.observe(ms / 1000);
     };
     const answered = { read: into(this.#request, "read"), write: into(this.#request, "write") };
+    const synced = into(this.#sync);
+    const etcd = group === this.#etcd?.group ? this.#etcd : undefined;
     return {
-      synced: into(this.#sync),
+      synced: (ms) => {
+        synced(ms);
+        etcd?.syncSeconds.observe(ms / 1000);
+      },
       stored: into(this.#append),
       committed: into(this.#commit),
       applied: into(this.#apply),

@@ -114,6 +114,10 @@ export interface EtcdStatus {
   readonly group: string;
   readonly connections: number;
   readonly watches: number;
+  /** The revision of the last compaction, or 0. Release 0.2.0 does not report it. */
+  readonly compactRevision?: number;
+  /** The revisions that the history has lost since the start before they were compacted. Release 0.2.0 does not report them. */
+  readonly evictedRevisions?: number;
   /** The number of finished calls and streams since the start, by method and then by the name of the gRPC status. */
   readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
   /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */

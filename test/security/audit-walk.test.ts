@@ -139,7 +139,7 @@ test("every operator action of the etcd port has an audit line", async () => {
     await call(olga);
     expect(trail.of("olga"), name).toEqual([NO_DENIAL]);
   }
-  expect(actions).toEqual(expect.arrayContaining(["defragment", "snapshot", "moveLeader"]));
+  expect(actions).toEqual(expect.arrayContaining(["defragment", "snapshot", "hash", "hashKv", "moveLeader"]));
 });
 
 test("an operator's certificate is logged once for each connection to the etcd port", async () => {

@@ -12,12 +12,14 @@ test("the etcd port serves no call without authentication", async () => {
   for (const protocol of PROTOCOLS) {
     const client = closed(new EtcdClient({ port: cluster.port(1), protocol }));
     for (const name of Object.keys(METHODS) as MethodName[]) {
-      if (name !== "authenticate") await expect(client.call(name), name).rejects.toMatchObject(NO_LOGIN);
+      if (!["authenticate", "healthCheck", "healthWatch"].includes(name))
+        await expect(client.call(name), name).rejects.toMatchObject(NO_LOGIN);
     }
     for (const token of ["x", `${root.token}x`, SECRET.peer])
       await expect(client.call("range", { key: "a" }, { token })).rejects.toMatchObject(INVALID);
   }
-  for (const path of ["/version", "/health"]) expect(await root.http(path)).toMatchObject({ status: 200 });
+  for (const path of ["/version", "/health", "/livez", "/readyz"])
+    expect(await root.http(path)).toMatchObject({ status: 200 });
 });
 
 describe("permissions hold for every call of etcd's API", () => {
@@ -66,6 +68,8 @@ describe("permissions hold for every call of etcd's API", () => {
       web.call("moveLeader", { targetId: 1 }),
       web.call("defragment"),
       web.call("snapshot"),
+      web.call("hash"),
+      web.call("hashKv"),
     );
     expect(await Promise.allSettled(calls)).toMatchObject(calls.map(() => ({ reason: DENIED })));
     const watch = web.stream("watch");

@@ -199,6 +199,7 @@ export class Walk {
           this.#callEtcd(method, token, joined(encodeFrame(method.request, input)), copies);
         yield { name: `etcd's ${method.name}, input ${i}, from the ${name}`, send };
       }
+      if (method.jsonPaths.length === 0) continue;
       for (const [i, input] of [...inputs, ...jsonInputs(bytes)].entries()) {
         const send = (copies: number) => {
           const body = typeof input === "string" ? input : joined(encodeJson(method.request, input));

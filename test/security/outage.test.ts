@@ -2,7 +2,6 @@
 
 import { describe, expect, test } from "vitest";
 
-import { openFront, type FrontOptions } from "../../etcd/index.js";
 import type { Call, Services } from "../../etcd/rpc.js";
 import { METHODS, type MethodName } from "../../etcd/wire/methods.js";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
@@ -12,6 +11,7 @@ import { groupEnd } from "../../server/protocol/group-routes.js";
 import { Client } from "../../service/index.js";
 import { socketsOf } from "../../sim/internal.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { withNodes } from "../harness/sim/node-story.js";
 
@@ -29,14 +29,8 @@ async function scene(cluster: NodeCluster) {
       const lag = log.lag!.bind(log);
       return Object.assign(log, { lag: () => (stale.has(id) ? { ms: Infinity, isCurrent: false } : lag()) });
     };
-    const openEtcdFront = (options: FrontOptions) =>
-      openFront(options, async ({ services, host, port }) => {
-        ports.set(id, services);
-        return { address: { host, port }, connections: 1, endStreams: () => {}, close: async () => {} };
-      });
     return cluster.start(id, {
-      etcdPort: 2379,
-      openEtcdFront,
+      ...socketlessEtcd((services) => ports.set(id, services)),
       stateMachines: { counter },
       groupSettings: { counter: { isOpen: true } },
       watch: (group) => (group === "users" ? { storage: (s) => s, state: (s) => s, engine } : undefined),
@@ -101,6 +95,9 @@ const REQUESTS = {
   alarm: {},
   defragment: {},
   snapshot: {},
+  hash: {},
+  hashKv: {},
+  authStatus: {},
   moveLeader: { targetId: 1 },
 };
 
@@ -108,7 +105,7 @@ describe("an etcd call waits while its node confirms the users, and a stream sta
   /** Makes every call on a node that cannot confirm its users, runs `meanwhile`, and returns the error of each call. */
   async function walk(cluster: NodeCluster, meanwhile: (owner) => unknown) {
     const { owner, stale, call, stream, sleep } = await scene(cluster);
-    const exempt = ["status", "memberList", "authenticate"];
+    const exempt = ["status", "memberList", "authenticate", "healthCheck", "healthWatch"];
     expect([...Object.keys(REQUESTS), ...exempt].sort()).toEqual(Object.keys(METHODS).sort());
     for (const id of [7, 8]) await call(1, "leaseGrant", { id, ttl: 60 });
     await call(1, "campaign", { name: "app/boss", lease: 7 });
@@ -136,6 +133,8 @@ describe("an etcd call waits while its node confirms the users, and a stream sta
         proclaim: "election: not leader",
         defragment: "etcdserver: permission denied",
         snapshot: "etcdserver: permission denied",
+        hash: "etcdserver: permission denied",
+        hashKv: "etcdserver: permission denied",
         moveLeader: "etcdserver: permission denied",
       });
     }));

@@ -91,7 +91,7 @@ describe("settings", () => {
     expect(() => resolveNode({ ...ONE, exposeMetrics: true })).toThrow(/httpPort/);
     const exposed = { ...ONE, exposeMetrics: true, httpPort: 80 };
     expect(resolveNode(exposed)).toMatchObject({ allowUnauthenticated: false, http: { host: "0.0.0.0" } });
-    const probes = ["/healthz", "/readyz", "/metrics"];
+    const probes = ["/healthz", "/livez", "/readyz", "/metrics"];
     const paths = [...probes, "/", "/cluster", "/flags", "/status"];
     const served = (settings: object, host: string, isLocal: boolean): string[] => {
       const options = { ...resolveNode(settings).http, names: [] };

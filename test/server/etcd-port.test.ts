@@ -46,6 +46,38 @@ describe("a node's port for etcd's API", () => {
     expect(cluster.node(1).status().groups["kv"]!.snapshotIndex).toBeGreaterThan(0);
   });
 
+  test("takes transactions and requests up to its own limits, whatever the leader's are", async () => {
+    const cluster = await EtcdNodes.start(3);
+    const leader = (await cluster.leader()).id;
+    const raised = (leader % 3) + 1;
+    await cluster.stop(raised);
+    await cluster.start(raised, { etcdMaxTxnOps: 1000, etcdMaxRequestBytes: "3MiB" });
+    const txn = (count: number) => ({
+      success: Array.from({ length: count }, (_, i) => ({ request_put: put(`${i}`) })),
+    });
+    const large = (bytes: number) => ({ key: base64("k"), value: base64("x".repeat(bytes)) });
+    const errorOf = async (id: number, path: string, request: object) =>
+      (await cluster.post(id, path, request))["message"];
+    expect(await errorOf(leader, "kv/txn", txn(129))).toMatch(/too many operations/);
+    expect(await errorOf(raised, "kv/txn", txn(1000))).toBeUndefined();
+    expect(await errorOf(raised, "kv/txn", txn(1001))).toMatch(/too many operations/);
+    expect(await errorOf(leader, "kv/put", large(2 << 20))).toMatch(/request is too large/);
+    expect(await errorOf(raised, "kv/put", large(3_000_000))).toBeUndefined();
+    expect(await errorOf(raised, "kv/put", large(3 << 20))).toMatch(/request is too large/);
+  });
+
+  test("says whether authentication is on, and spells a hash as a number", async () => {
+    const open = await EtcdNodes.start(1);
+    await open.post(1, "kv/put", put("k"));
+    expect(Object.keys(await open.post(1, "auth/status"))).toEqual(["header"]);
+    const hashed = { hash: expect.any(Number), compact_revision: "-1", hash_revision: "2" };
+    expect(await open.post(1, "maintenance/hashkv")).toMatchObject(hashed);
+    const password = "the secret of the nodes";
+    const secured = await EtcdNodes.start(1, { secret: password });
+    const { token } = await secured.post(1, "auth/authenticate", { name: "root", password });
+    expect(await secured.post(1, "auth/status", {}, token)).toMatchObject({ enabled: true });
+  });
+
   test("says why it cannot serve at cluster version 1", async () => {
     const warnings: string[] = [];
     const ignore = (): void => {};

@@ -14,7 +14,7 @@ async function get(node: KvNode, path: string, method = "GET"): Promise<{ status
 test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (engine) => {
   const nodes = await TestNodes.prepare(3, { engine, httpPort: 0 });
   const lonely = await nodes.start(1);
-  expect(await get(lonely, "/healthz")).toEqual({ status: 200, text: "ok\n" });
+  for (const path of ["/healthz", "/livez"]) expect(await get(lonely, path)).toEqual({ status: 200, text: "ok\n" });
   expect(await get(lonely, "/readyz")).toEqual({
     status: 503,
     text: "the node is waiting for its peers to admit it\ngroup kv knows no leader\n",

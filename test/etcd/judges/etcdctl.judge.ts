@@ -153,6 +153,20 @@ describe.concurrent("etcdctl", () => {
     expect(urls.sort()).toEqual(cluster.urls.toSorted());
   });
 
+  test("endpoint hashkv agrees across the nodes", async ({ expect }) => {
+    const hashesAfter = async (value: string): Promise<string[]> => {
+      const { header } = await json<{ header: { revision: number } }>("put", "hash/a", value);
+      return eventually("three members have a URL", async () => {
+        const lines = (await etcdctl("endpoint", "hashkv", "--cluster", `--rev=${header.revision}`)).trim().split("\n");
+        return lines.length === 3 && lines.map((line) => line.split(", ")[1]!);
+      });
+    };
+    const first = await hashesAfter("1");
+    const second = await hashesAfter("2");
+    expect([new Set(first).size, new Set(second).size]).toEqual([1, 1]);
+    expect(first).not.toEqual(second);
+  });
+
   test("endpoint status shows one leader, and endpoint health succeeds", async ({ expect }) => {
     const rows = await eventually("one endpoint is the leader", async () => {
       const cells = (await etcdctl("endpoint", "status"))

@@ -9,7 +9,10 @@ import { header, serve, until } from "./stubs.js";
 
 describe.each(PROTOCOLS)("calls over %s", (protocol) => {
   test("dispatches every unary method, and frees its memory", async () => {
-    const names = Object.values(METHODS).flatMap(({ name, isStream }) => (isStream ? [] : [name]));
+    // The response of gRPC's health service has no header, and probes.test.ts covers it.
+    const names = Object.values(METHODS).flatMap(({ name, isStream }) =>
+      isStream || name === "healthCheck" ? [] : [name],
+    );
     const stubs = Object.fromEntries(names.map((name, i) => [name, async () => ({ header: { revision: i } })]));
     const { client, calls, memory, server } = await serve(stubs);
     const etcd = client({ protocol });

@@ -24,6 +24,7 @@ const SCALARS: Record<number, fc.Arbitrary<unknown>> = {
   [Kind.id]: fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n).map(int64),
   [Kind.uid]: fc.bigInt(0n, 2n ** 64n - 1n).map(int64),
   [Kind.bool]: fc.boolean(),
+  [Kind.uint32]: fc.nat(2 ** 32 - 1),
   [Kind.enum]: fc.integer({ min: -1, max: 5 }),
   [Kind.key]: bytes.map((key) => Buffer.from(key).toString("latin1")),
   [Kind.value]: fc.oneof(
@@ -151,7 +152,7 @@ export function sizedTests(size: Size): void {
     const decode = (type: Type, body: Buffer) => read(new GrpcDeframer(type, REQUEST_LIMITS), body)[0];
 
     test("agrees with protobufjs's own codec", () => {
-      const scalars = ["int64", "int64", "uint64", "bool", "int32", "bytes", "bytes", "string"];
+      const scalars = ["int64", "int64", "uint64", "bool", "int32", "uint32", "bytes", "bytes", "string"];
       const root = new protobuf.Root();
       for (const { name, fields } of Object.values(TYPES)) {
         const type = new protobuf.Type(name);

@@ -72,7 +72,6 @@ describe("the JSON gateway", () => {
 test.each([
   ["Cluster/MemberAdd", "cluster/member/add", "member add"],
   ["Cluster/MemberRemove", "cluster/member/remove", "member remove"],
-  ["Maintenance/HashKV", "maintenance/hash", "status"],
   ["Auth/AuthEnable", "auth/enable", "user add"],
   ["Auth/RoleGrantPermission", "auth/role/grant", "user add"],
   ["Auth/UserList", "auth/user/list", "user list"],

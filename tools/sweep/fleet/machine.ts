@@ -98,7 +98,11 @@ export class FleetMachine extends Machine {
       disk: process.disk,
       sockets: process.sockets,
       ...(logger && { logger }),
-      ...(hasEtcd && { etcdPort: ETCD_PORT, openEtcdFront: (options) => openFront(options, etcdPortOf(process)) }),
+      ...(hasEtcd && {
+        etcdPort: ETCD_PORT,
+        measure: false,
+        openEtcdFront: (options) => openFront(options, etcdPortOf(process)),
+      }),
     });
   }
 
