@@ -9,6 +9,18 @@ export const etcdAccessMutants: readonly Mutant[] = [
     scripts: ["test/etcd/auth.test.ts"],
   },
   {
+    name: "any-user-saves-a-snapshot",
+    bug: "a user without the operator role gets all keys through Maintenance.Snapshot",
+    edits: [
+      [
+        "etcd/snapshot-service.ts",
+        `call.rights.operate("take a snapshot in etcd's format", () => this.#freeze())`,
+        "this.#freeze()",
+      ],
+    ],
+    scripts: ["test/security/audit-walk.test.ts"],
+  },
+  {
     name: "client-secret-logs-in-as-root",
     bug: "the client secret is accepted as the password of root",
     edits: [
