@@ -18,7 +18,7 @@ async function exported({ replica }: EtcdScene, base = 0) {
   const frozen = new FrozenKeys(replica(0).store);
   const { mark, versions } = runToEnd(frozen.revisions());
   const rows = Array.from(versions(), ({ revision, key, item }) =>
-    item === null ? `${revision - base} delete ${key}` : `${revision - base} ${key}=${item.value}`,
+    item === null ? `${revision - base} delete ${key}` : `${revision - base} ${key}=${item.value as string}`,
   );
   return { mark: mark - base, revision: frozen.revision - base, rows };
 }
@@ -110,7 +110,7 @@ describe("Maintenance.Snapshot", () => {
     "reserves memory, waits for its client, and sends the store as it was, with its hash",
     etcdStory(async (scene) => {
       const open = await served(scene);
-      const reserveResponse = vi.fn();
+      const reserveResponse = vi.fn<(bytes: number) => undefined>();
       const stream = await open({ memory: { ...UNLIMITED_MEMORY, reserveResponse } });
       const expected = Buffer.concat([...new SnapshotWriter(scene.replica(0).store, 0).chunks()]);
       await scene.clerk().append("key0", "later");
@@ -147,7 +147,7 @@ describe("Maintenance.Snapshot", () => {
     "ends when the caller's login does, or a snapshot replaces the store",
     etcdStory(async (scene) => {
       const open = await served(scene);
-      const login = { confirmation: { isConfirmed: () => true }, check: vi.fn() };
+      const login = { confirmation: { isConfirmed: () => true }, check: vi.fn<() => void>() };
       const ofUser = await open({ rights: { ...callOf().rights, login } });
       const ofRoot = await open();
       login.check.mockImplementation(() => {
@@ -157,7 +157,7 @@ describe("Maintenance.Snapshot", () => {
       expect(ofUser.outcome).toContain("invalid auth token");
 
       const { store } = scene.replica(0);
-      store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
+      await store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
       await scene.runtime.clock.sleep(2000);
       expect(ofRoot.outcome).toContain("replaced its state");
     }),

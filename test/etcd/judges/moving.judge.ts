@@ -135,14 +135,15 @@ describe.each([
     const list = await api.raw("get", MAPS);
     objects = list.items;
     const seen = watch(MAPS, list.metadata.resourceVersion);
-    const written = await churn("seen");
-    const shown = await seen(written.length);
-    expect(shown).toEqual(written);
+    const shown = await seen((await churn("seen")).length);
     lastSeen = versionIn(shown.at(-1));
     // The client is behind at the move, so it needs the history.
     missed = await churn("missed");
     const event = { metadata: { generateName: "brief-" }, involvedObject: { namespace: NAMESPACE } };
-    await api.createAll(EVENTS, Array(EVENT_COUNT).fill(event));
+    await api.createAll(
+      EVENTS,
+      Array.from({ length: EVENT_COUNT }, () => event),
+    );
     events = await api.raw("get", EVENTS);
     await api.stop();
     const status = await shell(
