@@ -1,9 +1,10 @@
 // Backups in etcd's format. Such a file holds one key/value group that is not sharded. The writer is in etcd/, which is loaded
 // only when one is asked for.
 
-import { InvalidArgumentError, refusal } from "../../runtime/index.js";
-import type { KvStore } from "../../kvraft/internal.js";
+import { InvalidArgumentError, realRuntime, refusal } from "../../runtime/index.js";
+import type { KvStore, Retention } from "../../kvraft/internal.js";
 import { BackupError } from "./errors.js";
+import { limitsOfNode } from "./etcd-contents.js";
 import { visitBackup, type BackupBytes } from "./format.js";
 import { replayStore } from "./restore-groups.js";
 
@@ -35,6 +36,12 @@ export function noSuchStore(group: string, stores: readonly string[]): InvalidAr
   );
 }
 
+/** Keeps as much of the history since the last compaction as fits into this process. */
+function fittingHistory(): Retention {
+  const { stateBytes: bytes, heapBytes = bytes, historyBytes = 0 } = limitsOfNode(undefined, realRuntime());
+  return { bytes, heapBytes, historyBytes, lastsUntilCompacted: true, onEvicted: () => {} };
+}
+
 /** Converts one group of a backup, which it loads into memory. @throws BackupFileError, BackupError, InvalidArgumentError */
 export async function* toEtcdFormat(
   backup: BackupBytes,
@@ -51,7 +58,7 @@ export async function* toEtcdFormat(
       if (found.kind !== "kv") return;
       stores.push(found.name);
       if (found.name !== group || chunks !== undefined) return;
-      const { store } = await replayStore(found);
+      const { store } = await replayStore(found, fittingHistory());
       store.collectAll();
       chunks = write(group, store, nowMs);
     },

@@ -2,7 +2,7 @@
 // anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 
 import { EntryType } from "../../consensus/index.js";
-import { JOBS, oldFormat, type Value } from "../../kvraft/internal.js";
+import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
 import { concatBytes, decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import { CLUSTER_VERSION_3, clusterTag, FIRST_RULES } from "../../service/internal.js";
@@ -102,8 +102,18 @@ export interface LoadedStore {
   beginWith(state: () => Iterable<Uint8Array>): FirstState;
 }
 
-export async function replayStore(group: BackupGroup): Promise<LoadedStore> {
+/** A restore drops the history, which may be as large as the memory of the node that it comes from. */
+const NO_HISTORY: Retention = {
+  bytes: 0,
+  heapBytes: 0,
+  historyBytes: 0,
+  lastsUntilCompacted: false,
+  onEvicted: () => {},
+};
+
+export async function replayStore(group: BackupGroup, retention = NO_HISTORY): Promise<LoadedStore> {
   const store = new GroupStore(0);
+  store.retention = retention;
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
   const end = endOf(group);
   return {

@@ -33,6 +33,18 @@ test("a backup in etcd's format holds one group, and is the same online and from
   expect(readFileSync(file).equals(expected)).toBe(true);
 });
 
+test("a backup from a directory has the history that no client has compacted, beyond the log's limit for it", async () => {
+  // In this heap, that limit is 256 KiB.
+  const nodes = await TestNodes.start(1, { etcdPort: 0, runtime: { ...realRuntime(), heapBytes: 16 << 20 } });
+  const { clerk } = nodes.node(1);
+  await clerk.put("k", "the first value");
+  for (let i = 0; i < 5; i++) await clerk.put("k", "x".repeat(100_000));
+  await nodes.stop(1);
+  const file = join(scratch(), "kv.db");
+  await kvraft(["backup", file, "--format", "etcd", "--from-dir", join(nodes.dataDir, "node-1")]);
+  expect(readFileSync(file).includes("the first value")).toBe(true);
+});
+
 test("a leader that ignores the format is refused, and its capture is released", async () => {
   const replies = {
     "Backup.Plan": { groups: [{ name: "kv", kind: "kv", bytes: 0 }] },
