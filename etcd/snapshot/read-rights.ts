@@ -34,7 +34,9 @@ function widest(prefixes: readonly string[]): string[] {
 }
 
 export function nearestRights(permissions: readonly Permission[]): NearestRights {
-  const [read, write, widened]: [string[], string[], string[]] = [[], [], []];
+  const read: string[] = [];
+  const write: string[] = [];
+  const widened: string[] = [];
   const omitted: [string, string][] = [];
   for (const permission of permissions) {
     const { type, key, rangeEnd } = permission;

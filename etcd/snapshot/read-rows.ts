@@ -8,8 +8,7 @@ import { REVISION_KEY_BYTES, REVISION_SEPARATOR, RevisionKeyAt, TOMBSTONE } from
 import { damage } from "./read-file.js";
 import type { Row } from "./read-tree.js";
 
-const STORED = typesOf({
-  Lease: "ID:id TTL remaining_ttl",
+const AUTH_TYPES = typesOf({
   User: "name:string password:key roles:string*",
   Role: "name:string permissions:Permission*",
   Permission: "type key:key range_end:key",
@@ -55,9 +54,9 @@ function decoder<T>(type: Type): (row: Encoded) => T {
 }
 
 export const keyValueOf: (row: Encoded) => KeyValueRow = decoder(TYPES.KeyValue);
-export const leaseOf: (row: Encoded) => LeaseRow = decoder(STORED.Lease);
-export const userOf: (row: Encoded) => { name: string; roles: readonly string[] } = decoder(STORED.User);
-export const roleOf: (row: Encoded) => { name: string; permissions: readonly Permission[] } = decoder(STORED.Role);
+export const leaseOf: (row: Encoded) => LeaseRow = decoder(TYPES.StoredLease);
+export const userOf: (row: Encoded) => { name: string; roles: readonly string[] } = decoder(AUTH_TYPES.User);
+export const roleOf: (row: Encoded) => { name: string; permissions: readonly Permission[] } = decoder(AUTH_TYPES.Role);
 
 export const isTombstone = (key: Buffer): boolean =>
   key.length === REVISION_KEY_BYTES + 1 && key[RevisionKeyAt.tombstone] === TOMBSTONE;

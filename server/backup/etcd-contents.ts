@@ -98,7 +98,7 @@ export function describeEtcd(database: EtcdDatabase, rightsOf: typeof nearestRig
 
 function nearestUser(name: string, isRoot: boolean, rights: NearestRights): Pick<EtcdUser, "commands" | "notes"> {
   const without = (note: string): Pick<EtcdUser, "commands" | "notes"> => ({ commands: [], notes: [note] });
-  if (name === ROOT) return without("needs no user: root logs in with the nodes' secret as its password");
+  if (name === ROOT) return without("needs no user, and logs in with the nodes' secret as its password");
   if (name === DEFAULT_USER)
     return without("this name stands for every caller without a user; add it under another one");
   if (!USER_NAME.test(name) || name.startsWith("-"))

@@ -30,7 +30,8 @@ export const revisionKey = (revision: number, sub = 0, suffix = ""): Buffer =>
   Buffer.concat([int64(revision), Buffer.from("_"), int64(sub), Buffer.from(suffix)]);
 
 export interface Stored {
-  readonly value: Buffer;
+  /** In Latin-1. */
+  readonly value: string;
   readonly created: number;
   readonly modified: number;
   readonly version: number;
@@ -62,7 +63,7 @@ export class Model {
       }
       const value = Buffer.from(given);
       const { created = modified, version = 0 } = state.get(key) ?? {};
-      state.set(key, { value, created, modified, version: version + 1, lease });
+      state.set(key, { value: value.toString("latin1"), created, modified, version: version + 1, lease });
       this.add("key", revisionKey(modified, sub++), message(bytes, created, modified, version + 1, value, lease));
     }
     if (sub > 0) this.states.push(state);

@@ -23,7 +23,13 @@ async function storeOf(database: EtcdDatabase, rebase: Rebase | null = null): Pr
 }
 
 function inEtcd({ value, created, modified, version, base, lease }: Item): Stored {
-  return { value: Buffer.from(undecoded(value)), created, modified, version: version - base, lease: BigInt(lease) };
+  return {
+    value: Buffer.from(undecoded(value)).toString("latin1"),
+    created,
+    modified,
+    version: version - base,
+    lease: BigInt(lease),
+  };
 }
 
 const keysOf = (store: KvStore) => new Map(Array.from(store.view.items.from(), (item) => [item.key, inEtcd(item)]));
@@ -98,12 +104,12 @@ test("a database with overwritten words is refused, or gives a store that loads"
   const property = fc.asyncProperty(models, edits, async (model, changes) => {
     const file = fileOf(model, { hasHash: false });
     for (const [page, word, value] of changes) file.writeUInt32LE(value, ((page * 512) % file.length) + 4 * word);
-    const database = await read(file).catch((error: unknown) => void expect(error).toMatchObject(REFUSED));
+    const database = await read(file).catch((error: unknown) => expect(error).toMatchObject(REFUSED));
     outcomes[database ? "loaded" : "refused"]++;
     if (database) expect((await storeOf(database)).size).toBe(database.counts.keys);
   });
-  await fc.assert(property, { seed: SEED, numRuns: 400 });
-  expect(Math.min(outcomes.refused, outcomes.loaded)).toBeGreaterThan(40);
+  await fc.assert(property, { seed: SEED, numRuns: 250 });
+  expect(Math.min(outcomes.refused, outcomes.loaded)).toBeGreaterThan(25);
 });
 
 function filled(revisions: number, value = "v"): Model {

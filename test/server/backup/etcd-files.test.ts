@@ -55,9 +55,9 @@ test("a stream that exceeds the memory for it goes through a temporary file, whi
   const file = fileOf(new Model().commit(["a", value]).commit(["b", value]), { pageSize: 4096 });
   const chunks = [file.subarray(0, 5e6), file.subarray(5e6)];
   expect((await inspectBackup(chunks)).sha256).toBe(createHash("sha256").update(file).digest("hex"));
-  await restore(chunks, { dataDir });
+  await restore(chunks, { dataDir, engine: "paxos" });
   expect(readdirSync(dataDir)).toEqual(["node-1"]);
-  await using kv = await openStore({ dataDir });
+  await using kv = await openStore({ dataDir, engine: "paxos" });
   expect((await kv.get("b")) === value).toBe(true);
 });
 

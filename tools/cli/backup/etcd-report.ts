@@ -39,10 +39,10 @@ export const nameOfFile = ({ kind }: EtcdContents): string =>
   kind === "snapshot" ? "a snapshot of etcd" : "the database of an etcd member";
 
 export function describeHistory({ history, revision, compactedRevision }: EtcdContents): string {
-  if (history === undefined || history.firstRevision > revision) return "none";
-  const range = `revisions ${history.firstRevision} to ${revision}, ${bytes(history.bytes)}`;
-  const isWhole = history.firstRevision === compactedRevision + 1;
-  return isWhole ? range : `${range}; older ones exceed a node's memory (--max-memory-bytes)`;
+  const { firstRevision = Infinity, bytes: size = 0 } = history ?? {};
+  const kept = firstRevision > revision ? "none" : `revisions ${firstRevision} to ${revision}, ${bytes(size)}`;
+  const isWhole = firstRevision === compactedRevision + 1;
+  return isWhole ? kept : `${kept}; more would exceed a node's memory (restore's --max-memory-bytes)`;
 }
 
 export function describeEtcdFile(backup: BackupInspection, etcd: EtcdContents): string {
@@ -75,7 +75,7 @@ function describeUsers({ isAuthEnabled, users, roles }: EtcdContents): string[] 
   const advice = "once the nodes run, add the nearest users; each new secret replaces a password";
   if (!isAuthEnabled) return [`${what}; etcd did not enforce them. If you need them, ${advice}:`, ...lines];
   return [
-    `${what}. etcd required a login, so start the nodes with a secret or with TLS`,
+    `${what}; etcd required a login, so start the nodes with a secret or with TLS`,
     `${advice}:`,
     ...lines,
     "  # until this runs, a certificate that names no user may read and write every key",
