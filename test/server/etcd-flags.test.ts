@@ -53,10 +53,10 @@ test("serve lists all of etcd's flags at once, and passes those that both have",
   const { code, err } = await kvraft(["serve", ...args]);
   expect(code).toBe(2);
   expect(err.split("\n").slice(0, 5)).toEqual([
-    "error: kvraft serve does not take etcd's flags",
+    "error: these are flags of etcd",
     "  --name: use --myid, the node's number in --nodes",
-    "  --cors: kvraft has no such setting, so leave it out",
-    "  --experimental-anything: kvraft has no such setting, so leave it out",
+    "  --cors: there is no such setting, so leave it out",
+    "  --experimental-anything: there is no such setting, so leave it out",
     "(run with --help for usage)",
   ]);
   expect((await kvraft(["serve", "--log-levle", "info"])).err).toContain("Did you mean --log-level?");

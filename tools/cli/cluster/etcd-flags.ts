@@ -5,20 +5,23 @@ import { sourcesOf } from "../../../runtime/index.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import { isServiceLink, type UnknownVariable } from "../../../server/config/sources.js";
 
-const NO_SETTING = "kvraft has no such setting, so leave it out";
+const NO_SETTING = "there is no such setting, so leave it out";
 
 /** The advice for etcd's flags, which are matched without `experimental-`. A setting of kvraft stands in braces. */
 const ADVICE: readonly (readonly [flags: RegExp, advice: string])[] = [
   [/^name$/, "use {myid}, the node's number in {nodes}"],
-  [/^(data|wal)-dir$/, 'use {dataDir}; to bring etcd\'s data there, run "kvraft restore"'],
+  [/^(data|wal)-dir$/, 'use {dataDir}; to bring etcd\'s data there, run "kvraft restore FILE"'],
   [/^config-file$/, "use --config, with a file of kvraft's own settings"],
   [
     /^initial-cluster$|^initial-advertise-peer-urls$|^discovery/,
     "list the nodes in {nodes}, as 1=HOST:PORT,2=HOST:PORT",
   ],
   [/^initial-cluster-token$/, "use {clusterId}"],
-  [/^initial-cluster-state$/, 'a new cluster needs no setting; to join one, use {join} and "kvraft member add"'],
-  [/^force-new-cluster$/, 'run "kvraft backup --from-dir" and "kvraft restore"'],
+  [
+    /^initial-cluster-state$/,
+    'a new cluster needs no setting; to join one, use {join} and "kvraft member add ID=HOST:PORT"',
+  ],
+  [/^force-new-cluster$/, 'run "kvraft backup FILE --from-dir DIR" and "kvraft restore FILE"'],
   [/^listen-peer-urls$/, "use {bind.host} and {bind.port}"],
   [/^listen-client(-http)?-urls$/, "use {etcdHost} and {etcdPort}"],
   [/^advertise-client-urls$/, "use {etcdUrl}"],
@@ -27,14 +30,14 @@ const ADVICE: readonly (readonly [flags: RegExp, advice: string])[] = [
   [/^key-file$/, "use {etcdTls.keyFile}"],
   [/^trusted-ca-file$/, "use {etcdTls.caFile}"],
   [/^client-cert-auth$/, "{etcdTls.caFile} requires client certificates, unless you set {etcdAllowPassword}"],
-  [/^auto-tls$/, "kvraft makes no certificates; use {etcdTls.certFile} and {etcdTls.keyFile}"],
+  [/^auto-tls$/, "a node makes no certificates; use {etcdTls.certFile} and {etcdTls.keyFile}"],
   [/^peer-(client-)?cert-file$/, "use {tls.certFile}"],
   [/^peer-(client-)?key-file$/, "use {tls.keyFile}"],
   [/^peer-trusted-ca-file$|^peer-client-cert-auth$/, "use {tls.caFile}; nodes always verify each other's certificates"],
   [/^peer-cert-allowed-/, "use {tls.nodeName}"],
-  [/^peer-auto-tls$/, "kvraft makes no certificates; use {tls.certFile} and {tls.keyFile}, or {secretFile}"],
-  [/^auth-token|^bcrypt-cost$|^root-password$/, 'use {secretFile}, and add users with "kvraft user add"'],
-  [/^client-crl-file$|^client-cert-allowed-/, 'refuse a certificate with "kvraft user remove"'],
+  [/^peer-auto-tls$/, "a node makes no certificates; use {tls.certFile} and {tls.keyFile}, or {secretFile}"],
+  [/^auth-token|^bcrypt-cost$|^root-password$/, 'use {secretFile}, and add users with "kvraft user add NAME"'],
+  [/^client-crl-file$|^client-cert-allowed-/, 'refuse a certificate with "kvraft user remove NAME"'],
   [/^quota-backend-bytes$/, "use {maxStateBytes}, within {maxMemoryBytes}"],
   [/^auto-compaction-/, "use {historyRetention} for a time, or {maxHistoryBytes} for a size"],
   [/^max-txn-ops$/, "use {etcdMaxTxnOps}"],
@@ -45,7 +48,7 @@ const ADVICE: readonly (readonly [flags: RegExp, advice: string])[] = [
   [/corrupt-check|^compact-hash-check/, "use {verifyInterval}"],
   [
     /^log(ger|-level|-outputs|-format|-package-levels)$|^debug$|log-rotation/,
-    "kvraft logs JSON to standard error; use {logLevel}",
+    "a node logs JSON to standard error; use {logLevel}",
   ],
   [/^max-(snapshots|wals|learners|concurrent-streams)$|^(backend|compaction|snapshot-catchup|warning)-/, NO_SETTING],
   [/^(grpc|socket|v2)-|^proxy|^enable-(v2|pprof|grpc-gateway|lease-checkpoint)|^watch-progress-/, NO_SETTING],
@@ -75,7 +78,7 @@ export function etcdFlagsError(args: readonly string[]): string | null {
       const advice = adviceFor(name, "flag");
       return advice === undefined ? [] : `\n  --${name}: ${advice}`;
     });
-  return lines.length === 0 ? null : `error: kvraft serve does not take etcd's flags${lines.join("")}`;
+  return lines.length === 0 ? null : `error: these are flags of etcd${lines.join("")}`;
 }
 
 /** Returns a warning for each of etcd's variables. It never quotes a value, which may be a password. */
