@@ -83,7 +83,15 @@ export async function readSample(
   clerk: Clerk,
   { prefix, keys, coordination }: Sample,
 ): Promise<Record<string, unknown>> {
-  const read = (key: string) => (coordination === undefined ? clerk.read(key, LIMIT) : clerk.entry(key, LIMIT));
+  const read = async (key: string) => {
+    if (coordination === undefined) return await clerk.read(key, LIMIT);
+    const entry = await clerk.entry(key, LIMIT);
+    if (entry?.remainingMs === undefined) return entry;
+    // The time left differs with each reading.
+    const { remainingMs, ...lasting } = entry;
+    expect(remainingMs, key).toBeGreaterThan(0);
+    return lasting;
+  };
   const view: Record<string, unknown> = {};
   await Promise.all(keys.map(async (key) => (view[key] = await read(key))));
   if (coordination === undefined) return view;
