@@ -41,22 +41,30 @@ export interface Permission {
   readonly rangeEnd: ByteString;
 }
 
-type Encoded = Pick<Row, "value" | "position">;
-
-function decoder<T>(type: Type): (row: Encoded) => T {
-  return ({ value, position }) => {
-    try {
-      return decodeProtobuf(type, new Builder(LIMITS), value, 0, value.length) as T;
-    } catch {
-      throw damage(`the row at byte ${position} is not a valid ${type.name}`);
-    }
-  };
+interface UserRow {
+  readonly name: string;
+  readonly roles: readonly string[];
 }
 
-export const keyValueOf: (row: Encoded) => KeyValueRow = decoder(TYPES.KeyValue);
-export const leaseOf: (row: Encoded) => LeaseRow = decoder(TYPES.StoredLease);
-export const userOf: (row: Encoded) => { name: string; roles: readonly string[] } = decoder(AUTH_TYPES.User);
-export const roleOf: (row: Encoded) => { name: string; permissions: readonly Permission[] } = decoder(AUTH_TYPES.Role);
+interface RoleRow {
+  readonly name: string;
+  readonly permissions: readonly Permission[];
+}
+
+type Encoded = Pick<Row, "value" | "position">;
+
+function decodeRow(type: Type, { value, position }: Encoded): unknown {
+  try {
+    return decodeProtobuf(type, new Builder(LIMITS), value, 0, value.length);
+  } catch {
+    throw damage(`the row at byte ${position} is not a valid ${type.name}`);
+  }
+}
+
+export const keyValueOf = (row: Encoded): KeyValueRow => decodeRow(TYPES.KeyValue, row) as KeyValueRow;
+export const leaseOf = (row: Encoded): LeaseRow => decodeRow(TYPES.StoredLease, row) as LeaseRow;
+export const userOf = (row: Encoded): UserRow => decodeRow(AUTH_TYPES.User, row) as UserRow;
+export const roleOf = (row: Encoded): RoleRow => decodeRow(AUTH_TYPES.Role, row) as RoleRow;
 
 export const isTombstone = (key: Buffer): boolean =>
   key.length === REVISION_KEY_BYTES + 1 && key[RevisionKeyAt.tombstone] === TOMBSTONE;

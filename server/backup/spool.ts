@@ -65,7 +65,9 @@ export class Spool {
 
   /** Stores a whole stream, for a reader that needs random access. @throws DiskFullError, DiskFailedError, and the stream's errors */
   async addBytes(chunks: AsyncIterable<Uint8Array>): Promise<Pick<DiskFile, "read" | "size">> {
-    const fail = (error: unknown): Promise<never> => Promise.reject(this.#explain(error));
+    const fail = (error: unknown): never => {
+      throw this.#explain(error);
+    };
     const start = this.#fileBytes;
     let waiting: Uint8Array[] = [];
     let size = 0;

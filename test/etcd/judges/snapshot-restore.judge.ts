@@ -21,7 +21,7 @@ class RestoredCluster extends Cluster {
     const nodes = cluster.nodes.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",");
     const flags = ["--nodes", nodes, "--data-dir", join(cluster.directory, "data"), "--keep-revisions", "--json"];
     const { out, err } = await kvraft(["restore", file, ...flags]);
-    expect(err).toBe("");
+    if (err !== "") throw new Error(err);
     return [await cluster.begin({}), JSON.parse(out) as RestoreReport];
   }
 

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { EtcdDatabase, type Rebase } from "../../../etcd/snapshot/read-database.js";
@@ -104,7 +104,10 @@ test("a database with overwritten words is refused, or gives a store that loads"
   const property = fc.asyncProperty(models, edits, async (model, changes) => {
     const file = fileOf(model, { hasHash: false });
     for (const [page, word, value] of changes) file.writeUInt32LE(value, ((page * 512) % file.length) + 4 * word);
-    const database = await read(file).catch((error: unknown) => expect(error).toMatchObject(REFUSED));
+    const database = await read(file).catch((error: unknown) => {
+      expect(error).toMatchObject(REFUSED);
+      return null;
+    });
     outcomes[database ? "loaded" : "refused"]++;
     if (database) expect((await storeOf(database)).size).toBe(database.counts.keys);
   });
