@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
-import { existsSync, readdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { gzipSync } from "node:zlib";
 
 import { expect, test } from "vitest";
 
@@ -75,6 +76,19 @@ test("a bad file, or an option that does not fit it, is refused before anything 
   await expect(restore([file.subarray(0, -1)], { dataDir })).rejects.toMatchObject(truncated);
   await expect(restore([file.fill(1, 2000, 2001)], { dataDir })).rejects.toThrow("its SHA-256 is wrong");
   expect(existsSync(dataDir)).toBe(false);
+});
+
+test("given etcd's data directory or a compressed snapshot, the commands say which file they take", async () => {
+  const folder = scratch();
+  const database = join(folder, "member", "snap", "db");
+  const compressed = join(folder, "etcd.db.gz");
+  mkdirSync(dirname(database), { recursive: true });
+  writeFileSync(database, fileOf(small()));
+  writeFileSync(compressed, gzipSync(fileOf(small())));
+  for (const command of [["inspect"], ["restore", "--nodes", "1=127.0.0.1:7001", "--data-dir", join(folder, "new")]]) {
+    expect((await kvraft([...command, folder])).err).toContain(`stop etcd and name ${database}`);
+    expect((await kvraft([...command, compressed])).err).toMatch(/etcdctl snapshot save.*decompress/);
+  }
 });
 
 test("the commands read a file or a pipe, and say what does not carry over", async () => {

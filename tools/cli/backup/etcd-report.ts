@@ -1,10 +1,12 @@
 // Describes a file of etcd for `kvraft restore` and `kvraft inspect`.
 
 import { statSync } from "node:fs";
+import { join } from "node:path";
 
 import type { EtcdContents } from "../../../server/backup/etcd-contents.js";
 import type { BackupInspection } from "../../../server/backup/inspect.js";
 import { HintedBytes } from "../../../server/backup/source.js";
+import { ConfigError } from "../../../server/config/error.js";
 import { nodeSettings } from "../../../server/config/settings.js";
 import type { ProgressBar } from "../progress.js";
 import { bytes, table } from "../table.js";
@@ -25,6 +27,14 @@ export function withHints(chunks: AsyncIterable<Uint8Array>, file: string, bar: 
     onProgress: (pass, fraction) =>
       bar.update(fraction, pass === "writing" ? "writing the nodes" : `${pass} etcd's file`),
   });
+}
+
+/** @throws ConfigError that names the file to use, if `path` is the data directory of an etcd member. */
+export function refuseEtcdDirectory(path: string): void {
+  const database = join(path, "member", "snap", "db");
+  if (!isRegular(database)) return;
+  const advice = `name a file of "etcdctl snapshot save", or stop etcd and name ${database}`;
+  throw new ConfigError("file", `${path} is a data directory of etcd; ${advice}`);
 }
 
 function isRegular(file: string): boolean {

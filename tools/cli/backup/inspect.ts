@@ -11,7 +11,7 @@ import { addCommand } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { visible } from "../visible.js";
-import { describeEtcdFile, withHints } from "./etcd-report.js";
+import { describeEtcdFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
 import { describeBackup, fileBytes } from "./files.js";
 
 /** Adds `kvraft inspect`, which reads a backup or a data directory without modifying it. */
@@ -57,8 +57,9 @@ function logDirectories(dir: string): string[] {
   } catch (error) {
     throw new ConfigError("dir", `${dir} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
-  if (found.length === 0) throw new ConfigError("dir", `${dir} and its subdirectories hold no node data`);
-  return found.sort();
+  if (found.length > 0) return found.sort();
+  refuseEtcdDirectory(dir);
+  throw new ConfigError("dir", `${dir} and its subdirectories hold no node data`);
 }
 
 function errorsAsData(_key: string, value: unknown): unknown {

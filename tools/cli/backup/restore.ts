@@ -14,7 +14,7 @@ import { interruptible } from "../interruption.js";
 import { Exit, type Outside } from "../outside.js";
 import { ProgressBar } from "../progress.js";
 import { visible } from "../visible.js";
-import { describeHistory, describeMove, listed, nameOfFile, withHints } from "./etcd-report.js";
+import { describeHistory, describeMove, listed, nameOfFile, refuseEtcdDirectory, withHints } from "./etcd-report.js";
 import { counted, describeShards } from "./files.js";
 
 const ownFlags = {
@@ -90,6 +90,7 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
     throw new ConfigError("nodes", "name the nodes of the new cluster with --nodes 1=host:port,... or --config FILE");
   }
   if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
+  refuseEtcdDirectory(file);
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
   const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
   const ofEtcd = {
