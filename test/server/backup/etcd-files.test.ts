@@ -91,6 +91,16 @@ test("given etcd's data directory or a compressed snapshot, the commands say whi
   }
 });
 
+test("--max-memory-bytes bounds the history that is kept", async () => {
+  const model = new Model();
+  for (let i = 0; i < 20; i++) model.commit(["a", "x".repeat(1e6)]);
+  const flags = ["--nodes", "1=127.0.0.1:7001", "--data-dir", scratch(), "--max-memory-bytes", "1MiB"];
+  const input = fileOf(model, { pageSize: 4096 });
+  const { out, err } = await kvraft(["restore", "-", "--keep-revisions", ...flags], {}, { input, isTerminal: false });
+  expect(err).toBe("");
+  expect(out).toContain("more would exceed a node's memory");
+});
+
 test("the commands read a file or a pipe, and say what does not carry over", async () => {
   const model = small()
     .commit(["k".repeat(9000), ""])

@@ -55,7 +55,7 @@ const ownFlags = {
     "the group for etcd's keys (default: the one that etcd's API serves)",
   ),
   maxMemoryBytes: setting(
-    nonEmpty,
+    integer(0, Number.MAX_SAFE_INTEGER, "bytes"),
     undefined,
     "<bytes>",
     "memory of a new node, which bounds etcd's history (default: this machine's)",
