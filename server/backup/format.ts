@@ -165,7 +165,7 @@ function truncation(length: number): BackupFileError {
 function checkPreamble(bytes: Uint8Array): void {
   if (bytes.subarray(0, MAGIC.length).some((byte, i) => byte !== MAGIC[i])) {
     const advice =
-      "name a file that `kvraft backup` or `etcdctl snapshot save` wrote, and decompress or decrypt it first if needed";
+      "name a file of `kvraft backup FILE` or `etcdctl snapshot save`, and decompress or decrypt it first if needed";
     throw new BackupFileError("NOT_A_BACKUP", `this is not a kvraft backup; ${advice}`);
   }
   if (bytes.length < PREAMBLE_BYTES) throw truncation(bytes.length);
