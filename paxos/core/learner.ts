@@ -13,6 +13,8 @@ const MAX_SCALE = 1024;
 
 /** On a lossy network, a Learn request counts as lost after this fraction of the election timeout. */
 const LEARN_TIMEOUT_FRACTION = 0.5;
+/** On a reliable network, its source counts as stalled after this many election timeouts. */
+const STALLED_TIMEOUTS = 5;
 
 /**
  * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the chosen
@@ -40,10 +42,12 @@ export function noteChosen(state: PaxosState, index: number, from: number): void
  * allows.
  */
 export function requestChosen(state: PaxosState): void {
-  const { config, now, learnRequests } = state;
+  const { config, learnRequests } = state;
   if (state.commitIndex >= state.knownCommit || state.learnFrom === null) return;
-  const isLate = now - learnRequests.oldestSentAt >= config.electionTimeoutMinMs * LEARN_TIMEOUT_FRACTION;
-  if (isLate && config.lossyNetwork) tryNextSource(state);
+  if (isOverdue(state)) {
+    state.learnTimeouts++;
+    tryNextSource(state);
+  }
   const { learnFrom } = state;
   const incoming = state.incomingSnapshot?.source === learnFrom ? state.incomingSnapshot : null;
   const received = incoming?.received ?? 0;
@@ -58,6 +62,18 @@ export function requestChosen(state: PaxosState): void {
     if (incoming !== null && learnRequests.nextOffset >= incoming.size && learnRequests.inflightMessages > 0) return;
     sendLearn(state, learnFrom, incoming);
   }
+}
+
+/**
+ * Whether to give up on the Learn requests in flight. On a reliable network a late reply usually means a slow link, which a retry
+ * would only clog. But a source whose disk is full or hangs never replies. So the learner gives up after a long time, if the group
+ * waits for it, or if another server has the values. That time doubles with each attempt, so that even the slowest link succeeds.
+ */
+function isOverdue(state: PaxosState): boolean {
+  const { config, learnAsked, learnFrom, learnRequests, now } = state;
+  const timeouts = (now - learnRequests.oldestSentAt) / config.electionTimeoutMinMs;
+  if (config.lossyNetwork) return timeouts >= LEARN_TIMEOUT_FRACTION;
+  return timeouts >= STALLED_TIMEOUTS * 2 ** state.learnTimeouts && (state.isLeader() || learnFrom !== learnAsked);
 }
 
 function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnapshot | null): void {
@@ -145,6 +161,7 @@ export function handleLearnReply(state: PaxosState, from: number, message: Learn
     takeChosen(state, message.chosen);
     if (state.commitIndex === before) return tryNextSource(state);
   }
+  state.learnTimeouts = 0;
   state.learnScale = Math.min(state.learnScale * 2, MAX_SCALE);
   if (message.commitIndex > state.knownCommit) noteChosen(state, message.commitIndex, from);
   if (state.isLeader()) maybeCommit(state);

@@ -35,6 +35,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   learnAsked: number | null = null;
   /** The number of consecutive Learn requests that made no progress. */
   learnFailures = 0;
+  /** The Learn requests that have timed out since the last useful reply. */
+  learnTimeouts = 0;
   /** The `scale` of the next Learn request. */
   learnScale = 1;
   /** For each learner, the snapshot being sent to it, which may not be the newest, and the time of its last request. */

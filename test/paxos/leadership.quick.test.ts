@@ -208,3 +208,21 @@ test("both sides wait for a paged promise that takes longer than an election tim
   expect(cluster.now - began).toBeGreaterThan(cluster.config.electionTimeoutMaxMs);
   expect(cluster.core(2).state).toMatchObject({ role: "leader", term: ballot, recoveredTo: 9 });
 });
+
+test.each([
+  ["the new leader", 1],
+  ["a follower", 2],
+])("%s stops waiting for values from a server whose disk hangs, although no connection breaks", (_, successor) => {
+  const cluster = PaxosCluster.led(3, { config: { lossyNetwork: false } });
+  cluster.proposeTo(0, [2], "a");
+  cluster.holdDisk(0);
+  cluster.propose(0, "b");
+  // Server 1 asks server 0 for "a". The reply waits for the write of "b".
+  cluster.run(200);
+  cluster.expectCommitted(1);
+  cluster.stepDown(0);
+  cluster.elect(successor, [1, 2]);
+  cluster.run(5000);
+  cluster.commit(successor, "c");
+  expect(cluster.committed(1).filter((command) => command !== "")).toEqual(["a", "b", "c"]);
+});
