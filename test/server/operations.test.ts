@@ -54,6 +54,7 @@ describe("docs/reference", () => {
     // Settings, the flags that all clients share and the flags of the sweep are documented elsewhere.
     const settings = new Set(sourcesOf(withDeprecatedNames(nodeSettings)).map(({ flag }) => flag));
     const shared = new Set(["--config", "--group", "--timeout", "--json"]);
+    const ownMeanings = new Set(["backup --groups", "restore --etcd-group", "restore --max-memory-bytes"]);
     for (const command of program.commands) {
       const name = command.name();
       if (name === "sweep") continue;
@@ -63,9 +64,7 @@ describe("docs/reference", () => {
         .filter(
           (flag) =>
             !(clients.has(name) && shared.has(flag)) &&
-            (["cluster", "check", "lab"].includes(name) ||
-              (flag === "--groups" && name === "backup") ||
-              !settings.has(flag)),
+            (["cluster", "check", "lab"].includes(name) || ownMeanings.has(`${name} ${flag}`) || !settings.has(flag)),
         );
       const listed = new Set(rows.get(name)?.match(/--[a-z][a-z\d-]*/g));
       expect([...listed].sort(), name).toEqual(wanted.sort());
