@@ -18,7 +18,7 @@ export interface Entry {
   /** The full TTL of the key or of its lease. It is reported like `lease`. */
   readonly ttlMs?: number;
   /**
-   * The milliseconds until the key expires, unless its lease is renewed first. It is 0 if the expiry is under way, and missing for a
+   * The milliseconds until the key expires, unless its lease is renewed first. It is 0 if the key is overdue, and missing for a
    * permanent key. Only `entry()` and a list with `withTtl` report it, from cluster version 3 on.
    */
   readonly remainingMs?: number;

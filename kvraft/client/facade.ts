@@ -70,7 +70,7 @@ const JOB_AT = 2;
 class Gate {
   readonly #fake: FakeTime;
   #runningJobs = 0;
-  /** What the last held call waits for. */
+  /** The promise that the last held call awaits. */
   #held: Promise<void> | undefined;
 
   constructor(fake: FakeTime) {

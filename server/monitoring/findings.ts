@@ -15,7 +15,7 @@ export interface Finding {
   /** An error makes `kvraft status` exit with 1. A warning may become an error, and a note needs no action. */
   readonly severity: "error" | "warning" | "note";
   readonly text: string;
-  /** What to do, unless `text` says so or another finding has the cause. */
+  /** The remedy. It is missing if `text` includes it, or if another finding names the cause. */
   readonly advice?: string;
   /** The node that the finding concerns, if it is a single one. */
   readonly node?: number;

@@ -10,7 +10,7 @@ import { healthOf } from "./health.js";
 import { statusPage } from "./page.js";
 import type { Sample } from "./rates.js";
 
-/** What the dashboard shows. */
+/** The dashboard's data: the diagnosis, and the samples from which it was made. */
 export interface Report extends Diagnosis {
   readonly samples: readonly Sample[];
 }

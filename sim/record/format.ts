@@ -182,7 +182,7 @@ export interface RecordedOutcome {
   readonly ok: boolean;
   /** One sentence. */
   readonly text: string;
-  /** What the reader should look at first, if the run has failed. */
+  /** Hints about the cause of a failed run. */
   readonly hints?: readonly string[];
 }
 

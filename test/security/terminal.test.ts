@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 
+import { visible } from "../../tools/cli/visible.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { TestNodes } from "../harness/process/nodes.js";
 
@@ -23,4 +24,8 @@ test("keys and values cannot inject terminal escape sequences", async () => {
   const { out } = await kvraft(["get", "k", "--json"], environment);
   expect(JSON.parse(out)).toEqual({ key: "k", value, version: 1 });
   for (const text of [out, err]) expect(text).not.toMatch(/(?!\n)\p{Cc}/u);
+});
+
+test("a bidirectional override cannot reorder a line", () => {
+  expect(visible("a\u202Eb\u2066c \u05D0")).toBe("a\\u202eb\\u2066c \u05D0");
 });

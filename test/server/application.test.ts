@@ -1,4 +1,4 @@
-// What an application sets once for all its calls, and what it hears when hot reloading runs its module again.
+// Tests the default timeout, and the messages that an application gets when hot reloading runs its module again.
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { KVClerk } from "../../kvraft/internal.js";

@@ -1,4 +1,4 @@
-// What happens to TTLs, leases and locks while the directory of a store is closed.
+// Tests how TTLs, leases and locks end while the directory of a store is closed.
 import { expect, test } from "vitest";
 
 import { openStore, restore, startNode, type Store } from "../../server/index.js";
