@@ -1,28 +1,37 @@
 import { InvalidArgumentError } from "../../../runtime/index.js";
-import { ENGINES, type EngineName } from "../../sweep/index.js";
+import { ENGINE_NAMES, type EngineName } from "../../sweep/index.js";
+import { SWEEP_MODES, type SweepMode } from "../../sweep/runner/index.js";
+
+interface ListedSeed {
+  readonly mode: SweepMode | undefined;
+  readonly engine: EngineName;
+  readonly seed: number;
+}
 
 /**
- * Parses a list of regression seeds and returns those for `engine`. Each line has the engine (omitted for Raft), the seed, and a
- * description of the bug that it found. The lines for `--shards` and `--fleet` begin with that `mode`. Empty lines and comments after # are ignored.
+ * Parses a list of regression seeds, and returns those of one engine and mode. Each line has the mode (omitted for bare servers),
+ * the engine (optional for Raft), the seed, and a description. Empty lines and comments after # are ignored.
+ * Whole nodes run the plans of bare servers, so they get those seeds if the list has no `nodes` line.
  * @throws InvalidArgumentError naming the line
  */
-export function parseSeedList(text: string, engine: EngineName = "raft", mode: "" | "shards" | "fleet" = ""): number[] {
-  const seeds: number[] = [];
-  for (const [i, line] of text.split("\n").entries()) {
-    const whole = line.replace(/#.*/, "").trim();
-    if (whole === "") continue;
-    const [prefix = "", lineMode = ""] = /^(shards|fleet)\s+/.exec(whole) ?? [];
-    const all = whole.slice(prefix.length);
-    const [name = ""] = all.split(/\s/);
-    const isNamed = name in ENGINES;
-    const words = isNamed ? all.slice(name.length).trim() : all;
-    const [first = ""] = words.split(/\s/);
-    const seed = Number(first);
-    if (!/^\d+$/.test(first) || !Number.isSafeInteger(seed)) {
-      throw new InvalidArgumentError(`line ${i + 1} must begin with an integer seed, not "${first}"`);
-    }
-    if (words === first) throw new InvalidArgumentError(`line ${i + 1}: describe the bug that seed ${seed} found`);
-    if ((isNamed ? name : "raft") === engine && lineMode === mode) seeds.push(seed);
+export function parseSeedList(text: string, engine: EngineName = "raft", mode?: SweepMode): number[] {
+  const listed = text.split("\n").flatMap((line, i) => parseLine(line, i + 1) ?? []);
+  const wanted = mode === "nodes" && !listed.some((each) => each.mode === mode) ? undefined : mode;
+  return listed.filter((each) => each.engine === engine && each.mode === wanted).map(({ seed }) => seed);
+}
+
+function parseLine(line: string, number: number): ListedSeed | null {
+  const words = line.replace(/#.*/, "").match(/\S+/g);
+  if (words === null) return null;
+  const mode = SWEEP_MODES.find((name) => name === words[0]);
+  if (mode !== undefined) words.shift();
+  const engine = ENGINE_NAMES.find((name) => name === words[0]);
+  if (engine !== undefined) words.shift();
+  const digits = words.shift() ?? "";
+  const seed = Number(digits);
+  if (!/^\d+$/.test(digits) || !Number.isSafeInteger(seed)) {
+    throw new InvalidArgumentError(`line ${number} must begin with an integer seed, not "${digits}"`);
   }
-  return seeds;
+  if (words.length === 0) throw new InvalidArgumentError(`line ${number}: describe the bug that seed ${seed} found`);
+  return { mode, engine: engine ?? "raft", seed };
 }

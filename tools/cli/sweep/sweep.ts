@@ -19,7 +19,15 @@ import type { Resolved } from "../../../runtime/index.js";
 import { decodeText } from "../../../server/config/typed-files.js";
 import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../../inspector/index.js";
 import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../../sweep/index.js";
-import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../../sweep/runner/index.js";
+import {
+  checkPlanRun,
+  planOf,
+  programOf,
+  shrinkPlan,
+  sweep,
+  SWEEP_MODES,
+  type Drawing,
+} from "../../sweep/runner/index.js";
 import { addCommand, readFlags } from "../command.js";
 import { Exit, type Outside } from "../outside.js";
 import { keepAsPage, keepResults, makeFolder, readPlan, seedOf, writePage, writePlan } from "./files.js";
@@ -47,7 +55,7 @@ const sweepFlags = {
     nonEmpty,
     undefined,
     "<file>",
-    'first run the seeds in this file, one per line: "[shards|fleet] [paxos] SEED why"',
+    'first run the seeds in this file, one per line: "[nodes|shards|fleet] [paxos] SEED why"',
   ),
   workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
   seconds: setting(integer(1, 1e6), undefined, "<seconds>", "start no more seeds after this time"),
@@ -237,7 +245,7 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
   return { testFile, planFile };
 }
 
-function readSeedList(file: string, { engine, shards, fleet }: Drawing): number[] {
+function readSeedList(file: string, drawing: Drawing): number[] {
   let text: string;
   try {
     text = decodeText(readFileSync(file));
@@ -245,7 +253,11 @@ function readSeedList(file: string, { engine, shards, fleet }: Drawing): number[
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
   }
   try {
-    return parseSeedList(text, engine, fleet ? "fleet" : shards ? "shards" : "");
+    return parseSeedList(
+      text,
+      drawing.engine,
+      SWEEP_MODES.find((mode) => drawing[mode]),
+    );
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file}: ${(cause as Error).message}`, { cause });
   }

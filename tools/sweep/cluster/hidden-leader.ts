@@ -6,7 +6,9 @@ const POLL_MS = 20;
 
 /** Keeps the links between all clients and the current leader cut for the rest of the run. The liveness checks still apply. */
 export function hideLeader(sim: SimulatedCluster): void {
-  const { clock, program } = sim;
+  const { clock, core, program } = sim;
+  // Changes of members may have left no other healed node that could forward the calls.
+  if (core.servers.length < 2) return;
   let cut: Link[] = [];
   const follow = (): void => {
     for (const link of cut) link.heal();

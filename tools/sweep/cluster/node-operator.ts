@@ -24,6 +24,15 @@ const UNFIT = new Set(["NO_SUCH_MEMBER", "MEMBER_EXISTS", "NODE_NOT_JOINING"]);
 /** The operator's machine follows those of all clients. */
 const CLIENT = 9999;
 
+interface CallRules {
+  /** The machine that the call adds. A node must run on it. */
+  readonly joiner?: KvMachine;
+  /** If true, the run cannot finish without the change. */
+  readonly isNeeded?: boolean;
+  /** Further error codes at which the operator gives the change up. */
+  readonly final?: readonly string[];
+}
+
 export class NodeOperator implements Operator {
   readonly #sim: OperatedCluster;
   readonly #plan: MembersPlan;
@@ -71,17 +80,15 @@ export class NodeOperator implements Operator {
     const { number: server } = machine;
     let isMade: boolean;
     if (change.type === "add") {
-      this.#renew(machine);
-      isMade = await this.#call(() => commands.add(server, change.isVoter));
+      isMade = await this.#call(() => commands.add(server, change.isVoter), { joiner: machine });
     } else if (change.type === "remove") {
-      isMade = await this.#call(() => commands.remove(server), false, ["NO_MAJORITY"]);
+      isMade = await this.#call(() => commands.remove(server), { final: ["NO_MAJORITY"] });
     } else {
       const by = change.type === "replace" ? change.by : server;
       const isLost = (change.type === "wipe" || change.isDead) && (await this.#destroy(machine, by));
       if (change.type === "wipe" && !isLost) return;
       if (change.type === "wipe") await this.#sim.clock.sleep(change.forMs);
-      this.#renew(cluster.machine(by));
-      isMade = await this.#call(() => commands.replace(server, by), isLost);
+      isMade = await this.#call(() => commands.replace(server, by), { joiner: cluster.machine(by), isNeeded: isLost });
       if (isLost) await this.#rest(true);
     }
     if (isMade) hub.emit("changeRequested", { change: { ...change, server } });
@@ -107,9 +114,12 @@ export class NodeOperator implements Operator {
   }
 
   /** Returns whether the cluster has accepted a call. Beyond the chaos phase, it repeats only a call that is needed or in doubt. */
-  async #call(call: () => Promise<unknown>, isNeeded = false, final: readonly string[] = []): Promise<boolean> {
+  async #call(call: () => Promise<unknown>, { joiner, isNeeded = false, final = [] }: CallRules): Promise<boolean> {
     let isInDoubt = false;
     while (this.#goesOn(isNeeded || isInDoubt)) {
+      // A node that was removed earlier may learn of that, and exit, between two attempts.
+      if (joiner !== undefined) this.#renew(joiner);
+      if (joiner?.isRetired === true && !isNeeded) return false;
       try {
         await call();
         return true;

@@ -6,6 +6,7 @@ import { Hub } from "./hub.js";
 import { KvMachine } from "./machine.js";
 import type { CoreState, ServerView, ClusterObserver, ClusterState } from "./observer.js";
 import { INVARIANTS, type Invariant } from "../invariant-list.js";
+import { FullDisks } from "../invariants/full-disks.js";
 import type { Violation } from "../outcome.js";
 import { Interventions } from "./interventions.js";
 import type { CorePlan, Plan } from "../plan/plan.js";
@@ -42,6 +43,8 @@ export class SimulatedCluster implements ClusterState {
   readonly sharding: Sharding | null;
   /** Changes the members, or null if the plan has fixed ones. */
   readonly operator: Operator | null;
+  /** It observes only whole nodes, because a bare server waits for space and never refuses a write. */
+  readonly fullDisks = new FullDisks();
   /** The final states of the servers. If the members change, they are known only after the chaos phase. */
   core: CorePlan;
   violation: Violation | null = null;
@@ -68,6 +71,7 @@ export class SimulatedCluster implements ClusterState {
     });
     this.hub = new Hub(runtime.clock);
     for (const observer of observers) this.hub.add(observer);
+    if (program !== null) this.hub.add(this.fullDisks);
     const network = this.#makeNetwork();
     const context = {
       runtime,

@@ -1,4 +1,5 @@
 import type { KvMachine } from "../cluster/machine.js";
+import { effectiveKv } from "../plan/node-limits.js";
 import { scaleWriteCount } from "../plan/scale.js";
 import type { Plan } from "../plan/plan.js";
 
@@ -23,7 +24,7 @@ export function leftOver(machines: readonly KvMachine[], plan: Plan): string | n
 function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): string | null {
   if (kv === null || storage === null) return "is down";
   const { bytes: storeBytes, keys, leases, pendingBytes, pendingEntries, watchers } = kv.status();
-  const { limits = [] } = plan.kv;
+  const { limits = [] } = effectiveKv(plan);
   const isTooLarge = limits.every((most) => keys > most.keys) || limits.every((most) => storeBytes > most.stateBytes);
   if (limits.length > 0 && isTooLarge) return `holds ${keys} keys and ${storeBytes} bytes, more than any server allows`;
   if (pendingEntries > 0 || pendingBytes !== 0) {
@@ -45,7 +46,8 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
 
 /** Returns the maximum log size. A log may exceed its limit by the latest writes, and in proportion to a snapshot's size. */
 function mostLogBytes(plan: Plan, snapshotBytes: number): number {
-  const { clients, faults, kv, nodes, workers } = plan;
+  const { clients, faults, nodes, workers } = plan;
+  const kv = effectiveKv(plan);
   // Writes that arrive during a snapshot stay in the log, so a slow snapshot leaves its size unbounded.
   if (kv.maxRaftState < 0 || kv.snapshotPartMs !== undefined) return Infinity;
   const most = Math.max(workers === undefined ? 0 : TRANSACTION_BYTES, scaleWriteCount(plan) * WRITE_BYTES);

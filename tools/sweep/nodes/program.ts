@@ -1,6 +1,6 @@
 import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";
 import { socketsOf, type Host } from "../../../sim/internal.js";
-import type { Plan, Program } from "../index.js";
+import { effectiveKv, type Plan, type Program } from "../index.js";
 import { commandsOf } from "./commands.js";
 import { addressesOf, SECRET } from "./addresses.js";
 
@@ -8,16 +8,15 @@ const GROUP = "kv";
 /** If the members change, the nodes have this group too, so that three groups take their steps independently. */
 const OTHER_GROUP = "other";
 const DATA_DIR = "/data";
-/** A node's minimum for both the snapshot threshold and the state size limit. */
-const LEAST_STATE_BYTES = 1000;
 
 type Limits = NonNullable<Plan["kv"]["limits"]>[number];
 
 /** Runs the sweep's plans on whole nodes, over simulated TCP. Nodes have the numbers of their machines as ids. */
-export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader, members }: Plan): Program {
+export function nodeProgram(plan: Plan): Program {
+  const { servers, raft, engine = "raft", hidesLeader, members } = plan;
+  const kv = effectiveKv(plan);
   const nodes = addressesOf(servers, 0);
   const { electionTimeoutMinMs: timeout = 500, heartbeatMs: learningInterval = timeout / 5 } = raft;
-  const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
   const groups = members === undefined ? [GROUP] : [GROUP, OTHER_GROUP];
   const settings = {
     secret: SECRET,
@@ -26,6 +25,7 @@ export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader, m
     engine,
     timeout,
     learningInterval,
+    maxRaftState: kv.maxRaftState,
     logMemoryBytes: kv.logMemoryBytes,
   };
   const running = new Map<number, KvNode>();
@@ -46,7 +46,7 @@ export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader, m
       const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0, maxClusterVersion };
       // A joining node may ask any machine, because all founders may be gone.
       const own = { myid, join, replaceLostData, nodes: join ? nodes : nodes.slice(0, members?.first) };
-      const node = await startNode({ ...settings, ...limits, maxRaftState, ...own, ...environment });
+      const node = await startNode({ ...settings, ...limits, ...own, ...environment });
       node.on("error", (error) => watch.failed(error));
       node.on("removed", () => watch.removed());
       running.set(myid, node);
@@ -70,6 +70,6 @@ export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader, m
 
 function limitsOf(limits: Limits | undefined): Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys"> {
   if (limits === undefined) return {};
-  const { keys: maxKeys, stateBytes, valueBytes: maxValueBytes } = limits;
-  return { maxKeys, maxStateBytes: Math.max(stateBytes, LEAST_STATE_BYTES), maxValueBytes };
+  const { keys: maxKeys, stateBytes: maxStateBytes, valueBytes: maxValueBytes } = limits;
+  return { maxKeys, maxStateBytes, maxValueBytes };
 }

@@ -1,4 +1,13 @@
-export { DETERMINISM, checkFleetRun, checkPlanRun, planOf, programOf, type Drawing } from "./judge.js";
+export {
+  DETERMINISM,
+  checkFleetRun,
+  checkPlanRun,
+  planOf,
+  programOf,
+  type Drawing,
+  SWEEP_MODES,
+  type SweepMode,
+} from "./judge.js";
 export { STUCK } from "./pool.js";
 export { shrinkPlan, type Shrunk, type ShrinkOptions } from "./shrink.js";
 export { shrinkFleet } from "./shrink-fleet.js";

@@ -2,15 +2,16 @@ import type { FleetPlan } from "../fleet/index.js";
 import { generatePlan, generateShardedPlan, runPlan } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
-/** Selects which plans are generated from seeds. */
-export interface Drawing {
+/**
+ * What a sweep can run instead of bare servers: whole nodes, sharded stores, or fleets. Each is a flag of `kvraft sweep`.
+ * The plans of fleets have a type of their own, so `planOf` does not apply to them.
+ */
+export const SWEEP_MODES = ["nodes", "shards", "fleet"] as const;
+export type SweepMode = (typeof SWEEP_MODES)[number];
+
+/** Selects which plans are generated from seeds. At most one mode is true. */
+export interface Drawing extends Readonly<Partial<Record<SweepMode, boolean | undefined>>> {
   readonly engine: EngineName;
-  /** If true, the plans run on full nodes. */
-  readonly nodes?: boolean | undefined;
-  /** If true, the plans are of sharded stores. */
-  readonly shards?: boolean | undefined;
-  /** If true, the plans are of fleets. They have a type of their own, so `planOf` does not apply. */
-  readonly fleet?: boolean | undefined;
 }
 
 /** Minimum disk bandwidth. A node considers its disk hung if one write takes longer than an election timeout. */
@@ -35,7 +36,9 @@ export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
 /** Cuts the clients off from the leader, unless the plan measures latency or load, or has no other node to forward. */
 function withHiddenLeader(plan: Plan): Plan {
   const { livenessMs, eventsPerSecond, firstAnswerMs, ...measured } = plan.limits;
-  if (Object.keys(measured).length > 0 || plan.core.servers.length < 2) return plan;
+  // If the members change, only the run knows how many are left.
+  const isAlone = plan.members === undefined && plan.core.servers.length < 2;
+  if (Object.keys(measured).length > 0 || isAlone) return plan;
   const first = firstAnswerMs === undefined ? {} : { firstAnswerMs: firstAnswerMs + NOTICE_CUT_MS };
   return { ...plan, hidesLeader: true, limits: { livenessMs, eventsPerSecond, ...first } };
 }

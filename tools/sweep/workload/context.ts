@@ -22,6 +22,8 @@ export interface WorkloadContext {
   fail(rule: Invariant, message: string): void;
   /** Reports an unexpected error from the product as a violation. */
   failBy(who: string, error: unknown): void;
+  /** Like `failBy`, for a write that began at `sinceMs`, and that a full disk may therefore have refused. */
+  failByWrite(who: string, error: unknown, sinceMs: number): void;
   /** What the lock of this name protects. */
   resource(name: string, places: number): Resource;
   /** Checks that a list shows all keys of one revision, which is not older than the request. */

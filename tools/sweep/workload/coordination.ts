@@ -85,6 +85,10 @@ export class Coordination implements WorkloadContext {
     if (this.#sim.sharding?.explains(error) !== true) this.#sim.failBy(who, error);
   }
 
+  failByWrite(who: string, error: unknown, sinceMs: number): void {
+    if (!this.#sim.fullDisks.explains(error, sinceMs)) this.failBy(who, error);
+  }
+
   mark(mark: Mark): void {
     this.#sim.hub.emit("reached", { mark });
   }

@@ -62,13 +62,15 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     await sleepInChaos(this.#all, atMs);
     const { clerk } = this.#process;
     const writes = this.#plan.downtime === undefined ? TTL_WRITES.slice(0, 1) : TTL_WRITES;
+    const sinceMs = this.#sim.clock.now();
+    const failed = (error: unknown): void => this.#all.failByWrite("a put with a TTL", error, sinceMs);
     const puts = Array.from({ length: count }, (_, i) => {
       const key = `${EXPIRING}${first + i}`;
       this.#all.model.onTtlCall?.(key, ttlMs, this.#sim.clock.now());
       const write = writes[i % writes.length] as TtlWrite;
-      return write(clerk, key, ttlMs).catch(ignoreTooNew);
+      return write(clerk, key, ttlMs).catch(ignoreTooNew).catch(failed);
     });
-    await Promise.all(puts).catch((error: unknown) => this.#all.failBy("a put with a TTL", error));
+    await Promise.all(puts);
     this.#openBursts--;
   }
 

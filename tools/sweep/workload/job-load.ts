@@ -76,7 +76,7 @@ export class JobLoad implements ScaleLoad {
 
   #onError(runner: number, error: unknown): void {
     const isSkewReport = (error as { code?: string }).code === "CLOCK_SKEW" && this.#plan.clockErrors.length > 0;
-    if (!isSkewReport) this.#all.failBy(`job runner ${runner}`, error);
+    if (!isSkewReport) this.#all.failByWrite(`job runner ${runner}`, error, this.#all.clock.now());
   }
 
   #check(runner: number, { dueMs, token }: JobRun): void {

@@ -322,7 +322,8 @@ class Client {
       if (error.maybeApplied) sim.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
       return this.#end(open, "fail");
     }
-    if (isExplained) return this.#end(open, (error as KvraftError).maybeApplied ? "info" : "fail");
+    const lacksSpace = ADDS_DATA.has(open.operation.kind) && sim.fullDisks.explains(error, open.atMs);
+    if (isExplained || lacksSpace) return this.#end(open, (error as KvraftError).maybeApplied ? "info" : "fail");
     const isLimit = error instanceof TimeoutError || error instanceof AbortError;
     if (!isLimit && !(error instanceof SessionExpiredError)) return sim.failBy(`client ${this.#number}`, error);
     const problem = isLimit ? limitProblem(open.operation, sim.clock.now() - open.atMs, error.maybeApplied) : null;
@@ -353,6 +354,9 @@ function inputOf({ kind, value, ttlMs = 0, before }: Operation, version: number)
   if (kind === "putFor") return { value, ttlMs };
   return kind === "put" || kind === "append" ? value : before === undefined ? undefined : { before };
 }
+
+/** The operations that a full disk may refuse. Reads and deletes must go on. */
+const ADDS_DATA: ReadonlySet<Operation["kind"]> = new Set(["put", "append", "putIf", "putFor", "transaction"]);
 
 /** Whether the store rejected a write because of a size limit. */
 function isRefusal(error: unknown): error is StoreFullError | ValueTooLargeError {

@@ -30,7 +30,9 @@ export class QueueLoad implements ScaleLoad {
       this.#plan.waiters.map(async (waiter, i) => {
         this.#unserved.add(i);
         const process = this.#processes[i % this.#processes.length] as ClientProcess;
-        await this.#hold(waiter, process).catch((error: unknown) => this.#all.failBy(`lock waiter ${i}`, error));
+        await this.#hold(waiter, process).catch((error: unknown) =>
+          this.#all.failByWrite(`lock waiter ${i}`, error, waiter.atMs),
+        );
         this.#unserved.delete(i);
       }),
     );

@@ -55,17 +55,19 @@ export class WatchLoad implements ScaleLoad {
       key: `${WATCHED}${prefix}${i % keys}`,
       value: (this.#written++).toString(36),
     }));
+    const sinceMs = this.#all.clock.now();
+    const failed = (error: unknown): void => this.#all.failByWrite("a watched write", error, sinceMs);
     switch (kind) {
       case "put":
       case "append":
-        return Promise.all(changes.map(({ key, value }) => clerk[kind](key, value)));
+        return Promise.all(changes.map(({ key, value }) => clerk[kind](key, value).catch(failed)));
       case "delete":
         return Promise.all(changes.map(({ key }) => clerk.delete(key)));
       case "deleteRange":
         return clerk.deleteRange(WATCHED + prefix);
       case "compare": {
         const steps = changes.map(({ key, value }, i): TxnOp => (i % 3 === 2 ? ["delete", key] : ["put", key, value]));
-        return clerk.compare([], steps);
+        return clerk.compare([], steps).catch(failed);
       }
     }
   }

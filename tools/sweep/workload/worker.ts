@@ -34,8 +34,12 @@ export class Worker {
       if (task.thinkMs > 0) await Promise.race([hurried, clock.sleep(task.thinkMs)]);
       this.#befall(task);
       const { ended } = this.#process;
+      const sinceMs = clock.now();
       const done = this.#carryOut(task).catch((error: unknown) => {
-        if (!isLimit(error, task)) this.#all.failBy(`worker ${this.#number}, ${task.kind}`, error);
+        if (isLimit(error, task)) return;
+        const who = `worker ${this.#number}, ${task.kind}`;
+        if (task.kind === "list") this.#all.failBy(who, error);
+        else this.#all.failByWrite(who, error, sinceMs);
       });
       // The operations in flight of a dead process never complete.
       await Promise.race([done, ended]);

@@ -1,0 +1,12 @@
+import type { Plan } from "./plan.js";
+
+/** A node's minimum for both the snapshot threshold and the state size limit. */
+const LEAST_STATE_BYTES = 1000;
+
+/** Returns the store settings that the servers run with, and that oracles must check. Whole nodes raise them to their minimums. */
+export function effectiveKv({ kv, nodes }: Plan): Plan["kv"] {
+  if (nodes !== true) return kv;
+  const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
+  const limits = kv.limits?.map((each) => ({ ...each, stateBytes: Math.max(each.stateBytes, LEAST_STATE_BYTES) }));
+  return { ...kv, maxRaftState, ...(limits && { limits }) };
+}
