@@ -14,8 +14,10 @@ import type { StateLimits } from "./state-machine.js";
 export const FIRST_CLUSTER_VERSION = 1;
 /** The cluster version that every log entry, snapshot field and message needs that release 0.2.0 does not know. */
 export const CLUSTER_VERSION_3 = 3;
+/** The cluster version that every log entry, snapshot field and message needs that release 0.3.0 does not know. */
+export const CLUSTER_VERSION_4 = 4;
 /** The newest cluster version that this release supports. docs/upgrades.md lists what each one adds. */
-export const CLUSTER_VERSION: number = CLUSTER_VERSION_3;
+export const CLUSTER_VERSION: number = CLUSTER_VERSION_4;
 /** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
 export const FIRST_RULES = 1;
 

@@ -181,11 +181,14 @@ export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
   return typeof what !== "string" && (what as ShardCommand)[0] >= ShardKind.routed;
 }
 
-/** Returns whether a validated command of this file needs cluster version 3. */
-export function needsVersion3(command: ShardCommand): boolean {
-  if (command[0] === ShardKind.routed) return minClusterVersion(command[RoutedAt.inner]) >= CLUSTER_VERSION_3;
-  if (command[0] === ShardKind.install) return command[InstallAt.checksum] !== undefined;
-  return command[0] === ShardKind.activate || command[0] === ShardKind.resume;
+/** Returns the cluster version that a validated command of this file needs, or 0 if every group with shards accepts it. */
+export function minVersionOfShardCommand(command: ShardCommand): number {
+  if (command[0] === ShardKind.routed) {
+    const version = minClusterVersion(command[RoutedAt.inner]);
+    return version >= CLUSTER_VERSION_3 ? version : 0;
+  }
+  if (command[0] === ShardKind.install) return command[InstallAt.checksum] === undefined ? 0 : CLUSTER_VERSION_3;
+  return command[0] === ShardKind.activate || command[0] === ShardKind.resume ? CLUSTER_VERSION_3 : 0;
 }
 
 const MAX_TEXT_LENGTH = 4096;

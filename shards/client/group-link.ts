@@ -1,15 +1,9 @@
 import { KvraftError } from "../../runtime/index.js";
-import {
-  BatcherPool,
-  Client,
-  CLUSTER_VERSION_3,
-  type ChangingServers,
-  type ClientOptions,
-} from "../../service/internal.js";
+import { BatcherPool, Client, type ChangingServers, type ClientOptions } from "../../service/internal.js";
 import { KV_SERVICE, minVersionOfQuery, sizeOf, type Query, type WriteOp } from "../../kvraft/internal.js";
 import type { ShardGroup } from "../config.js";
 import type { GroupEnds, ShardOptions } from "../options.js";
-import { needsVersion3, RoutedAt, type Routed } from "../protocol.js";
+import { minVersionOfShardCommand, RoutedAt, type Routed } from "../protocol.js";
 
 export type LinkOptions = Pick<ShardOptions, "endsOf" | "runtime" | "maxBytes" | "onWaiting">;
 
@@ -21,7 +15,7 @@ const BATCHERS = 2;
 
 /** The version gate of routed calls. A group with shards has cluster version 2 at least, so only later versions need a check. */
 export const ROUTED_GATE: ClientOptions["gate"] = {
-  minRules: (command: Routed<WriteOp>) => (needsVersion3(command) ? CLUSTER_VERSION_3 : 0),
+  minRules: (command: Routed<WriteOp>) => minVersionOfShardCommand(command),
   minQueryRules: (query: Routed<Query>) => minVersionOfQuery(query[RoutedAt.inner]),
   followsClusterVersion: true,
 };

@@ -15,7 +15,7 @@ import {
   EnrollAt,
   MAP_EPOCH,
   MAP_SHARD,
-  needsVersion3,
+  minVersionOfShardCommand,
   Outcome,
   resumedEpoch,
   ShardKind,
@@ -93,7 +93,7 @@ export class GroupStore extends KvStore {
   }
 
   override minRules(op: WriteOp | ShardCommand): number {
-    return needsVersion3(op as ShardCommand) ? CLUSTER_VERSION_3 : super.minRules(op as WriteOp);
+    return minVersionOfShardCommand(op as ShardCommand) || super.minRules(op as WriteOp);
   }
 
   override isQuick(op: WriteOp): boolean {

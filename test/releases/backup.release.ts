@@ -8,7 +8,7 @@ import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { backupFromDirectory } from "../../server/index.js";
 import { collect, contentsOf } from "../harness/backups.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_2, latest, type Outcome } from "./build.js";
+import { Build, current, FORMAT_2, SINCE_0_2, type Outcome } from "./build.js";
 import { awaitClusterVersion, codeOf, LIMIT, MixedCluster, SECRET } from "./cluster.js";
 import { writeSample } from "./sample.js";
 import { moveFolder, ShardedStore } from "./sharded-store.js";
@@ -48,60 +48,68 @@ function expectTooNew({ exit, stderr }: Outcome): void {
   expect(stderr).toMatch(/cannot be read: .* needs cluster version \d+, and this server supports up to/);
 }
 
-test("backups of a plain store restore in either release, until the cluster version rises", async () => {
-  const source = await MixedCluster.create({ engine: "paxos" }, 1);
-  await source.startWith(latest);
-  const { clerk } = source.clientOf(latest);
-  await writeSample(clerk, "sample/");
-  const contents = await contentsIn(clerk);
-  const restoreInto = (target: MixedCluster, build: Build, file: string): Promise<Outcome> =>
-    build.run("restore", file, "--config", target.configOf(1));
+test.each(SINCE_0_2)(
+  "backups of a plain store restore in $name and the current build, until the cluster version rises",
+  async (release) => {
+    const released = Build.of(release);
+    const source = await MixedCluster.create({ engine: "paxos" }, 1);
+    await source.startWith(released);
+    const { clerk } = source.clientOf(released);
+    await writeSample(clerk, "sample/");
+    const contents = await contentsIn(clerk);
+    const restoreInto = (target: MixedCluster, build: Build, file: string): Promise<Outcome> =>
+      build.run("restore", file, "--config", target.configOf(1));
 
-  for (const [writer, reader] of [
-    [latest, current],
-    [current, latest],
-  ] as const) {
-    const target = await MixedCluster.create({ engine: "raft" }, 1);
-    expect(await restoreInto(target, reader, await backUp(writer, source, 1))).toMatchObject({ exit: 0 });
-    await target.startWith(reader);
-    expect(await contentsIn(target.clientOf(reader).clerk)).toEqual(contents);
-  }
+    for (const [writer, reader] of [
+      [released, current],
+      [current, released],
+    ] as const) {
+      const target = await MixedCluster.create({ engine: "raft" }, 1);
+      expect(await restoreInto(target, reader, await backUp(writer, source, 1))).toMatchObject({ exit: 0 });
+      await target.startWith(reader);
+      expect(await contentsIn(target.clientOf(reader).clerk)).toEqual(contents);
+    }
 
-  await source.restartWith(1, current);
-  await awaitClusterVersion(source.clientOf(current));
-  // The old command can still take a backup, which only the current one can restore.
-  const file = await backUp(latest, source, 1);
-  const target = await MixedCluster.create({}, 1);
-  expectTooNew(await restoreInto(target, latest, file));
-  expect(await restoreInto(target, current, file)).toMatchObject({ exit: 0 });
-});
+    await source.restartWith(1, current);
+    await awaitClusterVersion(source.clientOf(current));
+    // The old command can still take a backup, which only the current one can restore.
+    const file = await backUp(released, source, 1);
+    const target = await MixedCluster.create({}, 1);
+    expectTooNew(await restoreInto(target, released, file));
+    expect(await restoreInto(target, current, file)).toMatchObject({ exit: 0 });
+  },
+);
 
-test("backups of a sharded store restore in either release, until the cluster version of one group rises", async () => {
-  const source = await ShardedStore.create("raft");
-  const old = await source.init(latest);
-  for (const group of ["east", "west"]) {
-    // These two folders are in different shards.
-    await writeSample(old.clerk, `${group}/`);
-    await moveFolder(old, `${group}/`, group);
-  }
-  expect(await old.shards.where("east/", LIMIT)).toMatchObject({ owner: { name: "east" } });
-  const contents = await contentsIn(old.clerk);
+test.each(SINCE_0_2)(
+  "backups of a sharded store restore in $name and the current build, until the cluster version of one group rises",
+  async (release) => {
+    const released = Build.of(release);
+    const source = await ShardedStore.create("raft");
+    const old = await source.init(released);
+    for (const group of ["east", "west"]) {
+      // These two folders are in different shards.
+      await writeSample(old.clerk, `${group}/`);
+      await moveFolder(old, `${group}/`, group);
+    }
+    expect(await old.shards.where("east/", LIMIT)).toMatchObject({ owner: { name: "east" } });
+    const contents = await contentsIn(old.clerk);
 
-  async function expectRestored(build: Build, file: string): Promise<void> {
-    const target = await ShardedStore.create("raft");
-    expect(await target.restore(build, file)).toMatchObject({ exit: 0 });
-    await target.startWith(build);
-    const client = target.east.clientOf(build);
-    await moveFolder(client, "west/", "east");
-    expect(await contentsIn(client.clerk)).toEqual(contents);
-    await target.crash();
-  }
-  await expectRestored(current, await backUp(latest, source.east, 2));
-  await expectRestored(latest, await backUp(current, source.east, 2));
+    async function expectRestored(build: Build, file: string): Promise<void> {
+      const target = await ShardedStore.create("raft");
+      expect(await target.restore(build, file)).toMatchObject({ exit: 0 });
+      await target.startWith(build);
+      const client = target.east.clientOf(build);
+      await moveFolder(client, "west/", "east");
+      expect(await contentsIn(client.clerk)).toEqual(contents);
+      await target.crash();
+    }
+    await expectRestored(current, await backUp(released, source.east, 2));
+    await expectRestored(released, await backUp(current, source.east, 2));
 
-  await source.west.restartWith(1, current);
-  await awaitClusterVersion(source.west.clientOf(current));
-  const file = await backUp(current, source.east, 2);
-  expectTooNew(await (await ShardedStore.create("raft")).restore(latest, file));
-  await expectRestored(current, file);
-});
+    await source.west.restartWith(1, current);
+    await awaitClusterVersion(source.west.clientOf(current));
+    const file = await backUp(current, source.east, 2);
+    expectTooNew(await (await ShardedStore.create("raft")).restore(released, file));
+    await expectRestored(current, file);
+  },
+);

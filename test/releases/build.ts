@@ -82,7 +82,9 @@ export class Build {
 
 export const current = new Build(CURRENT_DIRECTORY);
 
-export const [FORMAT_1, FORMAT_2, RELEASE_0_2] = RELEASES as readonly [Release, Release, Release];
+export const [FORMAT_1, FORMAT_2, RELEASE_0_2, RELEASE_0_3] = RELEASES as readonly [Release, Release, Release, Release];
+/** The releases that have shards and online backups. */
+export const SINCE_0_2 = RELEASES.slice(RELEASES.indexOf(RELEASE_0_2));
 export const LATEST = RELEASES.at(-1)!;
 export const latest = Build.of(LATEST);
 

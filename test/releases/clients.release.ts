@@ -1,10 +1,34 @@
 import { expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
-import { connect } from "../../server/index.js";
-import { Build, current, FORMAT_2, latest, OTHER_PROTOCOL, RELEASE_0_2 } from "./build.js";
-import { awaitClusterVersion, codeOf, LIMIT, makeLeader, MixedCluster, SECRET, takeSnapshots } from "./cluster.js";
+import { connect, type KvClient } from "../../server/index.js";
+import { Build, current, FORMAT_2, latest, OTHER_PROTOCOL, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
+import {
+  awaitClusterVersion,
+  codeOf,
+  LIMIT,
+  makeLeader,
+  MixedCluster,
+  SECRET,
+  statuses,
+  takeSnapshots,
+} from "./cluster.js";
 import { expectSample, readSample, useSample, writeSample } from "./sample.js";
+
+/** These calls work from cluster version 3 on, and are refused below it. */
+async function checkCallsOfVersion3(client: KvClient): Promise<void> {
+  const { clerk } = client;
+  const { clusterVersion = 1 } = (await statuses(client))[0]!;
+  for (const key of ["ttl/a", "ttl/b"]) await clerk.put(key, "value", LIMIT);
+  const touch = () => clerk.touch("ttl/a", 600_000, LIMIT);
+  const list = () => clerk.list("ttl/", { ...LIMIT, reverse: true, withTtl: true });
+  if (clusterVersion < 3) {
+    expect([await codeOf(touch()), await codeOf(list())]).toEqual(["VERSION_TOO_LOW", "VERSION_TOO_LOW"]);
+    return;
+  }
+  await touch();
+  expect((await list()).entries).toMatchObject([{ key: "ttl/b" }, { key: "ttl/a", remainingMs: expect.any(Number) }]);
+}
 
 /** Uses the library and the command line of one build against the nodes of another. */
 async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineName): Promise<void> {
@@ -19,10 +43,7 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
   const [older, newer] = clientBuild === current ? [native, client] : [client, native];
   await expectSample(newer.clerk, sample, await readSample(older.clerk, sample));
   await useSample(client.clerk, sample);
-  if (nodeBuild !== current) {
-    const calls = [client.clerk.touch("key", 1000, LIMIT), client.clerk.list("", { ...LIMIT, reverse: true })];
-    expect(await Promise.all(calls.map(codeOf))).toEqual(["VERSION_TOO_LOW", "VERSION_TOO_LOW"]);
-  }
+  if ("touch" in client.clerk) await checkCallsOfVersion3(client);
   for (const id of cluster.ids) await makeLeader(client, id);
   await takeSnapshots(client, cluster.ids);
 
@@ -41,6 +62,7 @@ async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineN
 test.each([
   [FORMAT_2.name, "raft", FORMAT_2],
   [RELEASE_0_2.name, "paxos", RELEASE_0_2],
+  [RELEASE_0_3.name, "raft", RELEASE_0_3],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -48,6 +70,7 @@ test.each([
 test.each([
   [FORMAT_2.name, "paxos", FORMAT_2],
   [RELEASE_0_2.name, "raft", RELEASE_0_2],
+  [RELEASE_0_3.name, "paxos", RELEASE_0_3],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );

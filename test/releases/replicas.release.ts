@@ -10,7 +10,7 @@ import { SeededRandom } from "../../runtime/index.js";
 import type { Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
-import { Build, FORMAT_2, RELEASE_0_2 } from "./build.js";
+import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
@@ -32,7 +32,7 @@ function answerOf(store: KvStore, query: Query): unknown {
 
 const withSeeds = (release: Release, ...seeds: number[]) => seeds.map((seed) => [release.name, seed, release] as const);
 
-test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3)])(
+test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3), ...withSeeds(RELEASE_0_3, 2, 3)])(
   "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
   async (_, seed, release) => {
     const random = new SeededRandom(seed);
@@ -62,7 +62,7 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3)])
   },
 );
 
-test.each([...withSeeds(FORMAT_2, 1, 2), ...withSeeds(RELEASE_0_2, 1, 2)])(
+test.each([...withSeeds(FORMAT_2, 1, 2), ...withSeeds(RELEASE_0_2, 1, 2), ...withSeeds(RELEASE_0_3, 1, 2)])(
   "keys of all planes have the order and size that %s gives them (seed %i)",
   async (_, seed, release) => {
     const random = new SeededRandom(seed);

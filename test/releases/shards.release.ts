@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect } from "../../server/index.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_2, latest, LATEST } from "./build.js";
+import { Build, current, FORMAT_2, SINCE_0_2 } from "./build.js";
 import { awaitClusterVersion, codeOf, LIMIT, makeLeader, MixedCluster, takeSnapshots } from "./cluster.js";
 import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 import { moveFolder, ShardedStore } from "./sharded-store.js";
@@ -33,14 +33,15 @@ test("a sharded store tells a client of 0.1.0 why it fails, and refuses a cluste
   await atOld.clerk.put("a", "1", LIMIT);
 });
 
-test.each(ENGINE_NAMES)(
-  "the sharded data of the latest release survives, and serves both clients (%s)",
-  async (engine) => {
+test.each(SINCE_0_2.flatMap((release) => ENGINE_NAMES.map((engine) => [release.name, engine, release] as const)))(
+  "the sharded data of %s survives, and serves both clients (%s)",
+  async (_, engine, release) => {
+    const released = Build.of(release);
     const store = await ShardedStore.create(engine);
-    const old = await store.init(latest);
+    const old = await store.init(released);
     const inSnapshot = await writeSample(old.clerk, "snapshot/");
     await moveFolder(old, "snapshot/", "west");
-    await takeSnapshots(store.west.clientOf(latest), [1]);
+    await takeSnapshots(store.west.clientOf(released), [1]);
     await moveFolder(old, "sample/", "east");
     const samples = [inSnapshot, await writeSample(old.clerk, "sample/")];
     const views = await Promise.all(samples.map((sample) => readSample(old.clerk, sample)));
@@ -49,7 +50,7 @@ test.each(ENGINE_NAMES)(
 
     await store.startWith(current);
     for (const cluster of [store.east, store.west]) await awaitClusterVersion(cluster.clientOf(current));
-    for (const [i, build] of [current, latest].entries()) {
+    for (const [i, build] of [current, released].entries()) {
       const { clerk } = store.east.clientOf(build);
       await expectSample(clerk, samples[i]!, views[i]!);
       await useSample(clerk, samples[i]!);
@@ -60,47 +61,51 @@ test.each(ENGINE_NAMES)(
   },
 );
 
-test("a sharded store upgrades node by node under load, and moves shards between cluster versions", async () => {
-  const store = await ShardedStore.create("raft", 3);
-  const { east, west } = store;
-  const old = await store.init(latest);
-  const sample = await writeSample(old.clerk, "sample/");
-  const view = await readSample(old.clerk, sample);
-  const workload = await Workload.start(old);
+test.each(SINCE_0_2)(
+  "a sharded store of $name upgrades node by node under load, and moves shards between cluster versions",
+  async (release) => {
+    const released = Build.of(release);
+    const store = await ShardedStore.create("raft", 3);
+    const { east, west } = store;
+    const old = await store.init(released);
+    const sample = await writeSample(old.clerk, "sample/");
+    const view = await readSample(old.clerk, sample);
+    const workload = await Workload.start(old);
 
-  /** The leader of the map's cluster moves the shards, so its build decides which mover runs. */
-  async function moveBothWays(client: typeof old, leader: number): Promise<void> {
-    await makeLeader(old, leader);
-    for (const group of ["west", "east", "west"]) {
-      for (const folder of [sample.prefix, "load/"]) await moveFolder(client, folder, group);
-      await workload.progress();
-      await expectSample(client.clerk, sample, view);
+    /** The leader of the map's cluster moves the shards, so its build decides which mover runs. */
+    async function moveBothWays(client: typeof old, leader: number): Promise<void> {
+      await makeLeader(old, leader);
+      for (const group of ["west", "east", "west"]) {
+        for (const folder of [sample.prefix, "load/"]) await moveFolder(client, folder, group);
+        await workload.progress();
+        await expectSample(client.clerk, sample, view);
+      }
     }
-  }
-  async function upgradeEast(id: number, build: Build): Promise<void> {
-    await east.awaitStatus(current, "--can-stop", String(id));
-    await east.restartWith(id, build);
-    await workload.progress();
-  }
+    async function upgradeEast(id: number, build: Build): Promise<void> {
+      await east.awaitStatus(current, "--can-stop", String(id));
+      await east.restartWith(id, build);
+      await workload.progress();
+    }
 
-  // The only node of west cannot restart without a pause, so the workload waits in east meanwhile.
-  await moveFolder(old, "load/", "east");
-  await west.restartWith(1, current);
-  await awaitClusterVersion(west.clientOf(current));
-  await upgradeEast(1, current);
-  await moveBothWays(old, 2);
-  await moveBothWays(east.clientOf(current), 1);
-  await awaitClusterVersion(old, LATEST.clusterVersion);
+    // The only node of west cannot restart without a pause, so the workload waits in east meanwhile.
+    await moveFolder(old, "load/", "east");
+    await west.restartWith(1, current);
+    await awaitClusterVersion(west.clientOf(current));
+    await upgradeEast(1, current);
+    await moveBothWays(old, 2);
+    await moveBothWays(east.clientOf(current), 1);
+    await awaitClusterVersion(old, release.clusterVersion);
 
-  // The mixed cluster can still roll back, although it has held shards that a later cluster version wrote.
-  await moveFolder(old, sample.prefix, "east");
-  await takeSnapshots(old, [1]);
-  await upgradeEast(1, latest);
-  await makeLeader(old, 1);
-  await expectSample(old.clerk, sample, view);
+    // The mixed cluster can still roll back, although it has held shards that a later cluster version wrote.
+    await moveFolder(old, sample.prefix, "east");
+    await takeSnapshots(old, [1]);
+    await upgradeEast(1, released);
+    await makeLeader(old, 1);
+    await expectSample(old.clerk, sample, view);
 
-  for (const id of east.ids) await upgradeEast(id, current);
-  await awaitClusterVersion(old);
-  await useSample(old.clerk, sample);
-  await workload.finish();
-});
+    for (const id of east.ids) await upgradeEast(id, current);
+    await awaitClusterVersion(old);
+    await useSample(old.clerk, sample);
+    await workload.finish();
+  },
+);

@@ -7,7 +7,7 @@ import type { KvClient } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { until, within, type Release } from "../../tools/launcher/index.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_2, LATEST, OTHER_PROTOCOL, RELEASE_0_2 } from "./build.js";
+import { Build, current, FORMAT_2, LATEST, OTHER_PROTOCOL, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
 import {
   awaitClusterVersion,
   codeOf,
@@ -93,6 +93,7 @@ const { version } = readManifest(current.directory);
 test.each([
   [FORMAT_2.name, "raft", "without a secret", FORMAT_2, false],
   [RELEASE_0_2.name, "paxos", "with a restricted user", RELEASE_0_2, true],
+  [RELEASE_0_3.name, "raft", "with a restricted user", RELEASE_0_3, true],
 ] as const)(
   "a rolling upgrade from %s goes unnoticed by old clients (%s, %s)",
   async (_, engine, __, release, hasSecret) => {
@@ -113,7 +114,7 @@ test.each([
     await workload.progress();
     await useSample(admin.clerk, sample);
     await workload.finish();
-    // Clients of earlier releases do not tell restored clusters apart.
+    // Clients of 0.1.0 do not tell restored clusters apart, and later ones than 0.2.0 recognize a trial by themselves.
     if (release === RELEASE_0_2) await expectToFollowRealRestoreOnly(cluster, user);
   },
 );
@@ -121,6 +122,7 @@ test.each([
 test.each([
   [FORMAT_2.name, "paxos", "with a restricted user", FORMAT_2, true],
   [RELEASE_0_2.name, "raft", "without a secret", RELEASE_0_2, false],
+  [RELEASE_0_3.name, "paxos", "without a secret", RELEASE_0_3, false],
 ] as const)(
   "while the cluster version is held back, a rollback to %s is a restart (%s, %s)",
   async (_, engine, __, release, hasSecret) => {
@@ -150,6 +152,8 @@ test.each([
   [FORMAT_2.name, "paxos", "snapshot", FORMAT_2],
   [RELEASE_0_2.name, "raft", "snapshot", RELEASE_0_2],
   [RELEASE_0_2.name, "paxos", "log", RELEASE_0_2],
+  [RELEASE_0_3.name, "raft", "log", RELEASE_0_3],
+  [RELEASE_0_3.name, "paxos", "snapshot", RELEASE_0_3],
 ] as const)(
   "after the cluster version has risen, a node of %s stops and says why (%s, %s)",
   async (_, engine, source, release) => {
@@ -179,7 +183,7 @@ test.each([
   },
 );
 
-test("a new cluster with one node of the latest release starts at that release's cluster version", async () => {
+test("a new cluster with one node of the latest release has that release's cluster version until the node is upgraded", async () => {
   const cluster = await MixedCluster.create({});
   cluster.scripts.set(1, current.script).set(2, current.script).set(3, Build.of(LATEST).script);
   await cluster.startAll();
@@ -192,6 +196,10 @@ test("a new cluster with one node of the latest release starts at that release's
   const { stdout, stderr } = await current.run("status", "--config", cluster.configOf(1));
   const note = `node 3 holds the cluster version at ${LATEST.clusterVersion}, because of its release ${LATEST.version}`;
   expect(stdout + stderr).toContain(note);
+
+  await cluster.restartWith(3, current);
+  await awaitClusterVersion(client, LATEST.clusterVersion + 1);
+  expect(await client.clerk.get("key", LIMIT)).toBe("123");
 });
 
 describe("the check fails", () => {

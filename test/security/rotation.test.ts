@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SigningKeys } from "../../transport/signing-keys.js";
+import { CLUSTER_VERSION } from "../../service/versions.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
 import { Pool } from "../harness/sim/pool.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
@@ -233,7 +234,7 @@ describe("The log tells an operator what a change of credentials did", () => {
     return withNodes(
       async (cluster) => {
         await cluster.startAll();
-        await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === 3));
+        await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
         await tell(cluster, lines);
       },
       { settings: { logger } },

@@ -41,6 +41,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 2,
   },
+  {
+    name: "0.3.0",
+    version: "0.3.0",
+    commit: "304688cb2202d94b747a0ef23c1045a9d91faf76",
+    dataFormat: 2,
+    clusterVersion: 3,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { notReady } from "../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { CLUSTER_VERSION } from "../../../service/versions.js";
 import { kvOf, listener, withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 
@@ -29,7 +30,7 @@ async function begin(net: NodeCluster) {
   await client.clerk.put("account", RIGHT);
   await client.transferLeadership(1);
   await net.until(() => net.running.every((node) => valueOn(net, node.id) === RIGHT));
-  await net.until(() => net.running.every((node) => node.status().clusterVersion === 3));
+  await net.until(() => net.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
   return client;
 }
 
@@ -154,7 +155,7 @@ test("the hidden system group of a cluster without users is rebuilt too", () =>
       await net.startAll();
       const client = net.connect();
       await client.clerk.put("account", RIGHT);
-      await net.until(() => net.running.every((node) => node.status().clusterVersion === 3));
+      await net.until(() => net.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
       await client.members.remove(4);
       await net.until(() => net.node(3).status().desired !== null);
       net.node(3).status().desired!.members[0].address = "elsewhere:1";

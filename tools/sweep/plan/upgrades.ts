@@ -18,7 +18,7 @@ export function withUpgrades(root: Random, plan: Plan): Plan {
       server,
       atMs: random.int(0, lastMs),
     })),
-    ...(chance(random, 0.4) && { upgradeFrom: CLUSTER_VERSION - 1 }),
+    ...(chance(random, 0.4) && { upgradeFrom: random.int(2, CLUSTER_VERSION - 1) }),
   };
 }
 
