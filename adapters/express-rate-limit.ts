@@ -4,6 +4,7 @@
  */
 
 import type { Clerk } from "../kvraft/internal.js";
+import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
@@ -16,27 +17,36 @@ export interface Hits {
 
 /**
  * Counts each caller's requests across all processes, in a fixed window that begins with the first. The counters are under
- * "rate-limit/" by default. Give each limiter its own store and prefix.
+ * "rate-limit/" by default. Give each limiter its own store and prefix. Of the stores without a prefix on one Clerk, all but the first
+ * add their window's length, as in "rate-limit/60000/", so that a short window cannot reset the counter of a long one.
  *
  * @example
  * app.use(rateLimit({ windowMs: 60_000, limit: 100, store: new RateLimitStore(clerk, { prefix: "rate/api/" }) }));
  */
 export class RateLimitStore {
   /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
-  readonly prefix: string;
-  readonly #keys: PrefixedKeys;
+  prefix: string;
+  readonly #root: PrefixedKeys;
+  readonly #addsWindow: boolean;
   #windowMs = 60_000;
   /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
   readonly #reads = new Map<string, Promise<number>>();
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk, options: AdapterOptions = {}) {
-    this.#keys = prefixedKeys("RateLimitStore", clerk, options, { defaultPrefix: "rate-limit/" });
+    this.#root = prefixedKeys("RateLimitStore", clerk, options, { defaultPrefix: "rate-limit/" });
+    const consequence = "all but the first add their window's length to it, and share counters if that is equal";
+    this.#addsWindow = options.prefix === undefined && !claimDefaultPrefix("RateLimitStore", this.#root, consequence);
     this.prefix = this.#keys.prefix;
+  }
+
+  get #keys(): PrefixedKeys {
+    return this.#addsWindow ? this.#root.within(String(this.#windowMs)) : this.#root;
   }
 
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = Math.ceil(windowMs);
+    this.prefix = this.#keys.prefix;
   }
 
   async get(caller: string | number): Promise<Hits | undefined> {

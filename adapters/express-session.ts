@@ -7,6 +7,7 @@ import { callbackify } from "node:util";
 
 import { MAX_TTL_MS, type Clerk } from "../kvraft/internal.js";
 import { integer, InvalidArgumentError } from "../runtime/index.js";
+import { claimDefaultPrefix } from "./default-prefix.js";
 import {
   ADAPTER_OPTIONS,
   prefixedKeys,
@@ -67,6 +68,7 @@ export function sessionStore<Store extends object>(
   const keys = prefixedKeys("sessionStore", clerk, options, { defaultPrefix: "sessions/", known });
   const { ttlMs = DAY_MS } = options;
   integer(1, MAX_TTL_MS, "milliseconds")(ttlMs, "ttlMs");
+  if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
   const sessions = new Sessions(keys, ttlMs);
   return Object.assign(new Base(), {
     get: (id: string, done: Callback<StoredSession | null>) => reply(sessions.get(id), done),

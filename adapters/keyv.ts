@@ -6,6 +6,7 @@
 import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
+import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
@@ -23,15 +24,21 @@ export class KeyvKvraft extends EventEmitter {
   /** Keyv 5 offers `iterator()` only for the dialects that it knows. */
   readonly opts: Record<string, unknown> = { dialect: "etcd" };
   readonly #root: PrefixedKeys;
+  /** Namespaces keep stores apart too. Keyv sets one after the constructor, so the first call claims the default prefix. */
+  #mustClaim: boolean;
 
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk, options: AdapterOptions = {}) {
     super();
     this.#root = prefixedKeys("KeyvKvraft", clerk, options, { defaultPrefix: "keyv/" });
+    this.#mustClaim = options.prefix === undefined;
   }
 
   get #keys(): PrefixedKeys {
-    return this.namespace ? this.#root.within(this.namespace) : this.#root;
+    const keys = this.namespace ? this.#root.within(this.namespace) : this.#root;
+    if (this.#mustClaim) claimDefaultPrefix("KeyvKvraft", keys);
+    this.#mustClaim = false;
+    return keys;
   }
 
   async get(key: string): Promise<string | undefined> {

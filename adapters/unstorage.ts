@@ -5,6 +5,7 @@
 
 import type { Clerk, Value } from "../kvraft/internal.js";
 import { emitWarning, KeyMap, mustBe } from "../runtime/index.js";
+import { claimDefaultPrefix } from "./default-prefix.js";
 import { isCompacted, prefixedKeys, textOf, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
 export type { AdapterOptions };
@@ -46,6 +47,7 @@ export interface KvraftDriver {
  */
 export function kvraftDriver(clerk: Clerk, options: AdapterOptions = {}): KvraftDriver {
   const keys = prefixedKeys("kvraftDriver", clerk, options, { defaultPrefix: "unstorage/" });
+  if (options.prefix === undefined) claimDefaultPrefix("kvraftDriver", keys);
   const watches = new Set<AbortController>();
   const put = async (key: string, value: unknown, { ttl }: ItemOptions = {}): Promise<void> =>
     await keys.put(key, rawOf(value), ttl ? ttl * 1000 : undefined);

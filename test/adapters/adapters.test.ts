@@ -275,3 +275,50 @@ describe("the driver of unstorage", () => {
     ),
   );
 });
+
+describe("stores without a prefix on one Clerk", () => {
+  function watchWarnings() {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => warn.mockRestore());
+    return warn;
+  }
+
+  test(
+    "do not let a short window reset the counter of a long one",
+    story(async (clerk, sleep) => {
+      watchWarnings();
+      const [api, login] = [new RateLimitStore(clerk), new RateLimitStore(clerk)];
+      api.init({ windowMs: 1000 });
+      login.init({ windowMs: 900_000 });
+      expect([api.prefix, login.prefix]).toEqual(["rate-limit/", "rate-limit/900000/"]);
+      for (const totalHits of [1, 2, 3]) {
+        await sleep(3000);
+        expect(await api.increment("a")).toMatchObject({ totalHits: 1 });
+        expect(await login.increment("a")).toMatchObject({ totalHits });
+      }
+      await api.resetAll();
+      expect(await keysOf(clerk)).toEqual(["rate-limit/900000/a"]);
+    }),
+  );
+
+  test.each(Object.entries(ADAPTERS))("cause one warning: %s", (_, open) =>
+    story(async (clerk) => {
+      const warn = watchWarnings();
+      for (const options of [{}, { prefix: "same/" }, { prefix: "same/" }]) await open(clerk, options).add("a");
+      expect(warn).not.toHaveBeenCalled();
+      for (const name of ["b", "c"]) await open(clerk, {}).add(name);
+      expect(warn.mock.calls).toEqual([
+        [expect.stringContaining("only prefixes are safe across processes"), "KvraftWarning"],
+      ]);
+    })(),
+  );
+
+  test(
+    "cause no warning if Keyv's namespaces differ",
+    story(async (clerk) => {
+      const warn = watchWarnings();
+      for (const namespace of ["a", "b"]) await Object.assign(new KeyvKvraft(clerk), { namespace }).set("k", "v");
+      expect(warn).not.toHaveBeenCalled();
+    }),
+  );
+});

@@ -1,0 +1,26 @@
+// Notices adapters that would share their keys by accident, because the program gave them no prefix.
+
+import { emitWarning } from "../runtime/index.js";
+import type { PrefixedKeys } from "./prefixed-keys.js";
+
+/** For each Clerk, the number of adapters that have taken each default prefix. */
+const claims = new WeakMap<object, Map<string, number>>();
+
+/** Counts an adapter that has no prefix of its own, and returns whether it is the first with these keys. The second causes a warning. */
+export function claimDefaultPrefix(
+  name: string,
+  { clerk, prefix }: PrefixedKeys,
+  consequence = "each reads, overwrites and clears the other's entries",
+): boolean {
+  const counts = claims.get(clerk) ?? new Map<string, number>();
+  claims.set(clerk, counts);
+  const count = (counts.get(prefix) ?? 0) + 1;
+  counts.set(prefix, count);
+  if (count === 2) {
+    emitWarning(
+      `${name}: two stores on one Clerk have the default prefix ${JSON.stringify(prefix)}, so ${consequence}. ` +
+        "Give each its own prefix, because only prefixes are safe across processes",
+    );
+  }
+  return count === 1;
+}
