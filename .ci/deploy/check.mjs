@@ -143,7 +143,8 @@ async function compose() {
     const env = { ...image.env, ...environment };
     assert.equal(volumes[0].target, env.KVRAFT_DATA_DIR);
     assert.ok(env.KVRAFT_NODES.includes(`=${host}:${ports[0].target}`));
-    const { http } = await settingsOf(env);
+    const { http, maxMemoryBytes } = await settingsOf(env);
+    assert.equal(maxMemoryBytes, 2 ** 30, "a node must not size its store for the whole machine");
     const { published, host_ip: hostIp } = ports.find(({ target }) => target === http.port);
     // Docker passes a request to a published port on to the container's own address.
     const request = { path: "/", host: `${hostIp}:${published}`, port: http.port, isLocal: false };

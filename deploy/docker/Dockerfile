@@ -1,5 +1,5 @@
 # The build context needs the package's tarball, which `npm pack` writes.
-FROM node:22-slim
+FROM node:26-slim
 COPY kvraft-*.tgz /tmp/kvraft.tgz
 RUN npm install --global --ignore-scripts --no-audit --no-fund /tmp/kvraft.tgz
 RUN install -d -o node -g node -m 700 /var/lib/kvraft

@@ -12,6 +12,8 @@ x-settings: &settings
   KVRAFT_SECRET: ${KVRAFT_SECRET:?put KVRAFT_SECRET in .env; openssl rand -hex 32 makes one}
   # This is empty, except while the secret is being replaced.
   KVRAFT_PREVIOUS_SECRET: ${KVRAFT_PREVIOUS_SECRET:-}
+  # The memory of each node. Without this, each of the three would size its store for the whole machine.
+  KVRAFT_MAX_MEMORY_BYTES: ${KVRAFT_MAX_MEMORY_BYTES:-1GiB}
   # A node whose files are damaged or lost gets a fresh copy from the others.
   KVRAFT_REPLACE_LOST_DATA: "true"
   # Requests to a published port do not arrive on the container's loopback, so the status page needs this. Port 7001 still asks

@@ -22,11 +22,11 @@ tests:
     input_series:
       - series: 'up{job="pods",instance="a"}'
         values: 1x9 0x90
-      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.4.0"}'
         values: 1x9 stale
       - series: 'up{job="pods",instance="b"}'
         values: 1x100
-      - series: 'kvraft_build_info{job="pods",instance="b",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="pods",instance="b",release="0.4.0"}'
         values: 1x100
       - series: 'up{job="pods",instance="web"}'
         values: 1x9 0x90
@@ -44,7 +44,7 @@ tests:
     input_series:
       - series: 'up{job="pods",instance="a"}'
         values: 1x9 0x1600
-      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.4.0"}'
         values: 1x9 stale
       - series: 'up{job="pods",instance="web"}'
         values: 1x1600
@@ -70,11 +70,11 @@ tests:
     input_series:
       - series: 'up{job="pods",instance="a"}'
         values: 1x9 stale
-      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.4.0"}'
         values: 1x9 stale
       - series: 'up{job="second",instance="b"}'
         values: 1x100
-      - series: 'kvraft_build_info{job="second",instance="b",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="second",instance="b",release="0.4.0"}'
         values: 1x100
     alert_rule_test:
       - { alertname: KvraftClusterDown, eval_time: 10m, exp_alerts: [] }
@@ -95,11 +95,11 @@ tests:
     input_series:
       - series: 'up{job="pods",instance="a"}'
         values: 1x9 stale
-      - series: 'kvraft_build_info{job="pods",instance="a",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="pods",instance="a",release="0.4.0"}'
         values: 1x9 stale
       - series: 'up{job="pods",instance="b"}'
         values: _x20 1x80
-      - series: 'kvraft_build_info{job="pods",instance="b",release="0.3.0"}'
+      - series: 'kvraft_build_info{job="pods",instance="b",release="0.4.0"}'
         values: _x20 1x80
     alert_rule_test:
       - alertname: KvraftClusterDown
