@@ -20,19 +20,22 @@ import { decodeText, expandHome } from "./typed-files.js";
 export type RawConfig = Readonly<Record<string, unknown>>;
 
 /** The usual causes of the parser's errors. The message cannot quote the file, which may hold a secret. */
-const HINTS: Readonly<Record<string, string>> = {
-  InvalidSymbol: '; put names, text and values with a unit in double quotes, as in "closeTimeout": "10s"',
+const hintsWith = (example: string): Readonly<Record<string, string>> => ({
+  InvalidSymbol: `; put names, text and values with a unit in double quotes, as in ${example}`,
   InvalidEscapeCharacter: "; write a Windows path with / or with doubled backslashes",
-};
+});
 
 /** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
 export function readConfigFile(given: string): RawConfig {
   const path = expandHome(given);
-  return fromFile(readJsonFile(path, "configuration file"), dirname(path));
+  return fromFile(readJsonFile(path, "configuration file", '"closeTimeout": "10s"'), dirname(path));
 }
 
-/** Reads the object in a JSON file that a person has written. `what` names the file in errors. @throws ConfigError */
-export function readJsonFile(path: string, what: string): RawConfig {
+/**
+ * Reads the object in a JSON file that a person has written. In errors, `what` names the file, and `example` shows a valid property.
+ * @throws ConfigError
+ */
+export function readJsonFile(path: string, what: string, example: string): RawConfig {
   let content: string;
   try {
     content = decodeText(readFileSync(path));
@@ -47,7 +50,10 @@ export function readJsonFile(path: string, what: string): RawConfig {
     const at = positionOf(first.offset, content);
     const problem = printParseErrorCode(first.error);
     const words = problem.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
-    throw new ConfigError("config", `${path} is not JSON (with comments) at ${at}: ${words}${HINTS[problem] ?? ""}`);
+    throw new ConfigError(
+      "config",
+      `${path} is not JSON (with comments) at ${at}: ${words}${hintsWith(example)[problem] ?? ""}`,
+    );
   }
   rejectDuplicateKeys(path, content);
   if (typeof value !== "object" || value === null || Array.isArray(value)) {

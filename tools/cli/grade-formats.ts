@@ -56,6 +56,20 @@ export function gradeTable(grades: readonly Grade[]): string {
   return `${table([["HAND-IN", ...first.parts.map(({ part }) => part), "TOTAL", "NOTE"], ...rows])}\n`;
 }
 
+/** Returns the whole message and the hints of each part's first failure. The later failures often have the same cause. */
+export function gradeHints(grades: readonly Grade[]): string {
+  const hints = grades.flatMap(({ name, parts }) =>
+    parts.flatMap(({ tests }) => {
+      const failure =
+        tests.find(({ report }) => report !== undefined) ?? tests.find(({ status }) => status !== "passed");
+      if (failure === undefined) return [];
+      const { title, message = "", report = "" } = failure;
+      return `\n${oneLine(name)}, ${title}: ${message}\n${report}`;
+    }),
+  );
+  return visible(hints.join(""));
+}
+
 /** RFC 4180, with a row for each hand-in. Points that a missing verdict could change stay empty, so that nobody imports them. */
 export function gradeCsv(grades: readonly Grade[]): string {
   const [first] = grades as [Grade];
@@ -134,7 +148,7 @@ export function gradescopeResults(grade: Grade): string {
 
 const CLASSROOM_STATUS = { passed: "pass", failed: "fail", skipped: "fail", "not graded": "error" } as const;
 
-/** The input of GitHub Classroom's reporter: JSON in base64. It travels in an environment variable, so its messages are short. */
+/** The deprecated input of GitHub Classroom's reporter: JSON in base64. It travels in an environment variable, so its messages are short. */
 export function classroomResult(grade: Grade): string {
   const tests = testsOf(grade).map(({ title, status, points, message }) => ({
     name: title,

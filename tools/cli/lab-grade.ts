@@ -12,7 +12,7 @@ import { defaultPoints, pointsOf, sum, type Points } from "../labs/grading/point
 import { findCompiler } from "../labs/student/compile.js";
 import { warn } from "./command.js";
 import { classroomResult, gradeCsv, gradeJson, gradeJunit, gradescopeResults, gradeTable } from "./grade-formats.js";
-import { oneLine, scoreText } from "./grade-formats.js";
+import { gradeHints, oneLine, scoreText } from "./grade-formats.js";
 import { interruptible } from "./interruption.js";
 import { Exit, type Outside } from "./outside.js";
 import { ProgressBar } from "./progress.js";
@@ -38,7 +38,13 @@ export const gradeFlags = {
     "grade: these parts (default: those of --points, or 2A to 2D)",
   ),
   points: setting(nonEmpty, undefined, "<file>", "grade: the points of each part or test, as JSON"),
-  format: setting(oneOf(Object.keys(FORMATS) as Format[]), "table", "<format>", "grade: what to print"),
+  format: setting(
+    oneOf(Object.keys(FORMATS) as Format[]),
+    "table",
+    "<format>",
+    "grade: what to print; classroom is deprecated",
+  ),
+  hints: setting(boolean, false, "", "grade: below the table, explain each part's first failure"),
   out: setting(nonEmpty, undefined, "<folder>", "grade: also write CSV, JSON, JUnit and Gradescope files here"),
   single: setting(boolean, false, "", "grade: each folder is one hand-in, wherever its files are"),
   workers: setting(integer(1, 1024), undefined, "<number>", "grade: parallel processes (default: one per core)"),
@@ -63,7 +69,7 @@ export async function grade(
   const points =
     flags.points === undefined
       ? defaultPoints(flags.parts)
-      : pointsOf(readJsonFile(flags.points, "points file"), flags.points, flags.parts);
+      : pointsOf(readJsonFile(flags.points, "points file", '"2A": 10'), flags.points, flags.parts);
   const onStray = (path: string): void => warn(outside, `${path} is ignored, because a hand-in is a folder`);
   const outFolder = flags.out && resolve(flags.out);
   const handIns = findHandIns(folders, flags.single, onStray).filter(({ path }) => path !== outFolder);
@@ -82,6 +88,7 @@ export async function grade(
     const grades = await gradeAll(handIns, { points, seeds, workers, timeoutMs: flags.timeout, signal, ...progress });
     clear();
     outside.out(FORMATS[format](grades));
+    if (flags.hints && format === "table") outside.out(gradeHints(grades));
     if (outFolder) writeFiles(outFolder, grades);
     if (signal.aborted) return INTERRUPTED;
     return grades.every(({ status }) => status === "graded") ? Exit.ok : Exit.unavailable;

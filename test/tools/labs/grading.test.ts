@@ -88,7 +88,7 @@ test("CSV quotes, disarms formulas, and leaves points empty that are not final",
 test("no format passes on a student's control characters", () => {
   const { gradeTable, gradeCsv, gradeJson, gradeJunit, gradescopeResults } = formats;
   const texts = [gradeTable([ODD]), gradeTable([ODD, ODD]), gradeCsv([ODD]), gradeJson([ODD]), gradeJunit([ODD])];
-  for (const text of [...texts, gradescopeResults(ODD)]) {
+  for (const text of [...texts, formats.gradeHints([ODD]), gradescopeResults(ODD)]) {
     expect(text).not.toContain("\u001b");
     expect(text).not.toContain("\u202e");
   }

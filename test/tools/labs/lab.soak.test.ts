@@ -40,8 +40,8 @@ test("a new project fails, with instructions on how to begin", () => {
   // Version 7 cannot be called from JavaScript: the first `kvraft lab` would fail.
   expect(manifest["devDependencies"]).toMatchObject({ typescript: expect.stringMatching(/^\^6\./) });
   // CI checks this template with actionlint.
-  expect(readFileSync(join(folder, "my-raft/.github/workflows/classroom.yml"))).toEqual(
-    readFileSync(join(ROOT, "tools/labs/project/classroom.yml")),
+  expect(readFileSync(join(folder, "my-raft/.github/workflows/grade.yml"))).toEqual(
+    readFileSync(join(ROOT, "tools/labs/project/grade.yml")),
   );
   const { status, output } = lab("2A", "my-raft/raft.ts");
   expect(status).toBe(1);
@@ -105,4 +105,21 @@ test("a syntax error, a missing function, a missing file, and an unknown test", 
   expect(lab("2A", "other.ts")).toMatchObject({ status: 2 });
   expect(lab("9Z").output).toContain('there is no part and no test "9Z"');
   expect(existsSync(join(folder, "kvraft-lab"))).toBe(false);
+});
+
+test("the workflow of a new project prints the table and the hints, and fails", () => {
+  lab("init", "my-raft");
+  const cwd = join(folder, "my-raft");
+  const [, step] = readFileSync(join(cwd, ".github/workflows/grade.yml"), "utf8").split("run: |\n");
+  const script = step!.replace("npx --no-install kvraft", '"$0" "$1"').replace("2A,2B,2C,2D", "2A");
+  const { status, stdout } = spawnSync("bash", ["-ec", script, process.execPath, PROGRAM], { cwd, encoding: "utf8" });
+  expect(stdout).toMatch(/^TEST +POINTS[^]*total of my-raft[^]*Rule broken/);
+  expect(status).toBe(1);
+});
+
+test("a points file that is not JSON gets advice about points", () => {
+  writeFileSync(join(folder, "points.json"), "{ total: 10 }");
+  const { status, output } = lab("grade", ".", "--points", "points.json");
+  expect(output).toContain('in double quotes, as in "2A": 10');
+  expect(status).toBe(2);
 });

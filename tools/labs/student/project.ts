@@ -89,7 +89,7 @@ export function createProject(folder: string | undefined): string {
   writeFileSync(join(target, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, "tsconfig.json"), `${JSON.stringify(TSCONFIG, null, 2)}\n`);
   mkdirSync(join(target, ".github/workflows"), { recursive: true });
-  copyFileSync(join(home, "tools/labs/project/classroom.yml"), join(target, ".github/workflows/classroom.yml"));
+  copyFileSync(join(home, "tools/labs/project/grade.yml"), join(target, ".github/workflows/grade.yml"));
   writeFileSync(join(target, ".npmrc"), NPMRC);
   writeFileSync(join(target, ".gitignore"), "node_modules/\nkvraft-lab/\n");
   return `Created ${folder}. Next:\n\n  cd ${shellWord(folder)}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; handouts/2A.md says how, and README.md lists all labs.`;
