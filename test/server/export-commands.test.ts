@@ -58,6 +58,25 @@ test("a plain store becomes a sharded one, and a repeated import writes nothing"
   expect(await to.clerk.get("a/text")).toBe(values.get("a/text"));
 });
 
+test("the output of list --json is imported, without locks and the keys of leases", async () => {
+  const [from, to] = await Promise.all([startStore(), startStore()]);
+  const copy = async (...flags: string[]) => to.run(["import"], (await from.run(["list", "--json", ...flags])).out);
+  expect(await copy()).toMatchObject({ code: 0, out: "imported 0 keys\n" });
+  const key = keyFromBytes(Uint8Array.of(0x62, 0xff));
+  await from.clerk.put(key, Uint8Array.of(0, 255));
+  await from.clerk.lock("door");
+  expect(await copy("--keys-only")).toMatchObject({ code: 2, err: expect.stringContaining("without --keys-only") });
+  expect((await copy()).out).toBe("imported 1 key; skipped 1 key of locks and leases\n");
+  expect(await to.clerk.entry(key)).toMatchObject({ value: Uint8Array.of(0, 255) });
+
+  await from.clerk.put("ttl", "1", { ttlMs: 600_000 });
+  await from.clerk.put("leased", "1", { lease: await from.clerk.lease() });
+  expect((await copy("--with-ttl")).out).toBe("imported 1 key; 1 already there; skipped 2 keys of locks and leases\n");
+  expect((await to.clerk.entry("ttl"))!.ttlMs).toBeGreaterThan(500_000);
+  const overdue = JSON.stringify({ entries: [{ key: "late", value: "", ttlMs: 5000, remainingMs: 0 }] });
+  expect((await to.run(["import"], overdue)).out).toBe("imported 0 keys; 1 expired\n");
+});
+
 test("the last line of a key wins with --overwrite, also in a repeated import", async () => {
   const { run, clerk } = await startStore();
   const input = ["1", "2", "3"].map((value) => JSON.stringify({ key: "a", value })).join("\n");

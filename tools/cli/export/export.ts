@@ -1,6 +1,5 @@
 import type { Command } from "commander";
 
-import { isInQueue, JOBS, LOCKS } from "../../../kvraft/commands.js";
 import type { Entry } from "../../../kvraft/internal.js";
 import {
   boolean,
@@ -23,7 +22,7 @@ import { isUnknownRequest, readableParts, resumingScan, withProgress } from "../
 import { checkArguments } from "../value.js";
 import { visible } from "../visible.js";
 import { batchesOf } from "./batches.js";
-import { endLine, headerLine, recordLine } from "./format.js";
+import { endLine, headerLine, isLockKey, recordLine } from "./format.js";
 
 const exportFlags = {
   prefix: setting(nonEmpty, undefined, "<prefix>", "export only the keys with this prefix"),
@@ -168,10 +167,6 @@ class Exporter {
     this.summary.keys++;
     return recordLine({ key, value, ...(expiresAtMs !== undefined && { expiresAtMs }) });
   }
-}
-
-function isLockKey(key: string): boolean {
-  return (key.startsWith(LOCKS) || key.startsWith(JOBS)) && isInQueue(key.slice(0, key.lastIndexOf("/") + 1), key);
 }
 
 function warningsOf({ wasResumed, hasFullTtls }: Summary): string[] {

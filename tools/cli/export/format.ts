@@ -1,7 +1,8 @@
 // The JSON lines of `kvraft export`: a header, one line for each key, and an end mark with their number. The header promises the end
 // mark, so a file that was cut off is noticed. A file that a person or another program has written needs neither.
+// An import also takes the output of `kvraft list --json`, which is one line with all its entries.
 
-import { isTtl, MAX_TTL_MS } from "../../../kvraft/commands.js";
+import { isInQueue, isTtl, JOBS, LOCKS, MAX_TTL_MS } from "../../../kvraft/commands.js";
 import { keyFromBytes, keyToBytes, type Value } from "../../../kvraft/internal.js";
 import { formatTimeOfDay, InvalidArgumentError, isWellFormed } from "../../../runtime/index.js";
 import { fieldOf } from "../keys/cells.js";
@@ -16,6 +17,8 @@ export interface KeyRecord {
   readonly value: Value;
   readonly expiresAtMs?: number;
   readonly ttlMs?: number;
+  /** Set for a listed key of a lock or a lease. Its holder would neither renew nor release it in another store. */
+  readonly isHeld?: true;
 }
 
 export const headerLine = (): string => `${JSON.stringify({ kvraftExport: FORMAT })}\n`;
@@ -28,6 +31,10 @@ export function recordLine({ key, value, expiresAtMs }: KeyRecord): string {
   const name = ESCAPED_BYTE.test(key) ? { keyBase64: Buffer.from(keyToBytes(key)).toString("base64") } : { key };
   const expiresAt = expiresAtMs === undefined ? undefined : formatTimeOfDay(expiresAtMs);
   return `${visible(JSON.stringify({ ...name, ...fieldOf(value), expiresAt }))}\n`;
+}
+
+export function isLockKey(key: string): boolean {
+  return (key.startsWith(LOCKS) || key.startsWith(JOBS)) && isInQueue(key.slice(0, key.lastIndexOf("/") + 1), key);
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -44,19 +51,21 @@ export class RecordParser {
   #keys: number | null = null;
   #isEmpty = true;
 
-  /** Returns null for a line without a key. */
-  parse(line: string): KeyRecord | null {
+  /** Returns the keys of a line. */
+  parse(line: string): KeyRecord[] {
     const text = line.trim();
-    if (text === "") return null;
+    if (text === "") return [];
     const fields = objectOf(text);
     this.#isEmpty = false;
     if ("kvraftExport" in fields) this.#begin(fields["kvraftExport"]);
     else if (fields["end"] === true && "keys" in fields) this.#end(fields["keys"]);
     else {
-      if (this.#keys !== null) this.#keys++;
-      return recordOf(fields);
+      const { entries } = fields;
+      const records = Array.isArray(entries) ? entries.map(listedRecordOf) : [recordOf(fields)];
+      if (this.#keys !== null) this.#keys += records.length;
+      return records;
     }
-    return null;
+    return [];
   }
 
   /** Checks that the input may end here. */
@@ -111,6 +120,16 @@ function recordOf(fields: Fields): KeyRecord {
   const key = textOrBytes(fields, "key", "keyBase64");
   const value = textOrBytes(fields, "value", "base64");
   return { key: typeof key === "string" ? key : keyFromBytes(key), value, ...lifetimeOf(fields) };
+}
+
+/** Converts an entry of `kvraft list --json`. With `--with-ttl`, its `ttlMs` is the full TTL, of which only `remainingMs` is left. */
+function listedRecordOf(entry: unknown, index: number): KeyRecord {
+  if (typeof entry !== "object" || entry === null || !("value" in entry || "base64" in entry))
+    throw new InvalidArgumentError(`entry ${index + 1} has no value; list the keys without --keys-only`);
+  const { lease, ttlMs, remainingMs = ttlMs, ...fields } = entry as Fields;
+  const record = recordOf(fields);
+  if (lease !== undefined || isLockKey(record.key)) return { ...record, isHeld: true };
+  return { ...record, ...(remainingMs === 0 ? { ttlMs: 0 } : lifetimeOf({ ttlMs: remainingMs })) };
 }
 
 function textOrBytes(fields: Fields, textField: string, bytesField: string): Value {

@@ -20,10 +20,11 @@ const importFlags = { overwrite: setting(boolean, false, "", "replace the keys t
 
 const FOOTER = `
 Each line is an object with "key" or "keyBase64", "value" or "base64", and optionally "expiresAt" or "ttlMs".
+The output of "kvraft list --json" works too. Its keys keep their TTLs only if it was made with --with-ttl.
 A key that is already as in the input is not written, so you can repeat an import. A key that differs is kept, and the exit code is 1.
 `;
 
-type Outcome = "imported" | "unchanged" | "expired" | "kept";
+type Outcome = "imported" | "unchanged" | "expired" | "skipped" | "kept";
 
 interface Summary extends Record<Outcome, number> {
   /** The line of the first key that was kept. */
@@ -40,7 +41,7 @@ export function importCommand(program: Command, outside: Outside): void {
     nonEmpty(file, "[file]");
     const name = file === "-" ? "standard input" : file;
     const read = (): AsyncIterable<NumberedRecord> => recordsOf(fileBytes(file, outside), name);
-    const summary: Summary = { imported: 0, unchanged: 0, expired: 0, kept: 0, firstKeptLine: null };
+    const summary: Summary = { imported: 0, unchanged: 0, expired: 0, skipped: 0, kept: 0, firstKeptLine: null };
     const runtime = outside.runtime ?? realRuntime();
     return withClient(texts, outside, async (context) => {
       await withProgress(outside, async (bar) => {
@@ -83,10 +84,11 @@ function putInOrder(batch: readonly KeyRecord[], write: (record: KeyRecord) => P
 /** A `putIf` that finds its key changes nothing, so it wakes no watcher and restarts no TTL. */
 async function put(
   { client: { clerk }, limits }: ClientContext,
-  { key, value, expiresAtMs, ttlMs: given }: KeyRecord,
+  { key, value, expiresAtMs, ttlMs: given, isHeld }: KeyRecord,
   overwrites: boolean,
   nowMs: number,
 ): Promise<Outcome> {
+  if (isHeld) return "skipped";
   const ttlMs = expiresAtMs === undefined ? given : Math.min(expiresAtMs - nowMs, MAX_TTL_MS);
   if (ttlMs !== undefined && ttlMs <= 0) return "expired";
   const options = { ...limits, ttlMs };
@@ -125,11 +127,12 @@ function progressNote({ imported }: Summary, error: KvraftError): string {
   return `. The import has stopped after ${counted(imported, "key")}, and is safe to repeat`;
 }
 
-function describe({ imported, unchanged, expired, kept, firstKeptLine }: Summary): string {
+function describe({ imported, unchanged, expired, skipped, kept, firstKeptLine }: Summary): string {
   return [
     `imported ${counted(imported, "key")}`,
     ...(unchanged > 0 ? [`${unchanged} already there`] : []),
     ...(expired > 0 ? [`${expired} expired`] : []),
+    ...(skipped > 0 ? [`skipped ${counted(skipped, "key")} of locks and leases`] : []),
     ...(kept > 0
       ? [`kept ${kept} with other contents (first: line ${firstKeptLine}), which --overwrite replaces`]
       : []),

@@ -33,15 +33,15 @@ export async function* recordsOf(chunks: AsyncIterable<Uint8Array>, name: string
   for await (const lines of linesOf(asUtf8(chunks))) {
     for (const bytes of lines) {
       line++;
-      const record = located(() => parser.parse(textOf(bytes)));
-      if (record !== null) yield { ...record, line };
+      for (const record of located(() => parser.parse(textOf(bytes)))) yield { ...record, line };
     }
   }
   located(() => parser.finish());
 }
 
 function textOf(line: Buffer): string {
-  if (line.length > MAX_LINE_BYTES) throw new InvalidArgumentError("it is too long; write one key on each line");
+  if (line.length > MAX_LINE_BYTES)
+    throw new InvalidArgumentError("it is too long; write one key on each line, as an export does");
   if (isUtf8(line)) return line.toString();
   throw new InvalidArgumentError("it is not UTF-8 text; unpack the file if it is compressed, or save it as UTF-8");
 }
