@@ -8,13 +8,13 @@
 // to lead to another cluster, so home.ts decides which nodes the client believes.
 
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { ANY_INSTANCE, type RefusedError, type TcpEnd } from "../../transport/index.js";
+import { ANY_INSTANCE, isIdentityRefusal, RefusedError, type TcpEnd } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import type { SeedAddress } from "../config/seeds.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import { MEMBERS_SERVICE, type Member, type Membership } from "../protocol/members.js";
 import { refusalOf } from "../peers/local-end.js";
-import { Home } from "./home.js";
+import { Home, withRestartAdvice } from "./home.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MemberPolls } from "./member-polls.js";
 import { Scouts } from "./scouts.js";
@@ -119,7 +119,9 @@ export class Discovery {
     if (reasons.every((reason) => reason === "cluster")) {
       // A new member may not have accepted the client yet, for example because it lacks the users.
       const learned = Array.from(this.#learned.values(), (link) => this.#scouts.explain(link));
-      return learned.every((end) => refusalReasonOf(end) === "cluster") ? refusal : null;
+      if (learned.some((end) => refusalReasonOf(end) !== "cluster")) return null;
+      if (!isIdentityRefusal(refusal)) return refusal;
+      return new RefusedError(refusal.reason, withRestartAdvice(refusal.message), refusal.detail);
     }
     const refusing = ends.filter((_, i) => ![undefined, "busy", "cluster", "node"].includes(reasons[i]));
     return 2 * refusing.length > ends.length ? refusalOf(refusing) : null;

@@ -18,6 +18,10 @@ const NOT_FOLLOWED =
   "it belongs to a restored copy of the cluster, and the original still serves or has removed this address; " +
   "to use the copy, stop the original and give this client the copy's addresses";
 
+/** Adds a second remedy to the refusal by another cluster. A client never leaves the cluster that it first met. */
+export const withRestartAdvice = (refusal: string): string =>
+  `${refusal}, or restart this client if its cluster was wiped and has begun anew`;
+
 /** The state of a client from which it decides which links to use. */
 export interface Survey {
   readonly seeds: readonly Link[];

@@ -8,6 +8,7 @@ import { isIdentityRefusal } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { NODE_GROUP } from "../config/settings.js";
 import type { Discovery } from "./discovery.js";
+import { withRestartAdvice } from "./home.js";
 import type { Link } from "./link.js";
 
 /** A call waits this long after a link was opened for its first connection, before it is forwarded instead. */
@@ -136,7 +137,8 @@ export class Router {
 
   #advised(link: Link, trouble = link.end.about().trouble): string | null {
     const error = link.end.state().error ?? this.#discovery.home.refusalOf(link);
-    if (trouble === null || this.#strangerAdvice === undefined || !isIdentityRefusal(error)) return trouble;
+    if (trouble === null || !isIdentityRefusal(error)) return trouble;
+    if (this.#strangerAdvice === undefined) return withRestartAdvice(trouble);
     return `${trouble.slice(0, trouble.lastIndexOf("; "))}; ${this.#strangerAdvice}`;
   }
 

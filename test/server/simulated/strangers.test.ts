@@ -55,6 +55,21 @@ test(
   }),
 );
 
+test.each([
+  ["all nodes", [1, 2, 3]],
+  ["only one node", [1]],
+])("a client is told to restart if its cluster was wiped, and begins anew on %s", (_, ids) =>
+  story(async (pool) => {
+    await pool.found(1, 2, 3);
+    const { clerk } = pool.connect(1, 2, 3);
+    await clerk.put("k", "v");
+    for (const id of [1, 2, 3]) pool.net.crash(id);
+    await Promise.all(ids.map((id) => pool.net.start(id, { nodes: pool.nodes(...ids), dataDir: "/other" })));
+    await pool.sleep(5000);
+    await expect(clerk.get("k", LIMIT)).rejects.toThrow("restart this client");
+  })(),
+);
+
 test(
   "a client keeps its cluster if the only node that it knows gets the identity during a restart",
   story(async (pool) => {
