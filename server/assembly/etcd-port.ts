@@ -113,6 +113,7 @@ export async function loadEtcdPort(
     group.onShards(refuseIfSharded);
     refuseIfSharded();
     const url = urlOf(front);
+    const sizeLimit = etcd.keepsHistory ? null : "maxHistoryBytes";
     return {
       address: front.address,
       url,
@@ -124,6 +125,7 @@ export async function loadEtcdPort(
         watches: front.watches,
         compactRevision: Math.max(0, server.store.view.compacted),
         evictedRevisions: server.store.evictedRevisions,
+        historyLimit: etcd.retentionMs === undefined ? sizeLimit : "historyRetention",
         calls: front.calls(),
         peerUrls: others.urls,
       }),

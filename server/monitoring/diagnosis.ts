@@ -8,7 +8,7 @@ import { overviewOf } from "../membership/member-overview.js";
 import { fullness } from "../protocol/status.js";
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import type { ShardGroupSummary } from "./figures.js";
-import { findingsOf, isWhole, newestStores, type Finding } from "./findings.js";
+import { findingsOf, historyBytesOf, isWhole, newestStores, type Finding } from "./findings.js";
 import type { Health } from "./health.js";
 import { verdictOf } from "./verdict.js";
 
@@ -108,6 +108,7 @@ function summaryOf(group: ShardGroup, health: Health | KvraftError, state: Shard
     shards: state.placements.filter(({ owner }) => owner?.name === group.name).length,
     keys: store?.keys ?? null,
     fullness: store === undefined ? null : fullness(store),
+    historyBytes: historyBytesOf(samples, group.group ?? DEFAULT_GROUP),
     freeDiskBytes: free.length === 0 ? null : Math.min(...free),
     releases: [...new Set(statuses.flatMap(({ release }) => release ?? []))],
     verdict: health instanceof KvraftError ? "no node answers" : verdictOf(overviewOf(health)),

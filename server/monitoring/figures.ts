@@ -24,6 +24,8 @@ export interface ShardGroupSummary {
   readonly shards: number;
   readonly keys: number | null;
   readonly fullness: number | null;
+  /** The largest history among its nodes. */
+  readonly historyBytes: number | null;
   /** The least free space among its nodes. */
   readonly freeDiskBytes: number | null;
   readonly releases: readonly string[];
@@ -37,6 +39,7 @@ export const SHARD_GROUP_COLUMNS: readonly (readonly [heading: string, cell: (gr
     ["keys", ({ keys }) => (keys === null ? "-" : count(keys))],
     ["full", ({ fullness }) => (fullness === null ? "-" : percent(fullness))],
     ["free disk", ({ freeDiskBytes }) => (freeDiskBytes === null ? "-" : bytes(freeDiskBytes))],
+    ["history", ({ historyBytes }) => (historyBytes === null ? "-" : bytes(historyBytes))],
     ["release", ({ releases }) => releases.join(", ") || "-"],
     ["health", ({ verdict }) => verdict],
   ];

@@ -1,5 +1,6 @@
 // Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these findings.
 
+import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { loneFounderWarnings } from "../membership/lone-founders.js";
 import { overviewOf } from "../membership/member-overview.js";
@@ -29,7 +30,10 @@ export function findingsOf(health: Health): Finding[] {
   const warnings = [...loneFounderWarnings(samples), ...(isDefaultOpen ? [OPEN_DEFAULT_NOTICE] : [])];
   return [
     ...outage,
-    ...[...newestStores(samples)].flatMap(([name, store]) => capacityOf(name, store)),
+    ...[...newestStores(samples)].flatMap(([name, store]) => [
+      ...capacityOf(name, store),
+      ...historyFindings(samples, name),
+    ]),
     ...nodeErrors(health, outage.length > 0),
     ...samples.flatMap(({ status }) => (status === null ? [] : [...spaceOf(status), ...versionNotes(status)])),
     ...warnings.map((text): Finding => ({ severity: "warning", text })),
@@ -84,6 +88,35 @@ function capacityOf(name: string, store: StoreStatus): Finding[] {
   return isFull
     ? [{ severity: "error", text: `group ${name}: the store is full (${used}), so it refuses new data`, advice }]
     : [{ severity: "warning", text: `group ${name}: the store is ${percent(fraction)} full (${used})`, advice }];
+}
+
+/** Returns the size of the largest history among a group's replicas, or null if none has answered. */
+export function historyBytesOf(samples: readonly Sample[], group: string): number | null {
+  const sizes = samples.flatMap(({ status }) => status?.groups[group]?.store?.historyBytes ?? []);
+  return sizes.length === 0 ? null : Math.max(...sizes);
+}
+
+/** Returns a finding if the group's history has outgrown its usual size, and no setting limits it. */
+export function historyFindings(samples: readonly Sample[], group: string): Finding[] {
+  const ports = samples.flatMap(({ status }) => (status?.etcd?.group === group ? status.etcd : []));
+  // One node with this setting compacts for the whole cluster.
+  if (ports.some(({ historyLimit }) => historyLimit === "historyRetention")) return [];
+  const unlimited = samples.filter(({ status }) => {
+    const port = status?.etcd;
+    // Release 0.2.0, which reports no compaction, always limits the size.
+    return port?.group === group && port.compactRevision !== undefined && port.historyLimit !== "maxHistoryBytes";
+  });
+  const size = historyBytesOf(unlimited, group) ?? 0;
+  if (size <= DEFAULT_HISTORY_BYTES) return [];
+
+  const taken = `group ${group}: the history takes ${bytes(size)} of memory`;
+  const isUnreported = ports.some(({ historyLimit }) => historyLimit === undefined);
+  const caveat = isUnreported ? " (an older release does not report whether it is set)" : "";
+  const advice = `unless a client compacts regularly, set historyRetention, for example to 1h${caveat}`;
+  const compacted = Math.max(...ports.map(({ compactRevision = 0 }) => compactRevision));
+  return compacted === 0
+    ? [{ severity: "warning", text: `${taken}, and has never been compacted`, advice }]
+    : [{ severity: "note", text: `${taken}, and was last compacted at revision ${count(compacted)}`, advice }];
 }
 
 /** The advice for a node follows the last of its problems. */

@@ -118,6 +118,8 @@ export interface EtcdStatus {
   readonly compactRevision?: number;
   /** The revisions that the history has lost since the start before they were compacted. Release 0.2.0 does not report them. */
   readonly evictedRevisions?: number;
+  /** The setting that limits the history, or null if it grows until a client compacts it. Releases before 0.4.0 do not report it. */
+  readonly historyLimit?: "historyRetention" | "maxHistoryBytes" | null;
   /** The number of finished calls and streams since the start, by method and then by the name of the gRPC status. */
   readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
   /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */

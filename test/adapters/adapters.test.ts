@@ -221,7 +221,7 @@ describe("the driver of unstorage", () => {
       const driver = kvraftDriver(clerk);
       const events = [];
       await driver.watch((event, key) => events.push(`${event} ${key}`));
-      await kvraftDriver(clerk).setItem("a", "1", { ttl: 1 });
+      await kvraftDriver(clerk, { prefix: "unstorage/" }).setItem("a", "1", { ttl: 1 });
       await kvraftDriver(clerk, { prefix: "unstorage/other/" }).setItem("b", "1");
       await sleep(3000);
       driver.dispose();
@@ -253,7 +253,7 @@ describe("the driver of unstorage", () => {
     "goes on with the items that have changed if its watch falls behind compaction",
     story(
       async (clerk, sleep) => {
-        const writer = kvraftDriver(clerk);
+        const writer = kvraftDriver(clerk, { prefix: "unstorage/" });
         await writer.setItem("same", "");
         await writer.setItem("gone", "");
         const watch = clerk.watch.bind(clerk);
@@ -287,7 +287,8 @@ describe("stores without a prefix on one Clerk", () => {
     "do not let a short window reset the counter of a long one",
     story(async (clerk, sleep) => {
       watchWarnings();
-      const [api, login] = [new RateLimitStore(clerk), new RateLimitStore(clerk)];
+      const api = new RateLimitStore(clerk);
+      const login = new RateLimitStore(clerk);
       api.init({ windowMs: 1000 });
       login.init({ windowMs: 900_000 });
       expect([api.prefix, login.prefix]).toEqual(["rate-limit/", "rate-limit/900000/"]);

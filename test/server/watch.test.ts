@@ -60,9 +60,9 @@ test("the table omits columns if the terminal is too narrow", () => {
   const group = { leader: 1, firstIndex: 1, lastIndex: 9, logBytes: 8, snapshotIndex: 0, disk: null, store: null };
   const samples = [sample(1, group), sample(2, group)];
   expect(tableOf(samples)).toMatch(
-    /^node +address .* snapshot +disk +queue +release +version +keys +full +free disk$/m,
+    /^node +address .* snapshot +disk +queue +release +version +keys +full +free disk +history$/m,
   );
   const narrow = tableOf(samples, 80).split("\n");
-  expect(narrow[0]).toMatch(/^node +group +role .*release +version +keys +full +free disk$/);
+  expect(narrow[0]).toMatch(/^node +group +role .*release +version +keys +full +free disk +history$/);
   expect(Math.max(...narrow.map(({ length }) => length))).toBeLessThanOrEqual(80);
 });

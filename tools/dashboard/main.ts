@@ -89,6 +89,7 @@ const COLUMNS: readonly (readonly [heading: string, className: string, cell: Cel
   ["Applied", "number wide", ({ group }) => (group ? count(group.appliedIndex) : "–")],
   ["Keys", "number wide", ({ group }) => (group?.store ? count(group.store.keys) : "–")],
   ["Size", "number wide", ({ group }) => (group?.store ? bytes(group.store.bytes) : "–")],
+  ["History", "number wide", ({ group }) => (group?.store ? bytes(group.store.historyBytes) : "–")],
   ["Used", "", ({ group }) => (group?.store ? gauge(fullness(group.store)) : "–")],
   ["Disk", "wide", diskOf],
   ["Release", "wide", (_, status) => status?.release ?? "–"],

@@ -23,6 +23,7 @@ const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, n
   ["keys", ({ store }) => (store === null ? "-" : count(store.keys))],
   ["full", ({ store }) => (store === null ? "-" : percent(fullness(store)))],
   ["free disk", (_, { freeDiskBytes = null }) => (freeDiskBytes === null ? "-" : bytes(freeDiskBytes))],
+  ["history", ({ store }) => (store === null ? "-" : bytes(store.historyBytes))],
 ];
 
 function roleOf({ failure, members, role }: GroupStatus, { id }: NodeStatus): string {
@@ -36,7 +37,19 @@ const diskText = ({ health, logBytes, lastSyncMs }: NonNullable<GroupStatus["dis
   `${health}, ${bytes(logBytes)}, sync ${lastSyncMs.toFixed(1)} ms`;
 
 /** If the terminal is too narrow for the full table, it loses these columns in this order. */
-const EXPENDABLE = ["queue", "snapshot", "engine", "disk", "log", "leader", "commit", "address", "term", "applied"];
+const EXPENDABLE = [
+  "queue",
+  "snapshot",
+  "engine",
+  "disk",
+  "log",
+  "leader",
+  "commit",
+  "address",
+  "term",
+  "applied",
+  "history",
+];
 
 /** Formats the status table and its notes. `columns` is the width of the terminal. */
 export function describe(samples: readonly Sample[], columns = Infinity): string {

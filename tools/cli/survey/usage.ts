@@ -2,7 +2,7 @@ import type { Command } from "commander";
 
 import { ITEM_BYTES, toByteString } from "../../../kvraft/internal.js";
 import type { SizeRow } from "../../../kvraft/survey.js";
-import { integer, setting } from "../../../runtime/index.js";
+import { integer, realRuntime, setting } from "../../../runtime/index.js";
 import { bytes, count, percent } from "../../../server/monitoring/figures.js";
 import { readFlags, warn, type Texts } from "../command.js";
 import { addActions, blame, type ClientContext, type CommandResult } from "../options.js";
@@ -10,6 +10,7 @@ import type { Outside } from "../outside.js";
 import { table } from "../table.js";
 import { checkArguments } from "../value.js";
 import { nameCell } from "./cells.js";
+import { historyLines, historyUsage } from "./history.js";
 import { isUnknownRequest, readableParts, resumingScan, surveyorOf, withProgress } from "./reading.js";
 import { Tally, type Size } from "./tally.js";
 
@@ -20,6 +21,7 @@ const usageFlags = {
 
 const FOOTER = `
 "bytes" counts keys and values. "memory" adds the overhead of each key, and is what maxStateBytes limits.
+The history holds earlier values. It takes memory too, but makes no write fail.
 `;
 
 /** Adds `kvraft usage`. */
@@ -33,9 +35,10 @@ export function usageCommand(program: Command, outside: Outside): void {
       blame("usage"),
     );
     const largest = tally.largestKeys().map(([key, size]) => ({ key, bytes: size }));
+    const history = await historyUsage(context, (outside.runtime ?? realRuntime()).clock);
     return {
-      json: { prefix, readable, ...tally.total, prefixes: tally.largestPrefixes(), largest },
-      text: describe(tally, prefix),
+      json: { prefix, readable, ...tally.total, prefixes: tally.largestPrefixes(), largest, ...history },
+      text: [describe(tally, prefix), ...historyLines(history)].join("\n"),
     };
   };
   const add = addActions(program, outside, outside.err);
