@@ -4,6 +4,7 @@
 import { ITEM_BYTES, offHeapBytesOf, pastOf, Surcharge, surchargeOf } from "../../kvraft/internal.js";
 import type { ByteString, Item } from "../../kvraft/internal.js";
 import { ChunkedArray, KeyMap, KeySet, utf8Length } from "../../runtime/index.js";
+import { MARK_SENTINEL } from "./format.js";
 import { damage } from "./read-file.js";
 import { isTombstone, keyValueOf, MAX_NUMBER, revisionOf } from "./read-rows.js";
 import type { Row } from "./read-tree.js";
@@ -62,20 +63,28 @@ export class KeyIndex {
   readonly state = new Tally();
   readonly history = new Tally();
   revision: number;
-  /** The first revision whose changes are all in the undo log. */
-  oldest: number;
   /** The highest version of a deleted key, and of any key. */
   deletedVersion = 0;
   highestVersion = 0;
   readonly #changes = new ChunkedArray<Change>(0);
   readonly budget: HistoryBudget | null;
   #changedKeys = new KeySet();
+  readonly #mark: number;
+  /** The first revision whose changes are all in the undo log. */
+  #firstKept: number;
 
   /** `compacted` is etcd's compaction mark, or -1. Without a budget, no history is kept. */
   constructor(compacted: number, budget: HistoryBudget | null) {
     this.revision = Math.max(1, compacted);
-    this.oldest = Math.max(0, compacted) + 1;
+    this.#mark = Math.max(0, compacted);
+    this.#firstKept = this.#mark;
     this.budget = budget;
+    if (compacted > 0) this.#record({ revision: compacted, key: MARK_SENTINEL, before: null });
+  }
+
+  /** The first revision that can be undone. The file lacks the keys as they were before the mark. */
+  get oldest(): number {
+    return Math.max(this.#firstKept, this.#mark + 1);
   }
 
   get changes(): readonly Change[] {
@@ -93,8 +102,8 @@ export class KeyIndex {
     if (key === "" || revision === 0) return;
     const before = this.items.get(key) ?? null;
     if (isTombstone(row.key)) {
-      if (before === null) return;
-      this.#retire(before);
+      if (before !== null) this.#retire(before);
+      else if (revision !== this.#mark) return;
       this.items.delete(key);
     } else {
       if (before?.created === created) this.state.countItem(-1, before);
@@ -130,7 +139,7 @@ export class KeyIndex {
 
   /** Keeps a key's first change in each revision, and drops the oldest revisions that exceed the budget. */
   #record(change: Change): void {
-    if (this.budget === null || change.revision < this.oldest || this.#changedKeys.has(change.key)) return;
+    if (this.budget === null || change.revision < this.#firstKept || this.#changedKeys.has(change.key)) return;
     const { state, history } = this;
     const { memory, minBytes } = this.budget;
     const changes = this.#changes;
@@ -141,8 +150,8 @@ export class KeyIndex {
       const first = changes.at(changes.base + 1) as Change;
       const fits =
         state.bytes + history.bytes <= memory.bytes && state.heapBytes + history.heapBytes <= memory.heapBytes;
-      if (first.revision >= this.oldest && (fits || history.bytes <= minBytes)) return;
-      this.oldest = first.revision + 1;
+      if (first.revision >= this.#firstKept && (fits || history.bytes <= minBytes)) return;
+      this.#firstKept = first.revision + 1;
       history.countChange(-1, first);
       changes.drop(changes.base + 1);
     }

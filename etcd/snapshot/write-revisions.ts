@@ -5,6 +5,7 @@
 
 import { beforeAppend, OrderedMap, SortTarget, sortItems } from "../../kvraft/internal.js";
 import type { ByteString, Item, KvStore, Past } from "../../kvraft/internal.js";
+import { MARK_SENTINEL } from "./format.js";
 
 /** A key as a revision has left it. `item` is null after a delete. */
 export interface KeyVersion {
@@ -39,15 +40,20 @@ export class FrozenKeys {
   readonly #changes: readonly Past[];
   /** The first revision whose changes are in `#changes`. */
   readonly #oldest: number;
+  /** The mark of the file from which the store was restored, if the history still begins with it. */
+  readonly #restoredMark: number | undefined;
   readonly #maxHistoryBytes: number;
 
   constructor(store: KvStore) {
     const { items, history, compacted, revision } = store.view;
-    this.#oldest = Math.max(1, compacted, history.oldest);
+    const fromMark = history.oldest === compacted + 1 ? history.after(compacted - 1) : [];
+    const hasSentinel = fromMark[0]?.revision === compacted && fromMark[0].key === MARK_SENTINEL;
+    this.#restoredMark = hasSentinel ? compacted : undefined;
+    this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
     // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without changes.
     this.revision = Math.max(revision, this.#oldest);
     this.#items = items.copy(revision);
-    this.#changes = history.after(this.#oldest - 1);
+    this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
     this.#maxHistoryBytes = store.bytes + store.historyBytes + MAX_GROWTH_BYTES;
   }
 
@@ -93,8 +99,8 @@ export class FrozenKeys {
         const past = changes[end - 1] as Past;
         const changed = atMark.get(past.key);
         const after = changed === undefined ? (this.#items.get(past.key) ?? null) : changed.item;
-        // A key that one revision has created and deleted again has not changed.
-        if (past.before !== null || after !== null) undone.push([past, after]);
+        // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is unknown.
+        if (past.before !== null || after !== null || revision === this.#restoredMark) undone.push([past, after]);
         bytes += after?.bytes ?? 0;
         isMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
         if (end % SLICE_ROWS === 0) yield;

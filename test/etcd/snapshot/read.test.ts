@@ -2,7 +2,9 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { EtcdDatabase, type Rebase } from "../../../etcd/snapshot/read-database.js";
+import { FrozenKeys } from "../../../etcd/snapshot/write-revisions.js";
 import { KvStore, undecoded, type Item } from "../../../kvraft/internal.js";
+import { runToEnd } from "../../../runtime/index.js";
 import { fileOf, message, Model, revisionKey, type Stored, type Write } from "./files.js";
 
 const SEED = 44;
@@ -82,6 +84,42 @@ test("the store has etcd's keys at every revision from the compaction on, and th
     expect([rebased.revision, rebased.history.oldest, keysOf(rebased)]).toEqual([1e9, 1e9 + 1, keysOf(store)]);
   });
   await fc.assert(property, { seed: SEED, numRuns: 60 });
+});
+
+test("the way back to etcd keeps the revision and the compaction mark", async () => {
+  // A revision that writes a key twice would become the mark.
+  const revisions = fc.array(fc.uniqueArray(writes, { selector: ([key]) => key, maxLength: 3 }));
+  const property = fc.asyncProperty(revisions, fc.nat(), async (commits, at) => {
+    const model = new Model();
+    for (const id of LEASES) model.grant(id, 60);
+    for (const each of commits) model.commit(...each);
+    model.compact(1 + (at % model.revision));
+    const frozen = new FrozenKeys(await storeOf(await read(fileOf(model))));
+    const { mark } = runToEnd(frozen.revisions());
+    expect([frozen.revision, mark]).toEqual([model.revision, model.compacted]);
+  });
+  await fc.assert(property, { seed: SEED, numRuns: 30 });
+});
+
+test("the deletes at the mark survive a restart, and the mark rises once the history may have lost one", async () => {
+  const model = new Model();
+  model.commit(["a", "1"], ["b", "1"]);
+  model.commit(["a", null], ["b", "2"]);
+  model.compact(3);
+  // The compaction has removed the rows of revision 2, so the tombstone follows no put.
+  model.buckets["key"]!.splice(0, 2);
+  const restored = await storeOf(await read(fileOf(model)));
+  const store = new KvStore();
+  await store.restore(Array.from(restored.snapshot(), (chunk) => new Uint8Array(chunk)));
+  const { mark, versions } = runToEnd(new FrozenKeys(store).revisions());
+  expect(mark).toBe(3);
+  expect([...versions()]).toMatchObject([
+    { revision: 3, key: "b" },
+    { revision: 3, key: "a", item: null },
+  ]);
+
+  store.view.history.trim(store.historyBytes - 1);
+  expect(runToEnd(new FrozenKeys(store).revisions()).mark).toBe(4);
 });
 
 const REFUSED = { code: expect.stringMatching(/^BACKUP_(DAMAGED|TRUNCATED)$/) };
