@@ -34,7 +34,7 @@ describe("the Cluster and Maintenance services", () => {
       const service = serviceOf(replica(follower), follower);
       expect(await service.health()).toBe(true);
       expect(replica(leader).store.revision).toBe(0);
-      const expected = { header: { revision: 1 }, version: "3.5.13", leader: memberIdOf(leader), errors: [] };
+      const expected = { header: { revision: 1 }, version: "3.5.30", leader: memberIdOf(leader), errors: [] };
       expect(await service.status({}, callOf())).toMatchObject(expected);
 
       cluster.isolate(follower);

@@ -17,7 +17,7 @@ describe("the JSON gateway", () => {
       throw etcdError("userEmpty");
     };
     const etcd = (await serve({ identify, health: async () => isHealthy })).client();
-    expect((await etcd.http("/version")).text).toBe('{"etcdserver":"3.5.13","etcdcluster":"3.5.0"}');
+    expect((await etcd.http("/version")).text).toBe('{"etcdserver":"3.5.30","etcdcluster":"3.5.0"}');
     expect(await etcd.http("/health?serializable=true")).toMatchObject({ status: 200, text: '{"health":"true"}' });
     isHealthy = false;
     expect(await etcd.http("/health")).toMatchObject({ status: 503, text: '{"health":"false"}' });
