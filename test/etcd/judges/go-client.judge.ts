@@ -1,8 +1,8 @@
 // Runs the integration tests of etcd's Go client against kvraft. They are copied from Debian's package into a temporary
 // GOPATH, in which go/integration takes the place of the package that starts etcd's servers. Each test runs
 // in a process of its own, and starts its own nodes.
-import { cpSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
 
 import { beforeAll, expect, test } from "vitest";
 
@@ -11,7 +11,7 @@ import { PROGRAM } from "../../harness/process/processes.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { etcdSources, goVariables, program } from "./programs.js";
 
-const FILES = ["kv", "txn", "lease", "watch", "watch_fragment", "namespace", "mirror", "leasing"];
+const FILES = ["kv", "txn", "lease/lease", "watch", "watch_fragment", "namespace", "mirror", "lease/leasing"];
 
 /** The tests of those files that do not run, and why. */
 const LEFT_OUT: Readonly<Record<string, string>> = {
@@ -24,7 +24,7 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
   TestTxnReadRetry: "etcd has disabled it",
 };
 
-/** The number of tests that etcd 3.4.23 has beside those. */
+/** The number of tests that etcd 3.5.16 has beside those. */
 const EXPECTED_TESTS = 123;
 
 /**
@@ -60,26 +60,30 @@ const MAY_SKIP = new Set(["TestLeaseRenewLostQuorum", "TestWatchResumeInitRev"])
 /** This test starts seven clusters, one after another. It runs first, so that it does not finish long after the others. */
 const SLOWEST = "TestLeasingSessionExpireCancel";
 
-const SHIM = "go.etcd.io/etcd/integration";
+const SHIM = "judge/integration";
 
 const go = program("go");
-const etcd = etcdSources();
-const sources = FILES.map((name) => {
-  const file = `${name}_test.go`;
-  return { file, text: readFileSync(join(etcd, "clientv3/integration", file), "utf8") };
-});
+const originals = join(etcdSources(), "tests/integration/clientv3");
+const sources = ["util.go", ...FILES.map((name) => `${name}_test.go`)].map((path) => ({
+  file: basename(path),
+  text: readFileSync(join(originals, path), "utf8"),
+}));
 const found = sources.flatMap(({ text }) =>
   [...text.matchAll(/^func (Test\w+)\(/gm)].map(([, name]) => name as string),
 );
 const names = found.filter((name) => !(name in LEFT_OUT));
 
 /**
- * Makes two changes to a test file. The shim replaces two imports that would compile etcd's whole server, and each timeout
- * whose only effect is to fail the test is extended.
+ * Makes three changes to a test file. All files join one package, the shim replaces the imports that would compile etcd's whole
+ * server, and each timeout whose only effect is to fail the test is extended.
  */
 function adapt(source: string): string {
   return source
-    .replace(/"go\.etcd\.io\/etcd\/(?:etcdserver\/api\/)?(embed|v3rpc)"/g, `$1 "${SHIM}"`)
+    .replace(/^package \w+$/m, "package tests")
+    .replace(
+      /"go\.etcd\.io\/etcd\/(?:server|tests)\/v3\/(?:etcdserver\/api\/)?(embed|v3rpc|integration)"/g,
+      `$1 "${SHIM}"`,
+    )
     .replace(/(?<=case <-time\.After\()(.*)(?=\):\n\s*t\.(?:Fatal|Error))/g, "integration.Generous($1)");
 }
 
@@ -89,7 +93,9 @@ const binary = join(directory, "client.test");
 beforeAll(async () => {
   cpSync(new URL("go/integration", import.meta.url), join(directory, "src", SHIM), { recursive: true });
   const tests = join(directory, "src/tests");
-  cpSync(new URL("go/tests", import.meta.url), tests, { recursive: true });
+  mkdirSync(tests);
+  // In a GOPATH, Go resolves import paths with a major version only for code that has a go.mod.
+  writeFileSync(join(tests, "go.mod"), "module tests\n");
   for (const { file, text } of sources) writeFileSync(join(tests, file), adapt(text));
   await run(go, ["test", "-c", "-vet=off", "-o", binary], { cwd: tests, env: goVariables(directory) });
 });
@@ -107,8 +113,7 @@ for (const name of names.toSorted((a, b) => Number(b === SLOWEST) - Number(a ===
       JUDGE_PORTS: (await freePorts(9)).join(" "),
       JUDGE_DIRECTORY: directory,
     };
-    // The flag -test.short turns off only the search for leaked goroutines in the client, which has a deadline of 300 ms.
-    const child = new Child(binary, [`-test.run=^${name}$`, "-test.v", "-test.short", "-test.timeout=8m"], {
+    const child = new Child(binary, [`-test.run=^${name}$`, "-test.v", "-test.timeout=8m"], {
       name,
       env,
     });

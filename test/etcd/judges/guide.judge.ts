@@ -66,9 +66,7 @@ test("Python", async () => {
 });
 
 test("Go", async () => {
-  // Debian has etcd 3.4, whose client has an older import path.
-  const source = blocks("Go", "go")[0].replace("go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/clientv3");
-  writeFileSync(join(cwd, "example.go"), source);
+  writeFileSync(join(cwd, "example.go"), blocks("Go", "go")[0]);
   const output = await run(go, ["run", "example.go"], { cwd, env: goVariables() });
   expect(output).toBe(blocks("Go", "text")[0]);
 });

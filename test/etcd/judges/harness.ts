@@ -119,9 +119,12 @@ export class Cluster extends LocalCluster {
 }
 
 /** Starts a real etcd of one member, and resolves once it serves reads. */
-export async function startEtcd(flags: readonly string[] = []): Promise<{ url: string; stop(): Promise<unknown> }> {
+export async function startEtcd(
+  flags: readonly string[] = [],
+  binary = program("etcd"),
+): Promise<{ url: string; stop(): Promise<unknown> }> {
   const [url, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`) as [string, string];
-  const etcd = new Child(program("etcd"), [
+  const etcd = new Child(binary, [
     `--data-dir=${join(scratchDirectory(), "etcd")}`,
     `--listen-client-urls=${url}`,
     `--advertise-client-urls=${url}`,

@@ -15,6 +15,7 @@ import { blocksOf, pathWithNpx } from "./pages.js";
 const bash = program("bash");
 program("etcd");
 program("etcdctl");
+program("etcdutl");
 
 const PORTS = ["2379", "2380", "2381", "2383", "7001", "7002", "7003"];
 const MAPS = `/api/v1/namespaces/${NAMESPACE}/configmaps`;
@@ -48,7 +49,7 @@ async function startApi(count: number): Promise<void> {
 function writeCertificates(): void {
   const authority = new Authority("etcd-ca");
   const issued = {
-    "etcd/server": authority.issue("localhost", "127.0.0.1"),
+    "etcd/server": authority.issue("cp1.example.com", "localhost", "127.0.0.1"),
     "etcd/healthcheck-client": authority.issueFor({ commonName: "kube-etcd-healthcheck-client" }),
     "apiserver-etcd-client": authority.issueFor({ commonName: "kube-apiserver-etcd-client" }),
   };
@@ -162,6 +163,10 @@ describe.each([
     const resumed = watch(MAPS, lastSeen);
     const expected = [...missed, ...(await churn("later"))];
     expect(await resumed(expected.length)).toEqual(expected);
+  });
+
+  test("a backup job can use the server's certificate", async () => {
+    expect(await shell(commands("Backup jobs")[0])).toContain("Snapshot saved");
   });
 
   test("the events expire in the new store", async () => {

@@ -1,28 +1,29 @@
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, realpathSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { spawnSync } from "node:child_process";
 
-/** Debian's packages of Go libraries install their sources here. */
-const GOPATH = "/usr/share/gocode";
 /** Debian installs each major version of PostgreSQL in a directory of its own, outside the PATH. */
 const POSTGRESQL = "/usr/lib/postgresql";
 /** Debian's Python packages are visible only to Debian's interpreter, which need not be the first on the PATH. */
 const DEBIAN_PYTHON = "/usr/bin/python3";
 
 const apt = (packages: string): string => `apt-get install ${packages}`;
-const KUBERNETES =
-  "micromamba create -p DIR -c conda-forge kubernetes-server kubernetes-client, and add DIR/bin to the PATH";
+const INSTALLER = ".ci/install-judges DIR, and put DIR/bin first on the PATH";
 
 /** The command that installs each program. */
 const INSTALL = {
   bash: apt("bash"),
   curl: apt("curl"),
-  etcd: apt("etcd-server"),
-  etcdctl: apt("etcd-client"),
-  go: apt("golang-go"),
+  etcd: INSTALLER,
+  "etcd-3.4": INSTALLER,
+  etcdctl: INSTALLER,
+  "etcdctl-3.4": INSTALLER,
+  etcdutl: INSTALLER,
+  go: INSTALLER,
   jq: apt("jq"),
-  "kube-apiserver": KUBERNETES,
-  kubectl: KUBERNETES,
+  "kube-apiserver": INSTALLER,
+  kubeadm: INSTALLER,
+  kubectl: INSTALLER,
   patroni: apt("patroni python3-etcd"),
   postgres: apt("postgresql"),
   psql: apt("postgresql"),
@@ -56,15 +57,18 @@ export function pythonWith(module: string): string {
   return python;
 }
 
+/** Debian's Go libraries are in the same tree as its etcd, whether the packages are installed or only unpacked. */
+const debianGopath = (): string => join(realpathSync(program("etcd")), "../../share/gocode");
+
 /** Returns the directory of etcd's sources. */
 export function etcdSources(): string {
-  const directory = join(GOPATH, "src/go.etcd.io/etcd");
-  if (!existsSync(join(directory, "clientv3"))) throw missing(directory, apt("golang-etcd-server-dev"));
+  const directory = join(debianGopath(), "src/go.etcd.io/etcd");
+  if (!existsSync(join(directory, "client/v3"))) throw missing(directory, INSTALLER);
   return directory;
 }
 
 /** Returns the variables that make Go compile against etcd's sources, offline and without a C compiler. */
 export function goVariables(...gopathsBefore: readonly string[]): Record<string, string> {
-  const gopaths = [...gopathsBefore, GOPATH];
+  const gopaths = [...gopathsBefore, debianGopath()];
   return { GO111MODULE: "off", GOFLAGS: "", CGO_ENABLED: "0", GOPATH: gopaths.join(delimiter) };
 }

@@ -44,10 +44,16 @@ async function eventsOf(flags: readonly string[], from: number): Promise<unknown
   return responses.flatMap((line) => (JSON.parse(line) as { Events: unknown[] }).Events);
 }
 
-test("a secured cluster has etcd's keys, history and leases, and takes the users of the report", async () => {
+const RELEASES = [
+  { version: "3.4", server: program("etcd-3.4"), client: program("etcdctl-3.4") },
+  { version: "3.5", server: program("etcd"), client: ETCDCTL },
+];
+
+test.for(RELEASES)("a secured cluster gets the keys, history, leases and users of etcd $version", async (release) => {
   const folder = scratchDirectory();
-  const etcd = await startEtcd([`--data-dir=${join(folder, "etcd")}`]);
+  const etcd = await startEtcd([`--data-dir=${join(folder, "etcd")}`], release.server);
   const call = <T>(path: string, request: object): Promise<T> => gateway<T>(etcd.url, path, request);
+  expect((await call<{ version: string }>("maintenance/status", {})).version).toContain(`${release.version}.`);
   const toEtcd = [`--endpoints=${etcd.url}`, ...TIMEOUTS];
   const { ID } = await call<{ ID: string }>("lease/grant", { TTL: 900 });
   for (let round = 0; round < 12; round++) {
@@ -72,15 +78,16 @@ test("a secured cluster has etcd's keys, history and leases, and takes the users
   const revisions = [0, 9, 15];
   const ranges = await Promise.all(revisions.map((revision) => rangeAt(call, revision)));
   const events = await eventsOf(toEtcd, 10);
+  const eventsFromMark = await eventsOf(toEtcd, 9);
   await call("auth/role/add", { name: "app" });
-  await run(ETCDCTL, [...toEtcd, "role", "grant-permission", "app", "readwrite", "app/", "--prefix"]);
+  await run(release.client, [...toEtcd, "role", "grant-permission", "app", "readwrite", "app/", "--prefix"]);
   for (const [name, role] of Object.entries({ root: "root", web: "app" })) {
     await call("auth/user/add", { name, password: "old" });
     await call("auth/user/grant", { user: name, role });
   }
   await call("auth/enable", {});
   const file = join(folder, "etcd.db");
-  await run(ETCDCTL, [...toEtcd, "--user=root:old", "snapshot", "save", file]);
+  await run(release.client, [...toEtcd, "--user=root:old", "snapshot", "save", file]);
   await etcd.stop();
 
   const [cluster, report] = await RestoredCluster.from(file);
@@ -96,10 +103,22 @@ test("a secured cluster has etcd's keys, history and leases, and takes the users
   expect(await eventsOf([...toCluster, `--user=root:${SECRET}`], 10)).toEqual(events);
   expect(await cluster.call(2, "lease/timetolive", { ID })).toMatchObject({ ID, grantedTTL: "900" });
 
+  // Back in etcd, the history still begins at the same compaction.
+  const saved = join(folder, "kvraft.db");
+  const dataDir = `--data-dir=${join(folder, "back")}`;
+  await run(release.client, [...toCluster, `--user=root:${SECRET}`, "snapshot", "save", saved]);
+  await run(release.client, ["snapshot", "restore", saved, dataDir]);
+  const back = await startEtcd([dataDir], release.server);
+  const askBack: typeof call = (path, request) => gateway(back.url, path, request);
+  expect(await Promise.all(revisions.map((revision) => rangeAt(askBack, revision)))).toEqual(ranges);
+  await expect(rangeAt(askBack, 8)).rejects.toThrow("compacted");
+  expect(await eventsOf([`--endpoints=${back.url}`, ...TIMEOUTS], 9)).toEqual(eventsFromMark);
+  await back.stop();
+
   const commands = report.etcd?.users.flatMap((user) => user.commands) ?? [];
   expect(commands).toEqual(["kvraft user add web --read app/ --write app/"]);
   const added = await kvraft([...commands[0]!.split(" ").slice(1), "--config", join(cluster.directory, "node-1.json")]);
-  const asWeb = (...args: string[]) => run(ETCDCTL, [...toCluster, `--user=web:${added.out.trim()}`, ...args]);
+  const asWeb = (...args: string[]) => run(release.client, [...toCluster, `--user=web:${added.out.trim()}`, ...args]);
   await eventually("web writes", () => asWeb("put", "app/theme", "dark"));
   await expect(asWeb("put", "other", "dark")).rejects.toThrow("permission denied");
   // Leases from etcd have no owner, and a program must go on renewing its own.

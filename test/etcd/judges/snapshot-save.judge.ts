@@ -10,6 +10,7 @@ import { gateway } from "./gateway.js";
 import { Child, Cluster, program, run, scratchDirectory, startEtcd } from "./harness.js";
 
 const ETCDCTL = program("etcdctl");
+const ETCDUTL = program("etcdutl");
 const TIMEOUTS = ["--dial-timeout=60s", "--command-timeout=120s"];
 const ALL = { key: btoa("\0"), range_end: btoa("\0") };
 const LEASES = ["7", "-5", "7587869470816745732"];
@@ -28,9 +29,9 @@ const revisionOf = async (url: string) => Number((await gateway(url, "kv/range",
 async function moved(name: string): Promise<string> {
   const file = join(folder, `${name}.db`);
   await etcdctl(cluster.urlOf(2), "snapshot", "save", file);
-  const { revision } = JSON.parse(await run(ETCDCTL, ["snapshot", "status", file, "-w", "json"]));
+  const { revision } = JSON.parse(await run(ETCDUTL, ["snapshot", "status", file, "-w", "json"]));
   expect(revision).toBe(await revisionOf(cluster.urlOf(2)));
-  await run(ETCDCTL, ["snapshot", "restore", file, `--data-dir=${join(folder, name)}`]);
+  await run(ETCDUTL, ["snapshot", "restore", file, `--data-dir=${join(folder, name)}`]);
   return (await startEtcd([`--data-dir=${join(folder, name)}`])).url;
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/clientv3"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const (
@@ -35,6 +35,15 @@ type ClusterConfig struct {
 	ClientMaxCallSendMsgSize    int
 	ClientMaxCallRecvMsgSize    int
 	WatchProgressNotifyInterval time.Duration
+	// UseBridge has no effect, because every member has a proxy.
+	UseBridge bool
+}
+
+// BeforeTest does nothing. etcd's looks for leaked goroutines in the client, which says nothing about the server.
+func BeforeTest(testing.TB) {}
+
+func NewClient(_ testing.TB, config clientv3.Config) (*clientv3.Client, error) {
+	return clientv3.New(config)
 }
 
 type ClusterV3 struct {
@@ -71,7 +80,7 @@ func NewClusterV3(t testing.TB, config *ClusterConfig) *ClusterV3 {
 	for _, member := range cluster.Members {
 		member.WaitOK(t)
 		client, err := clientv3.New(clientv3.Config{
-			Endpoints:          []string{member.GRPCAddr()},
+			Endpoints:          []string{member.GRPCURL()},
 			MaxCallSendMsgSize: config.ClientMaxCallSendMsgSize,
 			MaxCallRecvMsgSize: config.ClientMaxCallRecvMsgSize,
 		})

@@ -34,7 +34,7 @@ type ServerConfig struct{}
 
 func (ServerConfig) ReqTimeout() time.Duration { return RequestWaitTimeout }
 
-// The tests look for leaked goroutines, and an idle HTTP connection has two.
+// An idle connection would be stale after its node restarts.
 var httpClient = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
 func newMember(t testing.TB, cluster *ClusterV3, index int, directory string) *Member {
@@ -111,7 +111,10 @@ func (m *Member) WaitOK(t testing.TB) {
 	})
 }
 
-func (m *Member) GRPCAddr() string    { return m.proxy.listener.Addr().String() }
+// Bridge is etcd's name for the proxy, which the member itself controls here.
+func (m *Member) Bridge() *Member { return m }
+
+func (m *Member) GRPCURL() string     { return m.proxy.listener.Addr().String() }
 func (m *Member) DropConnections()    { m.proxy.drop() }
 func (m *Member) PauseConnections()   { m.proxy.gate.Lock() }
 func (m *Member) UnpauseConnections() { m.proxy.gate.Unlock() }
