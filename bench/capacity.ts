@@ -18,7 +18,7 @@ const PARTS = ["kvraft", "etcd", "cluster"];
 
 const HELP = `npm run bench -- capacity [options]
 
-  --parts ${PARTS.join()}   one node of kvraft; one of etcd, which needs Debian's ${PACKAGES};
+  --parts ${PARTS.join()}   one node of kvraft; one of etcd, which needs ${PACKAGES};
                                 three nodes that restart, and a fourth that joins
   --gigabytes 0.8,8             the sizes of the single node; it needs twice the largest in memory, and six times on disk
   --cluster-gigabytes 2         the size of each node of the cluster

@@ -22,7 +22,7 @@ const HEARTBEAT_MS = 50;
 
 const HELP = `npm run bench -- coordination [options]
 
-  --parts etcd,hand-over,watches   which parts; the first needs Debian's ${PACKAGES}
+  --parts etcd,hand-over,watches   which parts; the first needs ${PACKAGES}
   --clients 64                     of locks and transactions
   --seconds 5                      measured for each load
   --rounds 10                      etcd and kvraft, idle and busy clusters take turns, and the median counts
@@ -52,7 +52,7 @@ const MIXES = ["put", "lock", "transaction"] as const;
  * none.
  */
 async function besideEtcd(): Promise<Finding[]> {
-  if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not all installed`, "")];
+  if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not installed`, "")];
   await using own = await kvraftSide(await loadPackage("kvraft", ROOT), options.dir);
   await using etcd = await etcdSide(options.dir);
   for (const side of [own, etcd]) await warmUp(side, 2 * seconds);

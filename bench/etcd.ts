@@ -28,7 +28,7 @@ const EXPIRIES = [
 
 const HELP = `npm run bench -- etcd [options]
 
-  --rival etcd           needs Debian's ${PACKAGES};
+  --rival etcd           needs ${PACKAGES};
                          or a release (${RIVAL_VERSIONS}), which is built from the git history on first use;
                          or the folder of another clone, after \`npm run build\` there
   --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;

@@ -1,5 +1,7 @@
 import { execFile, spawn, type ChildProcessByStdio } from "node:child_process";
-import { basename, resolve } from "node:path";
+import { copyFile, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { basename, delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import { promisify } from "node:util";
@@ -9,17 +11,20 @@ import { cpuMsOf } from "../nodes.js";
 import { authorityIn, type TlsFiles } from "./certificates.js";
 
 const run = promisify(execFile);
-/** Debian's golang-etcd-server-dev installs etcd's client and its dependencies here. */
-const DEBIAN_SOURCES = "/usr/share/gocode";
 const NODES = 3;
 
-export const PACKAGES = "etcd-server golang-go golang-etcd-server-dev";
+export const PACKAGES = "etcd 3.5 and Go (see .ci/install-judges)";
 
-/** Whether etcd and Go are installed. */
+/** Whether etcd 3.5 and Go are installed. */
 export async function hasEtcd(): Promise<boolean> {
-  return (await Promise.allSettled([run("etcd", ["--version"]), run("go", ["version"])])).every(
-    ({ status }) => status === "fulfilled",
-  );
+  const [etcd, go] = await Promise.allSettled([run("etcd", ["--version"]), run("go", ["version"])]);
+  return go.status === "fulfilled" && etcd.status === "fulfilled" && etcd.value.stdout.includes("Version: 3.5.");
+}
+
+/** Debian's Go libraries are in the same tree as its etcd, whether the packages are installed or only unpacked. */
+async function debianGopath(): Promise<string> {
+  const { stdout } = await run("sh", ["-c", "command -v etcd"]);
+  return resolve(await realpath(stdout.trim()), "../../share/gocode");
 }
 
 /**
@@ -28,8 +33,19 @@ export async function hasEtcd(): Promise<boolean> {
  */
 export async function compileGo(source: string, folder: string, more: readonly string[] = []): Promise<string> {
   const program = resolve(folder, `etcd-${basename(source, ".go")}`);
-  const env = { ...process.env, GO111MODULE: "off", GOPATH: DEBIAN_SOURCES };
-  await run("go", ["build", "-o", program, source, ...more], { env });
+  // Without modules, Go resolves import paths with a major version only for code that is in a GOPATH and has a go.mod.
+  const gopath = await mkdtemp(join(tmpdir(), "kvraft-go-"));
+  try {
+    const cwd = join(gopath, "src/bench");
+    await mkdir(cwd, { recursive: true });
+    await writeFile(join(cwd, "go.mod"), "module bench\n");
+    for (const file of [source, ...more]) await copyFile(file, join(cwd, basename(file)));
+    const GOPATH = [gopath, await debianGopath()].join(delimiter);
+    const env = { ...process.env, GO111MODULE: "off", CGO_ENABLED: "0", GOPATH };
+    await run("go", ["build", "-o", program], { cwd, env });
+  } finally {
+    await rm(gopath, { recursive: true });
+  }
   return program;
 }
 
