@@ -74,8 +74,9 @@ const found = sources.flatMap(({ text }) =>
 const names = found.filter((name) => !(name in LEFT_OUT));
 
 /**
- * Makes three changes to a test file. All files join one package, the shim replaces the imports that would compile etcd's whole
- * server, and each timeout whose only effect is to fail the test is extended.
+ * Adapts a test file. All files join one package, the shim replaces the imports that would compile etcd's whole
+ * server, and each timeout whose only effect is to fail the test is extended. Two tests end with a check of etcd's count of requests
+ * by client version. kvraft has no such metric, so they return before it.
  */
 function adapt(source: string): string {
   return source
@@ -84,6 +85,7 @@ function adapt(source: string): string {
       /"go\.etcd\.io\/etcd\/(?:server|tests)\/v3\/(?:etcdserver\/api\/)?(embed|v3rpc|integration)"/g,
       `$1 "${SHIM}"`,
     )
+    .replace(/^.*Metric\(\s*"etcd_server_client_requests_total"/gm, "return; $&")
     .replace(/(?<=case <-time\.After\()(.*)(?=\):\n\s*t\.(?:Fatal|Error))/g, "integration.Generous($1)");
 }
 

@@ -132,7 +132,7 @@ func closedChannel() <-chan struct{} {
 // kvraft's names for the metrics that the tests read.
 var metricNames = map[string]string{"etcd_debugging_mvcc_watcher_total": "kvraft_etcd_watches"}
 
-func (m *Member) Metric(name string) (string, error) {
+func (m *Member) Metric(name string, _ ...string) (string, error) {
 	response, err := httpClient.Get("http://127.0.0.1:" + m.httpPort + "/metrics")
 	if err != nil {
 		return "", err
