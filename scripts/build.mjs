@@ -1,18 +1,26 @@
 // An incremental build without a type check (`npm run check` does that). It is fast enough for every npm script to call it first.
 //
 //   node scripts/build.mjs                    compiles and bundles what the package ships, into dist/
-//   node scripts/build.mjs --package          the same from scratch, with type declarations
+//   node scripts/build.mjs --package          the same from scratch, with type declarations and the notices file
 //   node scripts/build.mjs build PATH ...     compiles these files or folders, and what they import, into build/
 import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join, posix, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import { entryPoints, INLINED, vendorFile } from "./package-layout.mjs";
+import { NOTICES_FILE, noticesOf } from "./notices.mjs";
+import { entryPoints, INLINED, vendorFile, withVendorImports } from "./package-layout.mjs";
 
 const BUNDLER_CONFIG = "scripts/rolldown.config.ts";
 /** A change to one of these makes every bundle stale. */
-const RECIPE = [BUNDLER_CONFIG, "scripts/package-layout.mjs", "package.json", "package-lock.json"];
+const RECIPE = [
+  BUNDLER_CONFIG,
+  "scripts/notices.mjs",
+  "scripts/rewrite.ts",
+  "scripts/package-layout.mjs",
+  "package.json",
+  "package-lock.json",
+];
 /** The sources and one output of each bundle, by the name of the bundler's configuration. */
 const BUNDLES = [
   { name: "inspector", from: ["tools/inspector/page"], to: "dist/tools/inspector/page.html" },
@@ -27,6 +35,7 @@ const OPTIONS = { target: "es2023", typescript: { onlyRemoveTypeImports: true } 
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
 let configs;
+const bundledModules = [];
 const isPackage = process.argv[2] === "--package";
 const [target = "dist", ...folders] = isPackage ? [] : process.argv.slice(2);
 if (isPackage) rmSync("dist", { recursive: true, force: true });
@@ -48,6 +57,7 @@ if (stale.length > 0 || staleBundles.length > 0) {
   if (staleBundles.includes(library)) await bundle(library);
 }
 if (isPackage) {
+  writeFileSync(NOTICES_FILE, noticesOf(bundledModules));
   const tsc = ["node_modules/typescript/bin/tsc", "-p", "scripts/tsconfig.build.json"];
   execFileSync(process.execPath, tsc, { stdio: "inherit" });
 }
@@ -70,18 +80,16 @@ async function compile(paths) {
   }
 }
 
-/** Points a module's imports of inlined libraries at their copies. */
-function withVendorImports(path, code) {
-  return code.replaceAll(/^((?:import|export) .* from )"([^".][^"]*)";$/gm, (line, start, specifier) => {
-    if (!INLINED.includes(specifier)) return line;
-    return `${start}"${posix.relative(posix.dirname(`dist/${path}`), vendorFile(specifier))}";`;
-  });
-}
-
 async function bundle({ name }) {
   const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
   const { output, ...input } = (await (configs ??= loadConfig(BUNDLER_CONFIG)))[name];
-  const build = await rolldown(input);
+  const collect = {
+    name: "collect-modules",
+    renderChunk(_code, chunk) {
+      bundledModules.push(...chunk.moduleIds);
+    },
+  };
+  const build = await rolldown({ ...input, plugins: [input.plugins, collect] });
   for (const options of [output].flat()) await build.write(options);
 }
 

@@ -1,11 +1,23 @@
 // Where the parts of the package lie. docs/internals.md, "The package", gives the reasons.
 import { readFileSync } from "node:fs";
+import { posix } from "node:path";
 
 /** The libraries that the build copies into dist/vendor/, by import specifier. Users do not install them. */
 export const INLINED = ["commander", "cross-spawn", "jsonc-parser", "msgpackr/pack", "p-retry", "prom-client"];
 
 export function vendorFile(specifier) {
   return `dist/vendor/${specifier.split("/")[0]}.js`;
+}
+
+/** Points a compiled module's imports of inlined libraries at their copies. Throws if an import has a form that it cannot rewrite. */
+export function withVendorImports(path, code) {
+  const rewritten = code.replaceAll(/^((?:import|export) .* from )"([^".][^"]*)";$/gm, (line, start, specifier) => {
+    if (!INLINED.includes(specifier)) return line;
+    return `${start}"${posix.relative(posix.dirname(`dist/${path}`), vendorFile(specifier))}";`;
+  });
+  const missed = INLINED.find((specifier) => new RegExp(`(from |import[ (])"${specifier}"`).test(rewritten));
+  if (missed !== undefined) throw new Error(`${path}: import the inlined ${missed} with \`import ... from\``);
+  return rewritten;
 }
 
 /** Returns the compiled module behind each import path, by the name of its bundle. */

@@ -1,13 +1,15 @@
 // The bundles of the package: two pages, the command line, the inlined libraries, and the library that applications load.
 
-import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, normalize, posix, resolve } from "node:path";
+import { readFileSync } from "node:fs";
+import { dirname, normalize, posix, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
 import { esmExternalRequirePlugin } from "rolldown/plugins";
 
+import { licensesOf } from "./notices.mjs";
 import { entryPoints, INLINED, vendorFile } from "./package-layout.mjs";
+import { rewrite } from "./rewrite.js";
 
 /** Paths are compared with forward slashes, which Windows accepts too. */
 const slashed = (path: string): string => path.replaceAll("\\", "/");
@@ -39,17 +41,17 @@ function shimNode(): Plugin {
     load(id) {
       return id.startsWith("\0node:") ? { code: "export default {};", moduleSideEffects: false } : null;
     },
-    transform(code, id) {
-      const path = slashed(id);
-      if (path.includes("node_modules") || path.startsWith(shims)) return null;
-      const imports = [
-        ...(path === `${root}sim/simulate.ts` ? [importOf("{ setImmediate, process }", "globals.ts")] : []),
-        ...(/\bBuffer\b/.test(code) ? [importOf("{ Buffer }", "buffer.ts")] : []),
-      ];
-      return imports.length === 0 ? null : `${imports.join("\n")}\n${code}`;
-    },
   };
 }
+
+const shimEventLoop = rewrite("shim-event-loop", (code, path) =>
+  path === `${root}sim/simulate.ts` ? `${importOf("{ setImmediate, process }", "globals.ts")}\n${code}` : code,
+);
+
+const shimBuffer = rewrite("shim-buffer", (code, path) => {
+  const isOwn = !path.includes("node_modules") && !path.startsWith(shims);
+  return isOwn && /\bBuffer\b/.test(code) ? `${importOf("{ Buffer }", "buffer.ts")}\n${code}` : code;
+});
 
 function importOf(names: string, file: string): string {
   return `import ${names} from ${JSON.stringify(normalize(shims + file))};`;
@@ -58,17 +60,6 @@ function importOf(names: string, file: string): string {
 /** Escapes the sequences that would end a script element. */
 function inScript(code: string): string {
   return code.replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--");
-}
-
-/** Returns the licences of all packages in a bundle, as a comment that ships with it. */
-function licensesOf({ moduleIds }: { readonly moduleIds: readonly string[] }): string {
-  const packages = moduleIds.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(slashed(id))?.[0] ?? []);
-  const texts = [...new Set(packages)].map((folder) => {
-    const file = readdirSync(folder).find((name) => /^licen[cs]e/i.test(name));
-    if (file === undefined) throw new Error(`${folder} has no licence`);
-    return `${folder.replace(/^.*node_modules\//, "")}\n\n${readFileSync(join(folder, file), "utf8").trim()}`;
-  });
-  return texts.length === 0 ? "" : `/*!\n${texts.join("\n\n").replaceAll("*/", "* /")}\n*/`;
 }
 
 /** Puts styles and script into the page.html of `folder`. With `exportName`, page.js exports a function that returns the page. */
@@ -102,7 +93,7 @@ export const input = {
   // Parts of Node that the page never calls.
   shimMissingExports: true,
   logLevel: "silent",
-  plugins: [shimNode(), writePage(page, ["page.css", "stage/stage.css"])],
+  plugins: [shimNode(), shimEventLoop, shimBuffer, writePage(page, ["page.css", "stage/stage.css"])],
 } satisfies InputOptions;
 
 export const output = {
@@ -161,17 +152,14 @@ const PROM_CLIENT = ["Counter", "Gauge", "Histogram", "Registry"]
   .join("\n");
 
 /** p-retry reads the real clock, which a simulation forbids, for its maxRetryTime option. That option is never set. */
-const withoutClock: Plugin = {
-  name: "without-clock",
-  transform: (code) => code.replaceAll("performance.now()", "0"),
-};
+const withoutClock = rewrite("without-clock", (code) => code.replaceAll("performance.now()", "0"));
 
 const VENDOR_PLUGINS: Readonly<Record<string, Plugin[]>> = {
   "p-retry": [withoutClock],
   "prom-client": [
     // A `require` would throw in an application that esbuild has bundled as an ES module.
     esmExternalRequirePlugin({ external: ["util"] }),
-    { name: "parts", load: (id) => (slashed(id).endsWith("/prom-client/index.js") ? PROM_CLIENT : null) },
+    rewrite("prom-client-parts", (code, path) => (path.endsWith("/prom-client/index.js") ? PROM_CLIENT : code)),
   ],
 };
 
@@ -219,20 +207,18 @@ const LAZY: Readonly<Record<string, readonly string[]>> = {
  * Takes Node's modules from `process.getBuiltinModule`, because an `import` also evaluates each of their lazy exports. The functions
  * in `LAZY` load their module at the first call.
  */
-const builtins: Plugin = {
-  name: "builtins",
-  transform: (code) =>
-    code.replaceAll(/^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from "(node:[\w/]+)";$/gm, (_line, names, whole, id) => {
-      const module = `process.getBuiltinModule("${id}")`;
-      if (whole !== undefined) return `const ${whole} = ${module};`;
-      const declarations = (names as string).split(",").map((each) => {
-        const [name = "", local = name] = each.trim().split(" as ");
-        if (LAZY[id]?.includes(name)) return `const ${local} = (...args) => ${module}.${name}(...args);`;
-        return `const ${local} = ${module}.${name};`;
-      });
-      return declarations.join("\n");
-    }),
-};
+const builtins = rewrite("builtins", (code) =>
+  code.replaceAll(/^import (?:\{([^}]*)\}|(?:\* as )?(\w+)) from "(node:[\w/]+)";$/gm, (_line, names, whole, id) => {
+    const module = `process.getBuiltinModule("${id}")`;
+    if (whole !== undefined) return `const ${whole} = ${module};`;
+    const declarations = (names as string).split(",").map((each) => {
+      const [name = "", local = name] = each.trim().split(" as ");
+      if (LAZY[id]?.includes(name)) return `const ${local} = (...args) => ${module}.${name}(...args);`;
+      return `const ${local} = ${module}.${name};`;
+    });
+    return declarations.join("\n");
+  }),
+);
 
 function libraryOutput(format: "esm" | "cjs", extension: string): OutputOptions {
   return {

@@ -14,3 +14,14 @@ test.each(INLINED)("%s is inlined, so users do not install it", (specifier) => {
   const [name] = specifier.split("/");
   expect([name in manifest.dependencies, name in manifest.devDependencies]).toEqual([false, true]);
 });
+
+test("the package ships notices with the locked version and licence of each inlined library and its dependencies", () => {
+  const { packages } = JSON.parse(readText("package-lock.json"));
+  const listed = [...readText("THIRD-PARTY-NOTICES.md").matchAll(/^- (\S+)@(\S+) \((.+)\)$/gm)];
+  for (const [, name, version, license] of listed) {
+    expect(packages[`node_modules/${name}`], name).toMatchObject({ version, license });
+  }
+  const direct = INLINED.map((specifier) => specifier.split("/")[0]);
+  expect(listed.map(([, name]) => name)).toEqual(expect.arrayContaining([...direct, "is-network-error"]));
+  expect(manifest.files).toContain("THIRD-PARTY-NOTICES.md");
+});

@@ -1,0 +1,3 @@
+export const NOTICES_FILE: string;
+export function licensesOf(chunk: { readonly moduleIds: readonly string[] }): string;
+export function noticesOf(moduleIds: readonly string[]): string;
