@@ -19,9 +19,17 @@ export function realImmediate(fn: () => void): void {
   else setImmediate(fn);
 }
 
+/** A browser has only the global one. */
+const realPerformance = performance ?? globalThis.performance;
+
+/** Like `performance.now`. It comes from the prototype, because a test's spy replaces the method on the object. */
+export const monotonicMs: () => number = (Object.getPrototypeOf(realPerformance) as typeof performance).now.bind(
+  realPerformance,
+);
+
 /** Like `Date.now`, also while a test runner's fake timers are on. */
 export function realTimeOfDay(): number {
-  return isFakeDate(Date) ? Math.floor(performance.timeOrigin + performance.now()) : Date.now();
+  return isFakeDate(Date) ? Math.floor(performance.timeOrigin + monotonicMs()) : Date.now();
 }
 
 class RealTimer {
@@ -52,7 +60,7 @@ class RealTimer {
 
 class RealClock implements Clock {
   now(): number {
-    return performance.now();
+    return monotonicMs();
   }
 
   setTimeout(fn: () => void, ms: number): TimerHandle {
@@ -133,12 +141,12 @@ let totalSuspendedMs = 0;
  * set, so it only says when to read the uptime.
  */
 function suspendedMs(): number {
-  const wall = realTimeOfDay() - performance.now();
+  const wall = realTimeOfDay() - monotonicMs();
   const isFirst = wallOffsetMs === undefined;
   const hasStepped = Math.abs(wall - (wallOffsetMs ?? wall)) >= MIN_SUSPEND_MS;
   wallOffsetMs = wall;
   if (!isFirst && !hasStepped) return totalSuspendedMs;
-  const boot = os.uptime() * 1000 - performance.now();
+  const boot = os.uptime() * 1000 - monotonicMs();
   if (!isFirst && boot - bootOffsetMs >= MIN_SUSPEND_MS) totalSuspendedMs += boot - bootOffsetMs;
   bootOffsetMs = boot;
   return totalSuspendedMs;
@@ -152,7 +160,8 @@ export function emitWarning(message: string): void {
 
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
- * `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect it.
+ * `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect it, and neither
+ * does a spy on `performance.now`.
  */
 export function realRuntime(seed?: number): Runtime {
   return {

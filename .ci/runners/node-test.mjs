@@ -9,6 +9,10 @@ const timers = {
   advance: (ms) => mock.timers.tick(ms),
   setTime: (ms) => mock.timers.setTime(ms),
   runAll: () => mock.timers.runAll(),
+  spy: (object, name, replacement) => {
+    const spy = mock.method(object, name, replacement);
+    return () => spy.mock.restore();
+  },
 };
 
 timers.on();

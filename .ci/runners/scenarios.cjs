@@ -9,7 +9,7 @@ const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
 /**
- * `timers` has on, off, advance, setTime and runAll, and if the runner offers them, advanceAsync and runAllAsync. `server` is the
+ * `timers` has on, off, advance, setTime, runAll and spy, and if the runner offers them, advanceAsync and runAllAsync. `server` is the
  * module "kvraft/server".
  */
 module.exports = function register(test, timers, server) {
@@ -189,6 +189,27 @@ module.exports = function register(test, timers, server) {
     await Promise.all([first.close(), second.close()]);
   });
 
+  for (const reading of [5, 1e15, undefined]) {
+    test(`a spy that makes performance.now return ${reading} harms no store, node or client`, async () => {
+      const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
+      const node = await startNode({ nodes, myid: 1, enableDataPersistence: false });
+      const client = connect({ nodes: [{ id: 1, ...node.address }], connectTimeoutMs: Infinity });
+      const store = await openStore();
+      try {
+        for (const kv of [store, client.clerk]) {
+          const lock = await kv.lock("lock", { ttlMs: HOUR });
+          await kv.put("a", "before", { ttlMs: HOUR });
+          const restore = timers.spy(performance, "now", () => reading);
+          await kv.put("b", "during", { timeoutMs: 20_000 }).finally(restore);
+          assert.deepEqual([await kv.get("a"), await kv.get("b"), lock.signal.aborted], ["before", "during", false]);
+        }
+      } finally {
+        await Promise.all([store.close(), client.close()]);
+        await node.close();
+      }
+    });
+  }
+
   test("a node and its client keep to real time", async () => {
     timers.on();
     const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
@@ -218,4 +239,8 @@ module.exports.timersOf = (runner) => ({
   setTime: (ms) => runner.setSystemTime(ms),
   runAll: () => runner.runAllTimers(),
   runAllAsync: () => runner.runAllTimersAsync(),
+  spy: (object, name, replacement) => {
+    const spy = runner.spyOn(object, name).mockImplementation(replacement);
+    return () => spy.mockRestore();
+  },
 });
