@@ -102,11 +102,11 @@ describe("by default, the etcd port accepts the same certificates as the native 
   const tlsOf = (name: string, by = authority) => ({ ...by.issue(name), ca: authority.certificate });
 
   async function start(secret?: typeof SECRET) {
-    const cluster = await EtcdNodes.start(1, { tls: tlsOf("1"), secret });
+    const cluster = await EtcdNodes.start(1, { tls: authority.issue("1", "kv1"), secret });
     const owner = closed(connect({ nodes: cluster.nodes.addresses, tls: tlsOf("1"), secret: secret?.peer }));
     await owner.users.set("web", { read: ["a/"] });
     const as = (tls: object, protocol: (typeof PROTOCOLS)[number] = "grpc") =>
-      closed(new EtcdClient({ port: cluster.port(1), protocol, tls: { ...tls, servername: "1" } }));
+      closed(new EtcdClient({ port: cluster.port(1), protocol, tls: { ...tls, servername: "kv1" } }));
     return { owner, as };
   }
 

@@ -17,13 +17,13 @@ const APP = { read: ["app/"], write: ["app/"] };
 
 describe("a removed user's certificate gets nothing on either port, until the user is added again", () => {
   test.each([undefined, SECRET])("with the secret %j", async (secret) => {
-    const cluster = await EtcdNodes.start(1, { tls: authority.issue("1"), secret });
+    const cluster = await EtcdNodes.start(1, { tls: authority.issue("1", "kv1"), secret });
     const nodes = cluster.nodes.addresses;
     const owner = closed(connect({ nodes, tls: authority.issue("1"), secret: secret?.peer }));
     await owner.clerk.put("payroll", "5000");
     const tls = authority.issueFor({ commonName: "web", names: ["web.example.com"] });
     const native = (own = tls) => closed(connect({ nodes, tls: own, secret: secret?.client }));
-    const etcd = closed(new EtcdClient({ port: cluster.port(1), tls: { ...tls, servername: "1" } }));
+    const etcd = closed(new EtcdClient({ port: cluster.port(1), tls: { ...tls, servername: "kv1" } }));
     const logIn = async () => secret && (await etcd.login("default", secret.client));
 
     // These connections begin as those of "default".
