@@ -1,21 +1,11 @@
-/**
- * External harnesses depend on these names and signatures. This file restates each one as its users see it, so that a
- * breaking change fails to compile, and calls each one through the public entry points.
- */
+// External harnesses depend on these names. This file calls each one through the public entry points, and .ci/smoke/contract.ts checks
+// their types.
 import { expect, test } from "vitest";
 
 import * as root from "../../index.js";
-import type { CallOptions, Clock, HistoryEvent, Random, Runtime, TimerHandle } from "../../sim/index.js";
+import type { HistoryEvent, Runtime } from "../../sim/index.js";
 import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
-import {
-  makeService,
-  Network,
-  RemoteError,
-  Server,
-  type ClientEnd,
-  type Handler,
-  type Service,
-} from "../../labrpc/index.js";
+import { makeService, Network, RemoteError, Server, type ClientEnd, type Service } from "../../labrpc/index.js";
 import {
   committedIndex,
   jointCommittedIndex,
@@ -25,166 +15,8 @@ import {
   voteResult,
   type ApplyMsg,
   type Raft,
-  type RaftConfig,
 } from "../../raft/index.js";
 import { checkLinearizable, realRuntime, simulate, SimulationDeadlock } from "../../sim/index.js";
-
-/** Compiles only if `Actual` is assignable to `Promised`. */
-type Keeps<Promised, Actual extends Promised> = Actual;
-
-interface PromisedClock {
-  now(): number;
-  sleep(ms: number, signal?: AbortSignal): Promise<void>;
-  setTimeout(fn: () => void, ms: number): TimerHandle;
-  clearTimeout(handle: TimerHandle): void;
-}
-interface PromisedRandom {
-  next(): number;
-  int(lo: number, hi: number): number;
-}
-interface PromisedEnd {
-  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null>;
-}
-interface PromisedNetwork {
-  makeEnd(name: string): ClientEnd;
-  deleteEnd(name: string): void;
-  connect(end: string, server: string): void;
-  enable(end: string, on: boolean): void;
-  addServer(name: string, server: Server): void;
-  deleteServer(name: string): void;
-  reliable(on: boolean): void;
-  longDelays(on: boolean): void;
-  longReordering(on: boolean): void;
-  getCount(server: string): number;
-  getTotalCount(): number;
-  getTotalBytes(): number;
-  cleanup(): void;
-}
-interface PromisedServer {
-  addService(service: Service): void;
-  getCount(): number;
-}
-type PromisedApplyMsg =
-  | { type: "command"; index: number; term: number; command: unknown }
-  | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array };
-interface PromisedPersister {
-  raftStateSize(): number;
-  snapshotSize(): number;
-  readSnapshot(): Uint8Array | null;
-  copy(): Persister;
-}
-interface PromisedRaft {
-  start(command: unknown): { index: number; term: number; isLeader: boolean };
-  getState(): { term: number; isLeader: boolean };
-  readonly applyCh: AsyncIterable<ApplyMsg>;
-  snapshot(index: number, snapshot: Uint8Array): void;
-  readonly service: Service;
-  kill(): void;
-}
-interface PromisedKVServer {
-  readonly raft: Raft;
-  readonly service: Service;
-  kill(): void;
-}
-interface PromisedClerk {
-  get(key: string, options?: CallOptions): Promise<string>;
-  put(key: string, value: string | Uint8Array, options?: CallOptions): Promise<void>;
-  append(key: string, value: string, options?: CallOptions): Promise<void>;
-  read(key: string, options?: CallOptions): Promise<{ value: string; version: number } | null>;
-  putIf(key: string, value: string, version: number, options?: CallOptions): Promise<{ ok: boolean; version: number }>;
-  delete(key: string, options?: CallOptions): Promise<boolean>;
-  entry(key: string, options?: CallOptions): Promise<PromisedEntry | null>;
-  list(
-    prefix: string,
-    options?: CallOptions & { limit?: number; after?: string; keysOnly?: boolean; at?: number },
-  ): Promise<{ entries: PromisedEntry[]; revision: number; more: boolean }>;
-  transaction<T>(body: (tx: PromisedTransaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
-  watch(
-    prefix: string,
-    options?: { from?: number; progress?: true; signal?: AbortSignal },
-  ): AsyncIterable<{ revision: number; changes: PromisedChange[] }>;
-  lock(name: string, options?: CallOptions & { ttlMs?: number }): Promise<PromisedLock>;
-  tryLock(name: string, options?: CallOptions & { ttlMs?: number }): Promise<PromisedLock | null>;
-}
-interface PromisedTransaction {
-  get(key: string): Promise<string>;
-  entry(key: string): Promise<PromisedEntry | null>;
-  put(key: string, value: string | Uint8Array): void;
-  delete(key: string): void;
-}
-interface PromisedEntry {
-  key: string;
-  value: string | Uint8Array;
-  version: number;
-  created: number;
-  modified: number;
-}
-type PromisedChange = { type: "put"; entry: PromisedEntry } | { type: "delete"; key: string };
-interface PromisedLock {
-  readonly token: number;
-  readonly signal: AbortSignal;
-  release(): Promise<void>;
-  [Symbol.asyncDispose](): Promise<void>;
-}
-interface Servers {
-  servers: readonly ClientEnd[];
-  me: number;
-  persister: Persister;
-  maxRaftState: number;
-  runtime: Runtime;
-}
-interface Peers {
-  peers: readonly ClientEnd[];
-  me: number;
-  persister: Persister;
-  runtime: Runtime;
-  config?: Partial<RaftConfig>;
-}
-type Voters = ReadonlySet<number> | readonly number[];
-
-export type Types = [
-  Keeps<PromisedClock, Clock>,
-  Keeps<PromisedRandom, Random>,
-  Keeps<{ readonly clock: Clock; readonly random: Random }, Runtime>,
-  Keeps<{ signal?: AbortSignal; timeoutMs?: number }, CallOptions>,
-  Keeps<PromisedEnd, ClientEnd>,
-  Keeps<PromisedNetwork, Network>,
-  Keeps<PromisedServer, Server>,
-  Keeps<PromisedApplyMsg, ApplyMsg>,
-  Keeps<PromisedPersister, Persister>,
-  Keeps<PromisedRaft, Raft>,
-  Keeps<PromisedKVServer, KVServer>,
-  Keeps<PromisedClerk, Clerk>,
-  Keeps<(seed?: number) => Runtime, typeof realRuntime>,
-  Keeps<(options: { seed: number }, main: (runtime: Runtime) => Promise<string>) => Promise<string>, typeof simulate>,
-  Keeps<new (runtime: Runtime) => PromisedNetwork, typeof Network>,
-  Keeps<(name: string, handlers: Record<string, Handler>) => Service, typeof makeService>,
-  Keeps<new () => PromisedPersister, typeof Persister>,
-  Keeps<(options: Peers) => Raft, typeof makeRaft>,
-  Keeps<(options: Servers) => KVServer, typeof startKVServer>,
-  Keeps<(servers: readonly ClientEnd[], options: { runtime: Runtime }) => Clerk, typeof makeClerk>,
-  Keeps<
-    (
-      history: HistoryEvent[],
-      options?: { timeoutMs?: number },
-    ) => { verdict: "linearizable" | "not-linearizable" | "unknown" },
-    typeof checkLinearizable
-  >,
-  Keeps<(voters: Voters, acked: ReadonlyMap<number, number>) => number, typeof committedIndex>,
-  Keeps<
-    (incoming: ReadonlySet<number>, outgoing: ReadonlySet<number>, acked: ReadonlyMap<number, number>) => number,
-    typeof jointCommittedIndex
-  >,
-  Keeps<(voters: Voters, votes: ReadonlyMap<number, boolean>) => "won" | "lost" | "pending", typeof voteResult>,
-  Keeps<
-    (
-      incoming: ReadonlySet<number>,
-      outgoing: ReadonlySet<number>,
-      votes: ReadonlyMap<number, boolean>,
-    ) => "won" | "lost" | "pending",
-    typeof jointVoteResult
-  >,
-];
 
 const IDS = [0, 1, 2];
 
