@@ -1,8 +1,9 @@
 // The process that `kvraft lock` runs: how it starts, receives signals, and is stopped before the lock passes on.
 
 import { spawn, spawnSync, type ChildProcess } from "node:child_process";
+import { existsSync } from "node:fs";
 import { constants } from "node:os";
-import { win32 } from "node:path";
+import { delimiter, join, win32 } from "node:path";
 import { isatty } from "node:tty";
 
 import crossSpawn from "cross-spawn";
@@ -21,6 +22,13 @@ export const exitCodeOf = (signal: NodeJS.Signals): number => BY_SIGNAL + consta
 const isInTerminal = [0, 1, 2].some((descriptor) => isatty(descriptor));
 /** How often to check whether the command's child processes have exited. */
 const POLL_INTERVAL_MS = 20;
+
+/** If the user may not read some folder of PATH, a POSIX system reports EACCES even for a command that exists nowhere. */
+function isMissingFromPath(file: string): boolean {
+  if (process.platform === "win32" || file.includes("/")) return false;
+  const folders = (process.env.PATH ?? "").split(delimiter);
+  return !folders.some((folder) => existsSync(join(folder, file)));
+}
 
 /** Runs the command while the lock is held, and resolves to its exit code. */
 export function runUnder(
@@ -68,8 +76,9 @@ export function runUnder(
       lock.signal.removeEventListener("abort", onLost);
       clearTimeout(timer);
       if (error.syscall?.startsWith("spawn") !== true) return reject(error);
-      say(`${file} cannot be started (${error.code})`);
-      resolve(error.code === "ENOENT" ? NOT_FOUND : NOT_EXECUTABLE);
+      const code = error.code === "EACCES" && isMissingFromPath(file) ? "ENOENT" : error.code;
+      say(`${file} cannot be started (${code})`);
+      resolve(code === "ENOENT" ? NOT_FOUND : NOT_EXECUTABLE);
     });
     child.once("exit", (code, signal) => {
       lock.signal.removeEventListener("abort", onLost);
