@@ -47,7 +47,8 @@ export class FrozenKeys {
   constructor(store: KvStore) {
     const { items, history, compacted, revision } = store.view;
     const fromMark = history.oldest === compacted + 1 ? history.after(compacted - 1) : [];
-    const hasSentinel = fromMark[0]?.revision === compacted && fromMark[0].key === MARK_SENTINEL;
+    const [first] = fromMark;
+    const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
     this.#restoredMark = hasSentinel ? compacted : undefined;
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
     // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without changes.
