@@ -17,7 +17,8 @@ describe("the stages", () => {
     const called = [...body.matchAll(/\bstage_(\w+)/g)].map(([, name]) => name);
     expect(called[0]).toBe("check");
     expect(called.toSorted()).toEqual(stages.toSorted());
-    expect([...script.matchAll(/^stage_(\w+)\(\)/gm)].map(([, name]) => name)).toEqual(stages);
+    const defined = [...(script + readText(".ci/sweeps.sh")).matchAll(/^stage_(\w+)\(\)/gm)].map(([, name]) => name);
+    expect(defined.toSorted()).toEqual(stages.toSorted());
   });
 
   test("each have a job in the workflow", () => {
