@@ -6,9 +6,10 @@ import { configDefaults, defineConfig, type TestUserConfig } from "vitest/config
 
 import { ResetsLast } from "./test/harness/runner/resets-last.js";
 import { selectionOf } from "./test/harness/runner/selection.js";
+import { SLOW_FILES } from "./test/harness/runner/slow-files.js";
 import { staticExports } from "./test/harness/runner/static-exports.js";
 
-const { hasSoak, lab } = selectionOf(process.argv.slice(2), process.env);
+const { hasSlow, hasSoak, lab } = selectionOf(process.argv.slice(2), process.env);
 const stem = lab === undefined ? "test/**/*" : `test/${lab}`;
 
 const compile = fileURLToPath(new URL("./test/harness/runner/compiled.ts", import.meta.url));
@@ -32,6 +33,8 @@ const simulated: TestUserConfig = {
 
 const soak: TestUserConfig = { ...simulated, include: [`${stem}.soak.test.ts`], globalSetup: compile };
 
+const NOT_STANDARD = [...configDefaults.exclude, "**/*.soak.test.ts"];
+
 /** The soak files that never wait for real time, so that they tolerate a busy machine. */
 const VIRTUAL_SOAK = [
   "test/*.soak.test.ts",
@@ -45,9 +48,10 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
   test: {
     ...simulated,
     include: [`${stem}{,.quick}.test.ts`],
-    exclude: [...configDefaults.exclude, "**/*.soak.test.ts"],
+    exclude: hasSlow ? NOT_STANDARD : [...NOT_STANDARD, ...SLOW_FILES],
     globalSetup: compile,
   },
+  slow: { ...simulated, include: SLOW_FILES, exclude: NOT_STANDARD, globalSetup: compile },
   soak,
   // CI runs these two halves of the soak tier side by side, the first at a low priority.
   "soak-simulated": { ...soak, include: VIRTUAL_SOAK, testTimeout: 600_000, hookTimeout: 600_000 },

@@ -14,7 +14,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [check, test, package, docs, deploy, newest, sweep, simulated, soak, browser, releases, etcd, mutants]
+        stage:
+          [check, test, package, docs, deploy, newest, slow, sweep, simulated, soak, browser, releases, etcd, mutants]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:

@@ -22,7 +22,7 @@ describe("the stages", () => {
   });
 
   test("each have a job in the workflow", () => {
-    expect(readText(".github/workflows/ci.yml")).toContain(`stage: [${stages.join(", ")}]`);
+    expect(readText(".github/workflows/ci.yml").replaceAll(/\s+/g, " ")).toContain(`stage: [${stages.join(", ")}]`);
   });
 
   test("are listed if the argument names none", () => {

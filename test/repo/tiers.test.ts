@@ -4,13 +4,14 @@ import { SUITES } from "../../tools/labs/suites/index.js";
 import { bare, readText, ROOT, tableOf } from "../harness/documents.js";
 import { selectionOf } from "../harness/runner/selection.js";
 import { FULL, SMALL } from "../harness/runner/size.js";
+import { SLOW_FILES } from "../harness/runner/slow-files.js";
 import { readFiles } from "./tidy/tree.js";
 
 test("npm test has tests of every top-level module", () => {
   const paths = Object.keys(readFiles(ROOT));
   const modules = paths.flatMap((path) => /^(\w+)\/index\.ts$/.exec(path)?.[1] ?? []);
   expect(modules).toContain("storage");
-  const standard = paths.filter((path) => path.endsWith(".test.ts") && !path.endsWith(".soak.test.ts"));
+  const standard = paths.filter((path) => /(?<!\.soak)\.test\.ts$/.test(path) && !SLOW_FILES.includes(path));
   for (const module of [...modules, "tools"]) {
     expect(
       standard.filter((path) => path.startsWith(`test/${module}/`)),
@@ -32,7 +33,7 @@ test("the table of docs/labs.md has each lab suite once", () => {
 
 test("each lab's label selects its files, in all tiers", () => {
   for (const label of Object.keys(SUITES)) {
-    expect(selectionOf(["run", "-t", label], {})).toEqual({ hasSoak: true, lab: label.toLowerCase() });
+    expect(selectionOf(["run", "-t", label], {})).toEqual({ hasSlow: true, hasSoak: true, lab: label.toLowerCase() });
   }
   expect(selectionOf(["run", "--testNamePattern", "2A", "--reporter=verbose"], {}).lab).toBe("2a");
 });
@@ -43,11 +44,17 @@ test("any other pattern, or a label beside a file name, selects no lab", () => {
     ["run", "-t", "2A|2B"],
     ["run", "test/2b", "-t", "2A"],
   ]) {
-    expect(selectionOf(args, {}), args.join(" ")).toEqual({ hasSoak: true });
+    expect(selectionOf(args, {}), args.join(" ")).toEqual({ hasSlow: true, hasSoak: true });
   }
 });
 
 test("a file of the soak tier runs only if the command names it", () => {
-  expect(selectionOf(["run", "test/system"], {})).toEqual({ hasSoak: false });
-  expect(selectionOf(["run", "test/system/holders.soak.test.ts"], {})).toEqual({ hasSoak: true });
+  expect(selectionOf(["run", "test/system"], {})).toEqual({ hasSlow: true, hasSoak: false });
+  expect(selectionOf(["run", "test/system/holders.soak.test.ts"], {})).toEqual({ hasSlow: true, hasSoak: true });
+});
+
+test("a plain run leaves out the slow files, all of which exist", () => {
+  expect(selectionOf(["run"], {})).toEqual({ hasSlow: false, hasSoak: false });
+  const files = readFiles(ROOT);
+  expect(SLOW_FILES.filter((path) => !path.includes("*") && !(path in files))).toEqual([]);
 });
