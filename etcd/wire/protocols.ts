@@ -63,7 +63,7 @@ const HTTP_STATUS: Record<number, number> = {
   [Status.notFound]: 404,
   [Status.permissionDenied]: 403,
   [Status.resourceExhausted]: 429,
-  [Status.failedPrecondition]: 400,
+  [Status.failedPrecondition]: 412,
   [Status.outOfRange]: 400,
   [Status.unimplemented]: 501,
   [Status.unavailable]: 503,

@@ -21,8 +21,11 @@ interface WatchEvent {
   prev_kv?: unknown;
 }
 
+const FAILED_PRECONDITION = 9;
+
 interface Answer {
   status: number;
+  code?: number;
   error?: string;
   message?: string;
   header?: { revision?: string };
@@ -41,6 +44,8 @@ const parse = (text: string): Answer =>
 function normalized(path: string, answer: Answer): Answer {
   // Debian builds etcd with a newer JSON gateway, which does not repeat an error's message in `error`. Clients still read that.
   if (answer.error === answer.message) delete answer.error;
+  // That gateway also answers a failed precondition with 400. kvraft keeps 412, on which programs may rely.
+  if (answer.code === FAILED_PRECONDITION && answer.status === 400) answer.status = 412;
   answer.keys?.sort();
   answer.leases?.sort((a, b) => a.ID.localeCompare(b.ID));
   if (path === "lease/keepalive") delete answer.result?.header;
