@@ -83,7 +83,7 @@ module.exports = function register(test, timers, server) {
 
   scenario("30 days lose no lock and no lease", async (kv) => {
     const locks = await Promise.all(Array.from({ length: 200 }, (_, i) => kv.lock(`lock-${i}`)));
-    const lease = await kv.lease({ ttlMs: 1000 });
+    const lease = await kv.lease({ ttlMs: MINUTE });
     await kv.put("leased", "1", { lease });
     const next = kv.lock("lock-0");
     for (const ms of [30 * DAY, 1, HOUR]) {

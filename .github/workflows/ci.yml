@@ -17,6 +17,8 @@ jobs:
         stage:
           [check, test, package, docs, deploy, newest, slow, sweep, simulated, soak, browser, releases, etcd, mutants]
     runs-on: ubuntu-latest
+    # The judges are Debian's packages.
+    container: ${{ matrix.stage == 'etcd' && 'node:20-bookworm' || '' }}
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
