@@ -33,6 +33,14 @@ export function isFakeTimer(set: { readonly name: string } | undefined): boolean
   return set === undefined || "clock" in set || "_isMockFunction" in set || set.name.startsWith("bound ");
 }
 
+/** The property under which a simulation's virtual global keeps the function that it stands in for. */
+export const REAL_FUNCTION = Symbol.for("kvraft.realFunction");
+
+/** Returns the function behind a simulation's virtual global, or `fn` itself if it is none. */
+export function realFunction<F extends object>(fn: F): F {
+  return (fn as { [REAL_FUNCTION]?: F })[REAL_FUNCTION] ?? fn;
+}
+
 export function isFakeDate(date: DateConstructor): boolean {
   return "clock" in date || "isMock" in date || date.name === "MockDate";
 }

@@ -85,3 +85,4 @@ export {
   type Resolved,
 } from "./settings.js";
 export { shell, shellWord } from "./shell.js";
+export { isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";

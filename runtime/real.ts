@@ -5,7 +5,7 @@ import { performance } from "node:perf_hooks";
 import { scheduler } from "node:timers/promises";
 import { getHeapStatistics } from "node:v8";
 
-import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS } from "./fake-timers.js";
+import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
 import { oldGenerationBytes } from "./heap.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
@@ -16,7 +16,7 @@ const realScheduler = (): typeof scheduler => Object.getPrototypeOf(scheduler) a
 /** Like `setImmediate`, also while a test runner's fake timers are on. */
 export function realImmediate(fn: () => void): void {
   if (isFakeTimer(globalThis.setImmediate)) void realScheduler().yield.call(scheduler).then(fn);
-  else setImmediate(fn);
+  else realFunction(setImmediate)(fn);
 }
 
 /** A browser has only the global one. */
@@ -29,7 +29,7 @@ export const monotonicMs: () => number = (Object.getPrototypeOf(realPerformance)
 
 /** Like `Date.now`, also while a test runner's fake timers are on. */
 export function realTimeOfDay(): number {
-  return isFakeDate(Date) ? Math.floor(performance.timeOrigin + monotonicMs()) : Date.now();
+  return isFakeDate(Date) ? Math.floor(performance.timeOrigin + monotonicMs()) : realFunction(Date.now)();
 }
 
 class RealTimer {
@@ -41,7 +41,7 @@ class RealTimer {
   set(fn: () => void, ms: number): void {
     if (!isFakeTimer(setTimeout)) {
       this.#clearTimeout = clearTimeout;
-      this.#timeout = setTimeout(fn, ms);
+      this.#timeout = realFunction(setTimeout)(fn, ms);
       return;
     }
     const { signal } = (this.#waiting = new AbortController());
@@ -124,7 +124,7 @@ let entropyUsed = 0;
 /** Returns random bytes from a buffer that is refilled in bulk, because each refill takes microseconds. No byte is used twice. */
 function secureRandomBytes(count: number): Uint8Array {
   if (entropyUsed + count > entropy.length) {
-    entropy = randomFillSync(new Uint8Array(Math.max(count, ENTROPY_BUFFER_BYTES)));
+    entropy = realFunction(randomFillSync)(new Uint8Array(Math.max(count, ENTROPY_BUFFER_BYTES)));
     entropyUsed = 0;
   }
   return entropy.slice(entropyUsed, (entropyUsed += count));
@@ -161,12 +161,12 @@ export function emitWarning(message: string): void {
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
  * `seed` fixes only `random`; the time and `randomBytes` stay real. A test runner's fake timers do not affect it, and neither
- * does a spy on `performance.now`.
+ * do a spy on `performance.now` or a simulation's virtual globals.
  */
 export function realRuntime(seed?: number): Runtime {
   return {
     clock: new RealClock(),
-    random: new SeededRandom(seed ?? randomInt(2 ** 47)),
+    random: new SeededRandom(seed ?? realFunction(randomInt)(2 ** 47)),
     atTurnEnd: atTickEnd,
     randomBytes: secureRandomBytes,
     timeOfDay: realTimeOfDay,

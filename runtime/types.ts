@@ -98,7 +98,7 @@ export interface Runtime {
   readonly memoryBytes?: number;
   /**
    * Simulation only. Registers a function that describes the operations that wait for something other than a timer. The
-   * simulation calls it only on a deadlock. Returns a function that unregisters it.
+   * simulation calls it only if it is stuck. Returns a function that unregisters it.
    */
   describeWaiting?(reporter: () => string[]): () => void;
   /** @internal Simulation only. The work after which the apply loop pauses, and for how long, so that small entries pause too. */

@@ -45,7 +45,7 @@ function shimNode(): Plugin {
 }
 
 const shimEventLoop = rewrite("shim-event-loop", (code, path) =>
-  path === `${root}sim/simulate.ts` ? `${importOf("{ setImmediate, process }", "globals.ts")}\n${code}` : code,
+  path === `${root}sim/scheduler.ts` ? `${importOf("{ setImmediate }", "globals.ts")}\n${code}` : code,
 );
 
 const shimBuffer = rewrite("shim-buffer", (code, path) => {

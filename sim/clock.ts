@@ -16,6 +16,11 @@ export class VirtualClock implements Clock {
     return this.#now;
   }
 
+  /** How many timers have been set so far. */
+  get timerCount(): number {
+    return this.#seq;
+  }
+
   setTimeout(fn: () => void, ms: number): TimerHandle {
     if (typeof fn !== "function") throw new InvalidArgumentError("setTimeout needs a function to call");
     if (typeof ms !== "number" || Number.isNaN(ms)) {

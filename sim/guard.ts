@@ -1,179 +1,192 @@
-import nodeCrypto from "node:crypto";
+// The guard replaces Node's clocks, timers and randomness with stubs while a simulation's code runs.
+//
+// In strict mode a stub throws. With virtual globals it serves the call from the calling machine (globals/table.ts). The guard also
+// diverts unhandled errors from the process to the run. It is up only during a batch of events, in which no foreign code runs, so
+// other simulations, the test runner and the rest of the process are unaffected.
+
 import { syncBuiltinESMExports } from "node:module";
-import nodeTimers from "node:timers";
-import timersPromises from "node:timers/promises";
+import { promisify } from "node:util";
+import { runInThisContext } from "node:vm";
 
-import { KvraftError } from "../runtime/index.js";
+import { isFakeTimer, REAL_FUNCTION, realFunction, type Clock } from "../runtime/index.js";
+import { SimulationGuardError } from "./errors.js";
+import { callerOf, isCalledByErrorHandler, TEST_RUNNER } from "./globals/callers.js";
+import { Patch } from "./globals/patch.js";
+import type { Scopes } from "./globals/scope.js";
+import { CLOCK, GLOBAL_FUNCTIONS, USE_REAL, VIRTUAL_TIME_ORIGIN, type GlobalFunction } from "./globals/table.js";
 
-/** Thrown when code in a simulation uses the real clock, timers or randomness. Code `NOT_DETERMINISTIC`. */
-export class SimulationGuardError extends KvraftError {
-  constructor(name: string, instead: string) {
-    super("NOT_DETERMINISTIC", `${name} inside a simulation would make its run unrepeatable; use ${instead} instead`);
-  }
+/** A simulation, as the guard sees it. */
+export interface GuardedRun {
+  readonly clock: Clock;
+  /** Null in strict mode. */
+  readonly scopes: Scopes | null;
+  /** The guard keeps the reasons of the promises that have no handler here, oldest first. */
+  readonly rejections: Map<unknown, unknown>;
+  /** The first error that a stub has thrown. */
+  refusal: SimulationGuardError | undefined;
+  /** Receives an uncaught exception. */
+  fail(error: unknown): void;
 }
 
 type Callable = (...args: unknown[]) => unknown;
 
-const CLOCK = "runtime.clock.now()";
-const TIMER = "runtime.clock.setTimeout(fn, ms) or runtime.clock.sleep(ms)";
-const RANDOM = "runtime.random.next() or runtime.random.int(lo, hi)";
-const DEADLINE = "an AbortController and runtime.clock.setTimeout(fn, ms)";
+/** The simulation whose code is running. */
+let running: GuardedRun | null = null;
 
-const RealDate = Date;
+/** Marks a stub that serves virtual globals at the moment. Jest loads this module once for each test file, so it is process-wide. */
+const IS_VIRTUAL = Symbol.for("kvraft.isVirtual");
 
-/** Each entry has the object, its forbidden property, the name shown in the error, and what to use instead. */
-const FORBIDDEN: readonly (readonly [holder: object, key: string, name: string, instead: string])[] = [
-  [RealDate, "now", "Date.now()", CLOCK],
-  [performance, "now", "performance.now()", CLOCK],
-  [process, "hrtime", "process.hrtime()", CLOCK],
-  [process, "uptime", "process.uptime()", CLOCK],
-  [Math, "random", "Math.random()", RANDOM],
-  [globalThis.crypto, "randomUUID", "crypto.randomUUID()", RANDOM],
-  [globalThis.crypto, "getRandomValues", "crypto.getRandomValues()", RANDOM],
-  ...["randomUUID", "randomBytes", "randomInt", "randomFill", "randomFillSync", "getRandomValues"].map(
-    (key) => [nodeCrypto, key, `crypto.${key}()`, RANDOM] as const,
-  ),
-  ...["setTimeout", "setInterval", "setImmediate"].flatMap((key) =>
-    [globalThis, nodeTimers, timersPromises].map((holder) => [holder, key, `${key}()`, TIMER] as const),
-  ),
-  [timersPromises.scheduler, "wait", "scheduler.wait()", TIMER],
-  [AbortSignal, "timeout", "AbortSignal.timeout()", DEADLINE],
-];
+/** p-retry reads the clock even if it has no time limit, so strict mode gives it the virtual time instead of an error. */
+const P_RETRY = /[\\/]node_modules[\\/]p-retry[\\/]/;
 
-/** vitest reads the clock and sets timers to report a console.log or the result of an expect. */
-const TEST_RUNNER = /\/node_modules\/(?:vitest|@vitest\/[^/]+)\//;
-/** p-retry reads the clock for its maxRetryTime option. That option is not set, so the reading has no effect. */
-const TEST_RUNNER_OR_RETRY = /\/node_modules\/(?:vitest|@vitest\/[^/]+|p-retry)\//;
-
-/** Replaces one forbidden property with a stub that throws, and restores the original. */
-class Patch {
-  readonly #holder: object;
-  readonly #key: string;
-  readonly #stub: Callable;
-  #original: PropertyDescriptor | undefined;
-  #fallback: Callable;
-
-  constructor(holder: object, key: string, name: string, instead: string) {
-    this.#holder = holder;
-    this.#key = key;
-    this.#fallback = Reflect.get(holder, key) as Callable;
-    const allowed = holder === performance ? TEST_RUNNER_OR_RETRY : TEST_RUNNER;
-    const stub = (...args: unknown[]): unknown => {
-      if (isUp && !isCalledBy(allowed, stub)) throw new SimulationGuardError(name, instead);
-      return Reflect.apply(this.#fallback, holder, args);
-    };
-    this.#stub = stub;
-    if (key === "hrtime") {
-      const bigint = (): unknown => {
-        if (isUp && !isCalledBy(TEST_RUNNER, bigint)) {
-          throw new SimulationGuardError("process.hrtime.bigint()", instead);
-        }
-        return (this.#fallback as unknown as { bigint: Callable }).bigint();
-      };
-      Object.assign(stub, { bigint });
-    }
-  }
-
-  install(): void {
-    this.#original = Reflect.getOwnPropertyDescriptor(this.#holder, this.#key);
-    this.#fallback = Reflect.get(this.#holder, this.#key) as Callable;
-    const enumerable = this.#original?.enumerable ?? false;
-    Reflect.defineProperty(this.#holder, this.#key, {
-      value: this.#stub,
-      configurable: true,
-      writable: true,
-      enumerable,
-    });
-  }
-
-  uninstall(): void {
-    if (this.#original) Reflect.defineProperty(this.#holder, this.#key, this.#original);
-    else Reflect.deleteProperty(this.#holder, this.#key);
-  }
+/** Returns the scopes of the running simulation, or null unless it has virtual globals. */
+export function runningScopes(): Scopes | null {
+  return running?.scopes ?? null;
 }
 
-const patches = FORBIDDEN.map((entry) => new Patch(...entry));
+function refuse(run: GuardedRun, name: string, instead: string): never {
+  const error = new SimulationGuardError(name, instead);
+  run.refusal ??= error;
+  throw error;
+}
+
+function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Patch {
+  const stub = (...args: unknown[]): unknown => {
+    if (running?.scopes) {
+      const result = virtual(running.scopes, ...(args as never[]));
+      if (result !== USE_REAL) return result;
+    } else if (running !== null && instead !== null) {
+      const caller = callerOf(stub);
+      if (holder === performance && P_RETRY.test(caller)) return running.clock.now();
+      if (!TEST_RUNNER.test(caller) && !isCalledByErrorHandler(stub)) refuse(running, name, instead);
+    }
+    return Reflect.apply(real(), holder, args);
+  };
+  const patch = new Patch(holder, key, stub);
+  const real = (): Callable => realFunction(patch.original as Callable);
+  Object.defineProperties(stub, {
+    [IS_VIRTUAL]: { get: () => runningScopes() !== null },
+    [REAL_FUNCTION]: { get: () => (runningScopes() === null ? undefined : real()) },
+    // These two lead to other functions of the table.
+    [promisify.custom]: { get: (): unknown => Reflect.get(real(), promisify.custom), configurable: true },
+    bigint: { get: (): unknown => Reflect.get(real(), "bigint") },
+  });
+  return patch;
+}
+
+/** Returns the arguments that make a Date show the present time. */
+function presentDate(name: string, trap: (...args: never[]) => unknown): number[] {
+  if (running?.scopes) return [running.scopes.current.timeOfDay()];
+  if (running !== null && !TEST_RUNNER.test(callerOf(trap))) refuse(running, name, CLOCK);
+  return [];
+}
 
 function constructDate(target: DateConstructor, args: unknown[], newTarget: Callable): Date {
-  if (isUp && args.length === 0 && !isCalledBy(TEST_RUNNER, constructDate)) {
-    throw new SimulationGuardError("new Date()", CLOCK);
-  }
-  return Reflect.construct(target, args, newTarget === (GuardedDate as unknown) ? target : newTarget) as Date;
+  const time = args.length > 0 ? args : presentDate("new Date()", constructDate);
+  return Reflect.construct(target, time, newTarget === (GuardedDate as unknown) ? target : newTarget) as Date;
 }
 
 function callDate(target: DateConstructor): string {
-  if (isUp && !isCalledBy(TEST_RUNNER, callDate)) throw new SimulationGuardError("Date()", CLOCK);
-  return target();
+  return String(Reflect.construct(target, presentDate("Date()", callDate)));
 }
 
-/** A Date that cannot read the wall clock: `new Date(0)` works, but `new Date()` and `Date()` throw. */
-const GuardedDate: DateConstructor = new Proxy(RealDate, { construct: constructDate, apply: callDate });
+const GuardedDate: DateConstructor = new Proxy(Date, { construct: constructDate, apply: callDate });
 
-let dateBefore: DateConstructor = RealDate;
+/** Stands in for `process.emit`. A listener would not do, because the test runner's own listeners would hear the error too. */
+function emit(this: unknown, event: string, ...args: unknown[]): unknown {
+  if (running !== null && divert(running, event, args)) return true;
+  return Reflect.apply(emitPatch.original as Callable, this, [event, ...args]);
+}
 
-/** Whether a simulation's code is running. */
-let isUp = false;
-/** Whether the stubs are installed. */
-let isInPlace = false;
-let isKept = false;
+/** Returns whether the event is the run's own. */
+function divert(run: GuardedRun, event: string, args: unknown[]): boolean {
+  switch (event) {
+    case "unhandledRejection": {
+      const [reason, promise] = args;
+      run.rejections.set(promise, reason);
+      return true;
+    }
+    case "rejectionHandled":
+      return run.rejections.delete(args[0]);
+    case "uncaughtException": {
+      const [error, origin] = args;
+      // With --unhandled-rejections=strict, Node reports a rejection as both events.
+      if (origin !== "unhandledRejection") run.fail(error);
+      return true;
+    }
+    default:
+      return false;
+  }
+}
 
-/**
- * Makes the nondeterministic globals throw until `uninstallGuard` is called. A simulation installs the guard around each slice
- * of its run, in which only its own code runs, so other simulations, the test runner and the rest of the process are unaffected.
- */
-export function installGuard(): void {
-  isUp = true;
-  if (isInPlace) return;
-  isInPlace = true;
+/** Jest gives each test file a copy of `process`, on which Node emits nothing. */
+const emitPatch = new Patch(runInThisContext("process") as object, "emit", emit);
+
+const PATCHES = [
+  ...GLOBAL_FUNCTIONS.filter(({ instead }) => instead !== null).map(stubPatch),
+  new Patch(globalThis, "Date", GuardedDate),
+  emitPatch,
+];
+
+/** Virtual globals need these too. */
+const VIRTUAL_PATCHES = [
+  ...GLOBAL_FUNCTIONS.filter(({ instead }) => instead === null).map(stubPatch),
+  // Libraries recognize a date by `value.constructor === Date`.
+  new Patch(Date.prototype, "constructor", GuardedDate),
+  new Patch(performance, "timeOrigin", VIRTUAL_TIME_ORIGIN),
+];
+
+let installed: Patch[] = [];
+let keeping: "no" | "from the next run" | "yes" = "no";
+
+/** Hands the globals and all unhandled errors to `run`, until `uninstallGuard` is called. */
+export function installGuard(run: GuardedRun): void {
+  running = run;
+  if (keeping === "from the next run") {
+    install(PATCHES);
+    keeping = "yes";
+  }
+  installed = keeping === "yes" ? [] : [...PATCHES];
+  if (run.scopes !== null) installed.push(...VIRTUAL_PATCHES);
+  install(installed);
+}
+
+function install(patches: readonly Patch[]): void {
   for (const patch of patches) patch.install();
-  dateBefore = globalThis.Date;
-  globalThis.Date = GuardedDate;
   // `import { randomUUID } from "node:crypto"` sees the change as well.
-  syncBuiltinESMExports();
+  if (patches.length > 0) syncBuiltinESMExports();
 }
 
 export function uninstallGuard(): void {
-  isUp = false;
-  if (isKept) return;
-  isInPlace = false;
-  for (const patch of patches) patch.uninstall();
-  globalThis.Date = dateBefore;
-  syncBuiltinESMExports();
+  running = null;
+  for (const patch of installed) patch.uninstall();
+  if (installed.length > 0) syncBuiltinESMExports();
+  installed = [];
 }
 
 /**
  * Leaves the stubs for the nondeterministic globals installed for the rest of this thread; outside a simulation they call the
- * originals. Use it in a thread that only runs simulations: installing the stubs for each slice costs as much as 100 events.
+ * originals. Use it in a thread that only runs simulations: installing the stubs for each batch costs as much as 100 events.
  */
 export function keepGuard(): void {
-  isKept = true;
+  if (keeping === "no") keeping = "from the next run";
 }
 
-/** Whether code from `paths` called `stub`, ignoring Node's own frames. Returns false if there is no caller. */
-function isCalledBy(paths: RegExp, stub: (...args: never[]) => unknown): boolean {
-  // The first frame nearly always decides, and capturing the others costs ten times as much.
-  const caller = callerOf(stub, 1) ?? callerOf(stub, Error.stackTraceLimit);
-  return caller !== undefined && paths.test(caller);
-}
-
-/** The file of the nearest frame that is not of Node or of V8 itself. */
-function callerOf(stub: (...args: never[]) => unknown, depth: number): string | undefined {
-  const holder: { stack?: unknown } = {};
-  const { stackTraceLimit, prepareStackTrace } = Error;
-  Error.stackTraceLimit = depth;
-  // Capture only file names: resolving and formatting lines and columns takes most of the time.
-  Error.prepareStackTrace = filesOf;
-  Error.captureStackTrace(holder, stub);
-  const files = holder.stack as (string | undefined)[];
-  Error.stackTraceLimit = stackTraceLimit;
-  Error.prepareStackTrace = prepareStackTrace;
-  return files.find((file) => file !== undefined);
-}
-
-function filesOf(_error: Error, frames: readonly NodeJS.CallSite[]): (string | undefined)[] {
-  return frames.map((frame) => {
-    // Evaluated code is attributed to the code that created it, so the guard never exempts it.
-    const file = frame.isEval() ? frame.getEvalOrigin() : frame.getFileName();
-    return file === null || file === undefined || file.startsWith("node:") ? undefined : file;
+/**
+ * Wraps the globals for good, so that a library that saves one from now on follows virtual globals too. At all other times, also in a
+ * strict simulation, a wrapper behaves as the function that it wraps.
+ */
+export function installStubsEarly(): void {
+  const patches = GLOBAL_FUNCTIONS.flatMap(({ holder, key }) => {
+    const original = Reflect.get(holder, key) as Callable;
+    if (REAL_FUNCTION in original || isFakeTimer(original)) return [];
+    const wrapper = function (this: unknown, ...args: unknown[]): unknown {
+      const present = Reflect.get(holder, key) as Callable & { [IS_VIRTUAL]?: boolean };
+      return Reflect.apply(present[IS_VIRTUAL] === true ? present : original, this, args);
+    };
+    Object.setPrototypeOf(wrapper, original);
+    Object.defineProperties(wrapper, { name: { value: original.name }, [REAL_FUNCTION]: { value: original } });
+    return [new Patch(holder, key, wrapper)];
   });
+  install(patches);
 }

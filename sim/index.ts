@@ -4,9 +4,10 @@
  */
 export { realRuntime, SeededRandom } from "../runtime/index.js";
 export type { CallOptions, Clock, Disk, DiskFile, DiskLock, Random, Runtime, TimerHandle } from "../runtime/index.js";
-export { SimulationDeadlock, SimulationTimeout, simulate } from "./simulate.js";
-export type { Pace, SimReport, SimRuntime, SimulateOptions } from "./simulate.js";
-export { SimulationGuardError } from "./guard.js";
+export { simulate } from "./simulate.js";
+export type { SimReport, SimRuntime, SimulateOptions } from "./simulate.js";
+export type { Pace } from "./scheduler.js";
+export { SimulationDeadlock, SimulationGuardError, SimulationTimeout } from "./errors.js";
 export {
   HistoryError,
   HistoryRecorder,

@@ -2,7 +2,7 @@
 
 export * from "./index.js";
 export { describeData } from "./describe.js";
-export { keepGuard } from "./guard.js";
+export { installStubsEarly, keepGuard } from "./guard.js";
 export { socketsOf } from "./net/index.js";
 export {
   EventKind,

@@ -8,6 +8,7 @@ import {
   type CallOptions,
   type Clock,
   type LastReply,
+  type Runtime,
 } from "../../runtime/index.js";
 import {
   endEarly,
@@ -129,6 +130,7 @@ export function invalidOptions(call: string, options: unknown, known: readonly s
  * An error's `maybeApplied` says whether the command may still take effect.
  */
 export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
+  readonly #runtime: Runtime;
   readonly #clock: Clock;
   readonly #maxBytes: number;
   readonly #sizeOf: ClientOptions["sizeOf"];
@@ -162,6 +164,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   constructor(options: ClientOptions, pool?: BatcherPool) {
     // A subclass may have options of its own.
     if (new.target === Client) checkOptions("Client", options, CLIENT_OPTIONS);
+    this.#runtime = options.runtime;
     this.#clock = options.runtime.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#sizeOf = options.sizeOf;
@@ -268,6 +271,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       }
       const call = this.#newCall(isCommand, copy === null ? what : decode(copy), bytes, options, resolve, reject);
       if (options.signal !== undefined || options.timeoutMs !== undefined) this.#watchDeadline(call, name, options);
+      if (this.#runtime.describeWaiting !== undefined) this.#listAsWaiting(call, name);
       options.onBegin?.(call);
       this.#pending++;
       if ((options.longPoll ?? options.waits) === true) this.#longPolls.add(call);
@@ -326,6 +330,20 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     call.release = watchDeadline(this.#clock, name, options, (error) =>
       endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? this.#lastReplies())),
     );
+  }
+
+  /** Lets a stuck simulation name the call, until it ends. */
+  #listAsWaiting(call: Call, name: string): void {
+    const { key, release } = call;
+    const sinceMs = this.#clock.now();
+    const unlist = this.#runtime.describeWaiting?.(() => {
+      const subject = key === undefined ? name : `${name} of ${JSON.stringify(key)}`;
+      return [`${subject}, since ${Math.round(sinceMs)} ms`];
+    });
+    call.release = () => {
+      unlist?.();
+      release?.();
+    };
   }
 
   /**

@@ -40,6 +40,14 @@ export class MachineClock {
     return this.#floor;
   }
 
+  /** @internal Returns the time as a wall clock shows it, which does follow a backward jump. */
+  wallMs(): number {
+    const now = this.now();
+    const linear = this.#linear();
+    // A smaller difference is a rounding error.
+    return now - linear < 1 ? now : linear;
+  }
+
   get rate(): number {
     return this.#rate;
   }

@@ -1,6 +1,8 @@
 import { Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import { checkOptions, forkRandom, type Disk, type Random, type Runtime, type Sockets } from "../../runtime/index.js";
 import { DiskTiming, instantDisk, SimDisk, type DiskTimes, type SimDiskOptions } from "../disk/index.js";
+import { VIRTUAL_EPOCH_MS, type Scope } from "../globals/scope.js";
+import { runningScopes } from "../guard.js";
 import { socketsOf, type Host, type LinkNetwork } from "../net/index.js";
 import { MachineClock } from "./clock.js";
 import { Processor, type ProcessorSpeed } from "./processor.js";
@@ -21,7 +23,10 @@ export interface Process extends Runtime {
   readonly sockets: Sockets;
   /** RPC endpoints of all servers, including this one, indexed by server number. */
   readonly servers: readonly ClientEnd[];
-  /** Starts serving requests with these services. */
+  /**
+   * Starts serving requests with these services, beside those of earlier calls. A service replaces an earlier one of its name. A call
+   * without any service withdraws them all.
+   */
   serve(...services: Service[]): void;
 }
 
@@ -36,6 +41,8 @@ export interface MachineContext {
   readonly network: LinkNetwork;
   /** The number of servers. */
   readonly servers: number;
+  /** The host name. Default: that of the server with the machine's number. */
+  readonly name?: string | undefined;
   /** The latency of the disks. Default: zero. */
   readonly disk?: Partial<DiskTimes> & DiskShape;
   /** The CPU speed. Default: unlimited. */
@@ -67,23 +74,28 @@ export abstract class Machine {
   #due: (() => void)[] = [];
   #waiting: (() => void)[] = [];
   readonly #hold = (act: () => void): void => void this.#waiting.push(act);
-  /** While the machine is not paused, this passes its incoming events through the CPU queue. */
+  /** While the machine is not paused, this passes its incoming events through the CPU queue and into its scope. */
   readonly #gate: ((act: () => void) => void) | null;
   #pauses = 0;
+  /** Null unless the simulation has virtual globals. */
+  readonly #scopes = runningScopes();
+  /** What the globals stand for in the current boot. */
+  #scope: Scope | null = null;
+  /** Describe the operations that wait in the current boot. */
+  #reporters = new Set<() => string[]>();
 
-  constructor(number: number, { runtime, network, servers, disk = {}, processor }: MachineContext) {
+  constructor(number: number, { runtime, network, servers, name, disk = {}, processor }: MachineContext) {
     checkOptions("the disk of a machine", disk ?? undefined, DISK_OPTIONS);
     this.number = number;
     this.runtime = runtime;
     this.#servers = servers;
     this.#random = forkRandom(runtime.random, `server ${number}`);
     this.processor = processor === undefined ? null : new Processor(runtime.clock, processor);
-    // The machine may have been paused by the time its CPU is free.
-    this.#gate = this.processor && ((act) => this.processor?.run(() => (this.isPaused ? this.#hold(act) : act())));
+    this.#gate = this.#makeGate();
     const admit = this.#gate ?? ((act: () => void): void => act());
     const due = (act: () => void): void => (this.isPaused ? void this.#due.push(act) : admit(act));
     this.clock = new MachineClock(runtime.clock, due, this.processor);
-    this.host = network.host(serverName(number));
+    this.host = network.host(name ?? serverName(number));
     this.host.computer = this.processor;
     this.host.gate = this.#gate;
     const random = forkRandom(runtime.random, `disk ${number}`);
@@ -98,6 +110,22 @@ export abstract class Machine {
         gate: (complete) => (this.isPaused ? this.#hold(complete) : admit(complete)),
       },
     );
+    runtime.describeWaiting?.(() =>
+      [...this.#reporters].flatMap((reporter) => reporter()).map((line) => `${this.host.name}: ${line}`),
+    );
+  }
+
+  #makeGate(): ((act: () => void) => void) | null {
+    const { processor } = this;
+    if (processor === null) return this.#scopes && ((act) => this.#enter(act));
+    // The machine may have been paused by the time its CPU is free.
+    return (act) => processor.run(() => (this.isPaused ? this.#hold(act) : this.#enter(act)));
+  }
+
+  /** Runs `act` as code of this machine, which decides what virtual globals do. */
+  #enter(act: () => void): void {
+    if (this.#scopes === null || this.#scope === null) act();
+    else this.#scopes.enter(this.#scope, act);
   }
 
   /** @deprecated Use `boot`. */
@@ -121,7 +149,9 @@ export abstract class Machine {
     const { host } = this;
     host.isDark = false;
     const clock = this.clock.beginLife();
-    this.run({
+    const reporters = this.#reporters;
+    let served: Service[] = [];
+    const process: Process = {
       clock,
       // The callback runs after all work that is queued for the CPU by then.
       atTurnEnd: (fn) => void clock.setTimeout(fn, 0),
@@ -133,9 +163,22 @@ export abstract class Machine {
       sockets: socketsOf(host),
       servers: Array.from({ length: this.#servers }, (_, to) => host.end(serverName(to))),
       serve: (...services) => {
-        if (this.boot === boot) host.serve(new Server(...services));
+        if (this.boot !== boot) return;
+        const kept = served.filter((earlier) => !services.some(({ name }) => name === earlier.name));
+        served = services.length === 0 ? [] : [...kept, ...services];
+        host.serve(new Server(...served));
       },
-    });
+      describeWaiting: (reporter) => {
+        reporters.add(reporter);
+        return () => void reporters.delete(reporter);
+      },
+    };
+    if (this.#scopes !== null) {
+      const timeOfDay = (): number => Math.floor(VIRTUAL_EPOCH_MS + this.clock.wallMs());
+      process.timeOfDay = timeOfDay;
+      this.#scope = { clock, random: forkRandom(process.random, "globals"), timeOfDay };
+    }
+    this.#enter(() => this.run(process));
   }
 
   /** Kills the program immediately. If `power` is true, the machine also loses power, and unsynced writes may be lost. */
@@ -146,15 +189,20 @@ export abstract class Machine {
     this.clock.endLife();
     this.host.crash(power);
     this.processor?.clear();
+    this.#reporters = new Set();
+    this.#pauses = 0;
     this.#wake();
     if (power) this.disk.losePower();
     else this.disk.killProcess();
   }
 
-  /** Pauses the program. Its timers, messages and disk completions wait until each `pause` has been matched by a `resume`. */
+  /**
+   * Pauses the running program. Its timers, messages and disk completions wait until each `pause` has been matched by a `resume`. A crash
+   * ends all pauses.
+   */
   pause(): void {
+    if (!this.isOn) return;
     this.#pauses++;
-    if (this.isPaused || !this.isOn) return;
     this.isPaused = true;
     this.host.gate = this.#hold;
   }
@@ -168,7 +216,7 @@ export abstract class Machine {
     const { boot } = this;
     for (const act of order) {
       this.runtime.clock.setTimeout(() => {
-        if (this.boot === boot) act();
+        if (this.boot === boot) this.#enter(act);
       }, 0);
     }
   }

@@ -95,26 +95,16 @@ describe("storage that completes later", () => {
   );
 
   test("without onFailure, a failed write is an unhandled rejection", async () => {
-    const listeners = process.listeners("unhandledRejection");
-    const heard: unknown[] = [];
-    process.removeAllListeners("unhandledRejection");
-    process.on("unhandledRejection", (error) => heard.push(error));
-    try {
-      await simulate({ seed: 1 }, async (runtime) => {
-        const disk = new HeldStorage(new Persister());
-        const options = { servers: [{ call: () => Promise.resolve(null) }], me: 0, persister: disk, runtime };
-        const { raft } = startKVServer({ ...options, maxRaftState: -1 });
-        while (!raft.getState().isLeader) await runtime.clock.sleep(10);
-        disk.failure = new Error("input/output error");
-        raft.start("a");
-        expect(raft.status().killed).toBe(true);
-      });
-      await new Promise(setImmediate);
-    } finally {
-      process.removeAllListeners("unhandledRejection");
-      for (const listener of listeners) process.on("unhandledRejection", listener);
-    }
-    expect(heard).toMatchObject([{ code: "STORAGE_FAILED" }]);
+    const run = simulate({ seed: 1 }, async (runtime) => {
+      const disk = new HeldStorage(new Persister());
+      const options = { servers: [{ call: () => Promise.resolve(null) }], me: 0, persister: disk, runtime };
+      const { raft } = startKVServer({ ...options, maxRaftState: -1 });
+      while (!raft.getState().isLeader) await runtime.clock.sleep(10);
+      disk.failure = new Error("input/output error");
+      raft.start("a");
+      expect(raft.status().killed).toBe(true);
+    });
+    await expect(run).rejects.toMatchObject({ code: "STORAGE_FAILED" });
   });
 
   test("a log keeps the bytes of its commands in memory, and not those of what was encoded beside them", () =>

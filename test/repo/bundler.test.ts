@@ -15,7 +15,7 @@ test("the bundler's hooks recognize paths with backslashes", () => {
     (...args: string[]) => unknown
   >[];
   expect(buffer.transform("export class Buffer {}", at("tools/inspector/page/shims/buffer.ts"))).toBeNull();
-  expect(eventLoop.transform("", at("sim/simulate.ts"))).toContain("setImmediate");
+  expect(eventLoop.transform("", at("sim/scheduler.ts"))).toContain("setImmediate");
   expect(shim.resolveId(at("storage/node-disk.ts"))).toMatch(/shims.node-disk\.ts$/);
   const isExternal = configurations.cli.external as (id: string, importer: string) => boolean;
   expect(["./lab.js", "./store.js"].map((id) => isExternal(id, at("tools/cli/index.ts")))).toEqual([true, false]);

@@ -131,11 +131,10 @@ describe("the page's polyfills for Node APIs", () => {
   });
 
   test("tasks run in their order, each after all promises have settled", async () => {
-    const { process: pageProcess, setImmediate: pageImmediate } =
-      await import("../../../tools/inspector/page/shims/globals.js");
+    const { setImmediate: pageImmediate } = await import("../../../tools/inspector/page/shims/globals.js");
     const order: string[] = [];
     await new Promise<void>((resolve) => {
-      pageProcess.nextTick(() => {
+      pageImmediate(() => {
         order.push("first task");
         let hops = Promise.resolve();
         for (let i = 0; i < 100; i++) hops = hops.then(() => {});

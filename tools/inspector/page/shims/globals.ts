@@ -18,9 +18,8 @@ class TaskQueue {
 
 const { add } = new TaskQueue();
 
-/** Replacements for the Node globals that the simulation uses. Both run their tasks in order, after all microtasks. */
+/** Replaces the Node global that the simulation uses. It runs its tasks in order, after all microtasks. */
 export const setImmediate = add;
-export const process = { nextTick: add };
 
 /** A base class for simulated sockets. It can be empty, because the page runs no whole nodes and so creates no sockets. */
 export class EventEmitter {}

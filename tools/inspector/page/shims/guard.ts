@@ -2,4 +2,5 @@
 export function installGuard(): void {}
 export function uninstallGuard(): void {}
 export function keepGuard(): void {}
-export class SimulationGuardError extends Error {}
+export function installStubsEarly(): void {}
+export const runningScopes = (): null => null;

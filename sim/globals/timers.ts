@@ -1,0 +1,172 @@
+// Node's timers on a simulated clock, in their callback and promise forms.
+
+import { AsyncResource } from "node:async_hooks";
+
+import { MAX_TIMEOUT_MS, type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { Scopes } from "./scope.js";
+
+export type TimerKind = "Timeout" | "Interval" | "Immediate";
+
+interface WaitOptions {
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Stands in for Node's Timeout and Immediate. A run lasts as long as its `main`, so `ref` and `unref` only set a flag. */
+export class VirtualTimer {
+  readonly #scopes: Scopes;
+  readonly #clock: Clock;
+  readonly #kind: TimerKind;
+  readonly #callback: (...args: unknown[]) => void;
+  readonly #args: readonly unknown[];
+  readonly #delayMs: number;
+  readonly #number: number;
+  /** Restores the caller's machine, and the program's own AsyncLocalStorages. */
+  readonly #context = new AsyncResource("VirtualTimer");
+  #handle: TimerHandle;
+  #hasRef = true;
+  #isClosed = false;
+
+  constructor(scopes: Scopes, kind: TimerKind, callback: unknown, delay: unknown, args: readonly unknown[] = []) {
+    if (typeof callback !== "function") {
+      const error = new TypeError(`set${kind} needs a function to call, not a value of type ${typeof callback}`);
+      throw Object.assign(error, { code: "ERR_INVALID_ARG_TYPE" });
+    }
+    this.#scopes = scopes;
+    this.#clock = scopes.current.clock;
+    this.#kind = kind;
+    this.#callback = callback as () => void;
+    this.#args = args;
+    this.#delayMs = kind === "Immediate" ? 0 : delayOf(delay);
+    this.#number = ++scopes.timerCount;
+    this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
+  }
+
+  readonly #fire = (): void => {
+    if (this.#kind === "Interval") this.refresh();
+    else this.#scopes.numberedTimers.delete(this.#number);
+    this.#context.runInAsyncScope(this.#callback, this, ...this.#args);
+  };
+
+  refresh(): this {
+    if (this.#isClosed) return this;
+    this.#clock.clearTimeout(this.#handle);
+    this.#handle = this.#clock.setTimeout(this.#fire, this.#delayMs);
+    return this;
+  }
+
+  close(): this {
+    this.#isClosed = true;
+    this.#clock.clearTimeout(this.#handle);
+    this.#scopes.numberedTimers.delete(this.#number);
+    return this;
+  }
+
+  ref(): this {
+    this.#hasRef = true;
+    return this;
+  }
+
+  unref(): this {
+    this.#hasRef = false;
+    return this;
+  }
+
+  hasRef(): boolean {
+    return this.#hasRef;
+  }
+
+  [Symbol.toPrimitive](): number {
+    this.#scopes.numberedTimers.set(this.#number, this);
+    return this.#number;
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  /** Keeps the real `clearImmediate` from counting this timer as one of its own, if a test calls it after the run. */
+  get _destroyed(): boolean {
+    return true;
+  }
+}
+
+/** As in Node, a delay is a whole number, and one that is out of range becomes 1 ms. */
+function delayOf(delay: unknown): number {
+  const ms = Number(delay);
+  return ms >= 1 && ms <= MAX_TIMEOUT_MS ? Math.trunc(ms) : 1;
+}
+
+/** Clears a timer, given itself or its number. Returns false if it is not a virtual one. */
+export function clearTimer(scopes: Scopes, timerOrNumber: unknown): boolean {
+  const timer = typeof timerOrNumber === "object" ? timerOrNumber : scopes.numberedTimers.get(Number(timerOrNumber));
+  if (!(timer instanceof VirtualTimer)) return false;
+  timer.close();
+  return true;
+}
+
+function abortError(signal: AbortSignal): Error {
+  const error = new Error("The operation was aborted", { cause: signal.reason });
+  return Object.assign(error, { name: "AbortError", code: "ABORT_ERR" });
+}
+
+async function sleep(clock: Clock, ms: number, signal: AbortSignal | undefined): Promise<void> {
+  try {
+    await clock.sleep(ms, signal);
+  } catch (error) {
+    throw signal?.aborted === true ? abortError(signal) : error;
+  }
+}
+
+export async function timeoutPromise<T>(scopes: Scopes, delay: unknown, value: T, options?: WaitOptions): Promise<T> {
+  await sleep(scopes.current.clock, delayOf(delay), options?.signal);
+  return value;
+}
+
+export async function immediatePromise<T>(scopes: Scopes, value: T, options?: WaitOptions): Promise<T> {
+  await sleep(scopes.current.clock, 0, options?.signal);
+  return value;
+}
+
+/** As in Node, the ticks that pass while the consumer is busy are delivered afterwards. */
+export async function* intervalIterator<T>(
+  scopes: Scopes,
+  delay: unknown,
+  value: T,
+  { signal }: WaitOptions = {},
+): AsyncGenerator<T> {
+  let ticks = 0;
+  let wake: (() => void) | undefined;
+  const onAbort = (): void => wake?.();
+  const onTick = (): void => {
+    ticks++;
+    wake?.();
+  };
+  const timer = new VirtualTimer(scopes, "Interval", onTick, delay);
+  signal?.addEventListener("abort", onAbort);
+  try {
+    for (;;) {
+      if (signal?.aborted === true) throw abortError(signal);
+      if (ticks === 0) {
+        await new Promise<void>((resolve) => (wake = resolve));
+      } else {
+        ticks--;
+        yield value;
+      }
+    }
+  } finally {
+    timer.close();
+    signal?.removeEventListener("abort", onAbort);
+  }
+}
+
+export function timeoutSignal(scopes: Scopes, delay: number): AbortSignal {
+  if (!Number.isInteger(delay) || delay < 0) {
+    const error = new RangeError(`AbortSignal.timeout needs a whole number of milliseconds, not ${String(delay)}`);
+    throw Object.assign(error, { code: "ERR_OUT_OF_RANGE" });
+  }
+  const controller = new AbortController();
+  const abort = (): void =>
+    controller.abort(new DOMException("The operation was aborted due to timeout", "TimeoutError"));
+  new VirtualTimer(scopes, "Timeout", abort, delay).unref();
+  return controller.signal;
+}

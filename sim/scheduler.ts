@@ -1,0 +1,232 @@
+// Runs the events of one simulation in order, and decides how it ends.
+//
+// Each event runs in a real setImmediate callback of its own. Between two of those, Node drains its microtasks and its nextTick queue,
+// and reports unhandled rejections, so all effects of an event happen before virtual time moves on. The callbacks are queued in
+// batches. Node runs a batch without any foreign callback in between, so the guard stays up for all of it. Between batches the event
+// loop turns, which keeps real timers, sockets and the test runner alive.
+
+import type { AsyncHook } from "node:async_hooks";
+
+import { AbortError, emitWarning, KvraftError, realFunction } from "../runtime/index.js";
+import type { VirtualClock } from "./clock.js";
+import { SimulationDeadlock, SimulationTimeout, type SimulationGuardError } from "./errors.js";
+import { realWorkHook } from "./globals/real-io.js";
+import type { Scopes } from "./globals/scope.js";
+import { installGuard, uninstallGuard, type GuardedRun } from "./guard.js";
+import type { SimEvent } from "./heap.js";
+import type { Trace } from "./trace.js";
+
+/** Pauses a simulation at regular intervals, so that the caller can display or abort it. */
+export interface Pace {
+  /** Milliseconds of virtual time between two pauses. */
+  everyMs: number;
+  /**
+   * Called every `everyMs` of virtual time. The simulation is paused until the promise resolves, and ends with the error if it
+   * rejects. The callback runs outside the simulation, so it may use the real clock and timers. It may read the simulated state,
+   * but must not change it.
+   */
+  pause: (virtualMs: number) => Promise<void>;
+}
+
+export type Outcome = { ok: true; value: unknown } | { ok: false; error: unknown };
+
+export interface SchedulerOptions {
+  readonly seed: number;
+  readonly clock: VirtualClock;
+  readonly trace: Trace;
+  readonly scopes: Scopes | null;
+  readonly limitMs: number;
+  readonly pace: Pace | undefined;
+  readonly signal: AbortSignal | undefined;
+  readonly main: () => Promise<unknown>;
+  /** Describes the operations that wait. */
+  readonly waiting: () => string[];
+  readonly onEnd: (outcome: Outcome) => void;
+}
+
+/** This is captured before a test runner can install fake timers. */
+const realSetImmediate = realFunction(setImmediate);
+
+/** Batches start small and grow, because the callbacks that a short run leaves unused still cost time. */
+const FIRST_BATCH = 256;
+const MIN_BATCH = 16;
+const MAX_BATCH = 2000;
+/** These steps run no event. They leave the batch, or drain a failed run. */
+const SPARE_STEPS = 8;
+
+/** Strict mode looks for unhandled rejections only after this many events, so a program may attach its handler a little late. */
+const REJECTION_CHECK_EVENTS = 2000;
+
+const WOKEN_FROM_OUTSIDE =
+  "a real timer or real I/O has woken the program, so this run cannot be replayed; look for vi.waitFor, expect.poll, import(), a " +
+  "promise from outside the run, or a timer function that was saved before it";
+
+export class Scheduler implements GuardedRun {
+  readonly clock: VirtualClock;
+  readonly scopes: Scopes | null;
+  readonly rejections = new Map<unknown, unknown>();
+  refusal: SimulationGuardError | undefined;
+  readonly #options: SchedulerOptions;
+  readonly #realWork: AsyncHook | null;
+  #outcome: Outcome | undefined;
+  #hasStarted = false;
+  #isDrained = true;
+  #mainHasFailed = false;
+  #isInBatch = false;
+  #batchSize = 0;
+  #stepsTaken = 0;
+  #nextPauseMs: number;
+  #nextRejectionCheck = REJECTION_CHECK_EVENTS;
+  /** How many timers had been set when the last batch was queued. */
+  #timersBeforeBatch = 0;
+  #wasWokenFromOutside = false;
+  #heapWasEmpty = false;
+
+  constructor(options: SchedulerOptions) {
+    this.#options = options;
+    this.clock = options.clock;
+    this.scopes = options.scopes;
+    this.#nextPauseMs = options.pace?.everyMs ?? Infinity;
+    this.#realWork = this.scopes && realWorkHook((what) => this.fail(new KvraftError("NOT_DETERMINISTIC", what)));
+  }
+
+  start(): void {
+    this.#queueBatch(FIRST_BATCH);
+  }
+
+  /** The first failure counts, also if `main` has returned in the same event. */
+  fail(error: unknown): void {
+    this.#isDrained = false;
+    if (this.#outcome?.ok !== false) this.#outcome = { ok: false, error };
+  }
+
+  #queueBatch(size: number): void {
+    this.#batchSize = Math.min(Math.max(size, MIN_BATCH), MAX_BATCH);
+    this.#timersBeforeBatch = this.clock.timerCount;
+    realSetImmediate(this.#enterBatch);
+    for (let i = 0; i < this.#batchSize + SPARE_STEPS; i++) realSetImmediate(this.#step);
+  }
+
+  readonly #enterBatch = (): void => {
+    const { signal } = this.#options;
+    if (signal?.aborted === true) this.fail(new AbortError("the simulation was aborted", false, signal.reason));
+    else if (this.clock.timerCount !== this.#timersBeforeBatch) this.#onWokenFromOutside();
+    this.#isInBatch = true;
+    this.#stepsTaken = 0;
+    installGuard(this);
+    this.#realWork?.enable();
+    if (!this.#hasStarted && this.#outcome === undefined) this.#startMain();
+  };
+
+  #leaveBatch(): void {
+    this.#isInBatch = false;
+    this.#realWork?.disable();
+    uninstallGuard();
+  }
+
+  #startMain(): void {
+    this.#hasStarted = true;
+    const onReturn = (value: unknown): void => {
+      if (!this.#isInBatch) this.#onWokenFromOutside();
+      this.#outcome ??= { ok: true, value };
+    };
+    const onError = (error: unknown): void => {
+      if (this.#outcome === undefined) this.#mainHasFailed = true;
+      this.fail(error);
+    };
+    try {
+      Promise.resolve(this.#options.main()).then(onReturn, onError);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  readonly #step = (): void => {
+    if (!this.#isInBatch) return;
+    const { trace, limitMs, pace, waiting } = this.#options;
+    const isCheckDue = this.scopes !== null || trace.events === this.#nextRejectionCheck;
+    if (isCheckDue && this.#outcome === undefined) this.#checkRejections();
+    this.#stepsTaken++;
+    if (this.#outcome !== undefined) return this.#finishOnceDrained();
+    if (this.#stepsTaken > this.#batchSize) {
+      this.#leaveBatch();
+      return this.#queueBatch(8 * this.#batchSize);
+    }
+    if (this.clock.heap.nextTime() >= this.#nextPauseMs) return this.#pause(pace as Pace);
+    const event = this.clock.heap.pop();
+    if (event === undefined) return this.#standStill();
+    this.#heapWasEmpty = false;
+    if (event.time <= limitMs) return this.#run(event);
+    this.#checkRejections();
+    this.fail(new SimulationTimeout(limitMs, waiting()));
+  };
+
+  #run(event: SimEvent): void {
+    this.clock.advance(event);
+    this.#options.trace.event(event.time, event.seq);
+    const fn = event.fn as () => void;
+    event.fn = null;
+    try {
+      fn();
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  #checkRejections(): void {
+    this.#nextRejectionCheck = this.#options.trace.events + REJECTION_CHECK_EVENTS;
+    if (this.rejections.size === 0) return;
+    const [error] = this.rejections.values();
+    // In strict mode the run has gone on after the rejection, which is then the likely cause of main's error.
+    if (this.#mainHasFailed && this.scopes === null) this.#outcome = undefined;
+    this.fail(error);
+  }
+
+  #pause(pace: Pace): void {
+    this.#checkRejections();
+    if (this.#outcome !== undefined) return;
+    this.#leaveBatch();
+    const virtualMs = this.#nextPauseMs;
+    this.#nextPauseMs += pace.everyMs;
+    void new Promise<void>((resolve) => resolve(pace.pause(virtualMs)))
+      .catch((error: unknown) => this.fail(error))
+      .then(() => this.#queueBatch(2 * this.#stepsTaken));
+  }
+
+  /** No timer is left. The program gets one turn of the real event loop before that counts as a deadlock. */
+  #standStill(): void {
+    this.#checkRejections();
+    if (this.#heapWasEmpty) return this.fail(new SimulationDeadlock(this.clock.now(), this.#options.waiting()));
+    this.#heapWasEmpty = true;
+    this.#leaveBatch();
+    this.#queueBatch(MIN_BATCH);
+  }
+
+  #onWokenFromOutside(): void {
+    if (this.scopes === null) this.#wasWokenFromOutside = true;
+    else this.fail(new KvraftError("NOT_DETERMINISTIC", WOKEN_FROM_OUTSIDE));
+  }
+
+  /** An uncaught exception interrupts Node's tick queue. The remaining ticks may throw too, so they must still run under the guard. */
+  #finishOnceDrained(): void {
+    if (this.#isDrained || this.#stepsTaken === this.#batchSize + SPARE_STEPS) this.#finish();
+    this.#isDrained = true;
+  }
+
+  #finish(): void {
+    this.#checkRejections();
+    this.#leaveBatch();
+    this.clock.stop();
+    this.scopes?.close();
+    const { seed, onEnd } = this.#options;
+    const outcome = this.#outcome as Outcome;
+    if (this.#wasWokenFromOutside) emitWarning(`seed ${seed}: ${WOKEN_FROM_OUTSIDE}`);
+    if (this.refusal !== undefined && (outcome.ok || outcome.error !== this.refusal)) {
+      const advice = 'or pass { globals: "virtual" } to simulate';
+      emitWarning(
+        `seed ${seed}: the program has caught this error, and may have skipped its work: ${this.refusal.message}, ${advice}`,
+      );
+    }
+    onEnd(outcome);
+  }
+}
