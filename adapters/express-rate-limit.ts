@@ -27,6 +27,7 @@ export class RateLimitStore {
   /** express-rate-limit uses this to notice two limiters that would count the same request twice. */
   prefix: string;
   readonly #root: PrefixedKeys;
+  #keys: PrefixedKeys;
   readonly #addsWindow: boolean;
   #windowMs = 60_000;
   /** The reads in flight. A caller's concurrent requests share one, because each read holds up the next writes of its key. */
@@ -35,17 +36,16 @@ export class RateLimitStore {
   /** @throws InvalidArgumentError */
   constructor(clerk: Clerk, options: AdapterOptions = {}) {
     this.#root = prefixedKeys("RateLimitStore", clerk, options, { defaultPrefix: "rate-limit/" });
+    this.#keys = this.#root;
     const consequence = "all but the first add their window's length to it, and share counters if that is equal";
     this.#addsWindow = options.prefix === undefined && !claimDefaultPrefix("RateLimitStore", this.#root, consequence);
     this.prefix = this.#keys.prefix;
   }
 
-  get #keys(): PrefixedKeys {
-    return this.#addsWindow ? this.#root.within(String(this.#windowMs)) : this.#root;
-  }
-
   init({ windowMs }: { readonly windowMs: number }): void {
     this.#windowMs = Math.ceil(windowMs);
+    // A store that no limiter initializes keeps the default keys, so a program can use one to read or reset a counter.
+    if (this.#addsWindow) this.#keys = this.#root.within(String(this.#windowMs));
     this.prefix = this.#keys.prefix;
   }
 

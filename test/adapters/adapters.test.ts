@@ -302,6 +302,18 @@ describe("stores without a prefix on one Clerk", () => {
     }),
   );
 
+  test(
+    "reach the first limiter's counters if they belong to no limiter",
+    story(async (clerk) => {
+      watchWarnings();
+      const login = new RateLimitStore(clerk);
+      login.init({ windowMs: 900_000 });
+      await login.increment("a");
+      await new RateLimitStore(clerk).resetKey("a");
+      expect(await login.get("a")).toBeUndefined();
+    }),
+  );
+
   test.each(Object.entries(ADAPTERS))("cause one warning: %s", (_, open) =>
     story(async (clerk) => {
       const warn = watchWarnings();
