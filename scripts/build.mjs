@@ -4,7 +4,17 @@
 //   node scripts/build.mjs --package          the same from scratch, with type declarations and the notices file
 //   node scripts/build.mjs build PATH ...     compiles these files or folders, and what they import, into build/
 import { execFileSync } from "node:child_process";
-import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, posix, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -72,11 +82,14 @@ async function compile(paths) {
     if (helper !== undefined)
       throw new Error(`${path}: Node 20 lacks what needs ${helper}; write \`using\` as try and finally`);
     mkdirSync(dirname(compiled(path)), { recursive: true });
-    writeFileSync(compiled(path), target === "dist" ? withVendorImports(path, code) : code);
-    if (code.startsWith("#!")) chmodSync(compiled(path), 0o755);
+    // A process that starts meanwhile must not import a module that is still empty.
+    const temporary = `${compiled(path)}.${process.pid}.tmp`;
+    writeFileSync(temporary, target === "dist" ? withVendorImports(path, code) : code);
+    if (code.startsWith("#!")) chmodSync(temporary, 0o755);
     // The output gets its source's modification time. Testing for equality also detects an older version that git restores.
     const seconds = timeOf(path) / 1000;
-    utimesSync(compiled(path), seconds, seconds);
+    utimesSync(temporary, seconds, seconds);
+    renameSync(temporary, compiled(path));
   }
 }
 
