@@ -1,4 +1,4 @@
-# The stage "sweep" of .ci/run. test/tools/sweep/ci.quick.test.ts checks that it leaves out no mode and no engine.
+# The stage "sweep" of .ci/run. test/tools/sweep/ci.test.ts checks that it leaves out no mode and no engine.
 
 # Runs COUNT new seeds, which depend on the date. A seed gives the same run on every Node, and the newest one is the fastest.
 sweep_today() { # COUNT FLAG...

@@ -43,4 +43,4 @@ export { fault, generateFaults, LOST_PARTS, type LostPart } from "./plan/faults.
 export { disk as diskPlan, network as networkPlan } from "./plan/plan.js";
 export { ms, type Of } from "./plan/shape.js";
 export { generateDisk, generateNetwork } from "./plan/generate.js";
-export { effectiveKv } from "./plan/node-limits.js";
+export { effectiveKv, mayOmitHistory } from "./plan/node-limits.js";

@@ -417,6 +417,8 @@ export class KvMachine extends Machine {
           if (taking === begun) taking = null;
           if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, stateBytes, isWhole });
         });
+        // The reference for `isWhole` cannot wait, because a node's free space decides how much history a snapshot gets.
+        if (plan.nodes === true && stateBytes !== undefined) begun.beforeChange();
         taking = begun;
         return begun;
       },

@@ -33,6 +33,29 @@ interface CallRules {
   readonly final?: readonly string[];
 }
 
+function connectOperator(sim: OperatedCluster, program: Program): MemberCommands {
+  const runtime = { clock: sim.clock, random: forkRandom(sim.runtime.random, "operator") };
+  return program.makeCommands(sim.cluster.client(CLIENT), runtime);
+}
+
+/**
+ * Runs the `member replace` that a waiting node logs. Even in a plan with fixed members, a node waits if it was replaced before,
+ * and a crash has ended its next start with `replaceLostData` too early.
+ */
+export async function replaceWaitingNode(sim: OperatedCluster, program: Program, server: number): Promise<void> {
+  const commands = connectOperator(sim, program);
+  try {
+    await commands.replace(server, server);
+  } catch (error) {
+    const { code = "" } = error as { code?: string };
+    // The node's own request may have arrived after all.
+    if (!PASSING.has(code) && code !== "NODE_NOT_JOINING") throw error;
+  } finally {
+    await commands.close();
+  }
+  await sim.clock.sleep(RETRY_MS);
+}
+
 export class NodeOperator implements Operator {
   readonly #sim: OperatedCluster;
   readonly #plan: MembersPlan;
@@ -48,8 +71,7 @@ export class NodeOperator implements Operator {
     this.#sim = sim;
     this.#plan = plan;
     this.#incarnations = sim.plan.servers;
-    const runtime = { clock: sim.clock, random: forkRandom(sim.runtime.random, "operator") };
-    this.#commands = program.makeCommands(sim.cluster.client(CLIENT), runtime);
+    this.#commands = connectOperator(sim, program);
     sim.interventions.onChange = (change) => this.#request(change);
   }
 

@@ -14,6 +14,8 @@ export interface Program {
   pathsOf(server: number): Readonly<Record<"directory" | "identity" | "everything", string>>;
   /** Whether a server has been admitted to the cluster. Its first admission needs all other servers; later starts do not. */
   isLetIn(server: number): boolean;
+  /** Whether a server does nothing until an operator adds it. Default: false. */
+  waitsToBeAdded?(server: number): boolean;
   /** The machines on which `makeClerks` has been called. */
   readonly clientHosts: ReadonlySet<Host>;
   /** Returns a factory of clients on `host`, for the current boot of that host. */

@@ -7,11 +7,13 @@ import { KvMachine } from "./machine.js";
 import type { CoreState, ServerView, ClusterObserver, ClusterState } from "./observer.js";
 import { INVARIANTS, type Invariant } from "../invariant-list.js";
 import { FullDisks } from "../invariants/full-disks.js";
+import { Histories } from "../invariants/histories.js";
+import { mayOmitHistory } from "../plan/node-limits.js";
 import type { Violation } from "../outcome.js";
 import { Interventions } from "./interventions.js";
 import type { CorePlan, Plan } from "../plan/plan.js";
 import { BareOperator } from "./bare-operator.js";
-import { NodeOperator } from "./node-operator.js";
+import { NodeOperator, replaceWaitingNode } from "./node-operator.js";
 import type { Operator } from "./operator.js";
 import type { ClerkMaker, Program } from "./program.js";
 
@@ -45,6 +47,8 @@ export class SimulatedCluster implements ClusterState {
   readonly operator: Operator | null;
   /** It observes only whole nodes, because a bare server waits for space and never refuses a write. */
   readonly fullDisks = new FullDisks();
+  /** Null if the plan lets no snapshot leave out the history. The comparison of snapshots then covers it. */
+  readonly histories: Histories | null = null;
   /** The final states of the servers. If the members change, they are known only after the chaos phase. */
   core: CorePlan;
   violation: Violation | null = null;
@@ -72,6 +76,13 @@ export class SimulatedCluster implements ClusterState {
     this.hub = new Hub(runtime.clock);
     for (const observer of observers) this.hub.add(observer);
     if (program !== null) this.hub.add(this.fullDisks);
+    if (mayOmitHistory(plan)) {
+      this.histories = new Histories(
+        (server) => this.cluster.machine(server).kv?.store,
+        (message) => this.fail("stateEqual", message),
+      );
+      this.hub.add(this.histories);
+    }
     const network = this.#makeNetwork();
     const context = {
       runtime,
@@ -163,6 +174,8 @@ export class SimulatedCluster implements ClusterState {
     while (!cluster.machines.every((machine) => machine.isRetired || program.isLetIn(machine.number))) {
       for (const machine of cluster.machines) machine.start();
       await this.clock.sleep(LOOK_MS);
+      const waiting = cluster.machines.find(({ number }) => program.waitsToBeAdded?.(number) === true);
+      if (waiting !== undefined) await replaceWaitingNode(this, program, waiting.number);
     }
   }
 

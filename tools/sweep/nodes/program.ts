@@ -1,6 +1,7 @@
 import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";
+import type { Replicated, Sessions } from "../../../service/internal.js";
 import { socketsOf, type Host } from "../../../sim/internal.js";
-import { effectiveKv, type Plan, type Program } from "../index.js";
+import { effectiveKv, mayOmitHistory, type Plan, type Program } from "../index.js";
 import { commandsOf } from "./commands.js";
 import { addressesOf, SECRET } from "./addresses.js";
 
@@ -37,11 +38,12 @@ export function nodeProgram(plan: Plan): Program {
     start: async (process, watch, { replacesLost: replaceLostData, isJoining: join, maxClusterVersion }) => {
       const { me: myid, disk, sockets } = process;
       running.delete(myid);
+      const state: typeof watch.state = (inner) => watch.state(mayOmitHistory(plan) ? withAgreedState(inner) : inner);
       const environment = {
         runtime: process,
         disk,
         sockets,
-        watch: (group: string) => (group === GROUP ? watch : undefined),
+        watch: (group: string) => (group === GROUP ? { ...watch, state } : undefined),
       };
       const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0, maxClusterVersion };
       // A joining node may ask any machine, because all founders may be gone.
@@ -56,6 +58,7 @@ export function nodeProgram(plan: Plan): Program {
       return { everything, directory: `${everything}/${GROUP}`, identity: `${everything}/node.json` };
     },
     isLetIn: (server) => running.get(server)?.status().isAdmitted === true,
+    waitsToBeAdded: (server) => running.get(server)?.status().memberState === "waiting",
     makeCommands: (host, runtime) => {
       const client = connect({ nodes, secret: SECRET, runtime, sockets: socketsOf(host) });
       return commandsOf(client, nodes, nodes.slice(0, members?.first), running);
@@ -66,6 +69,12 @@ export function nodeProgram(plan: Plan): Program {
       return { make: () => client.makeClerk(), close: () => client.close() };
     },
   };
+}
+
+/** Makes the oracles compare a state without its history, which invariants/histories.ts compares instead. */
+function withAgreedState<E, R>(state: Replicated<E, R>): Replicated<E, R> {
+  const sessions = state as unknown as Sessions<unknown, unknown>;
+  return Object.assign(state, { agreedState: () => sessions.canonicalSnapshot() });
 }
 
 function limitsOf(limits: Limits | undefined): Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys"> {

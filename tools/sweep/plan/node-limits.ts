@@ -10,3 +10,8 @@ export function effectiveKv({ kv, nodes }: Plan): Plan["kv"] {
   const limits = kv.limits?.map((each) => ({ ...each, stateBytes: Math.max(each.stateBytes, LEAST_STATE_BYTES) }));
   return { ...kv, maxRaftState, ...(limits && { limits }) };
 }
+
+/** Whether the plan can make a whole node leave the history out of a snapshot, as it does while it is short of space. */
+export function mayOmitHistory({ faults, kv, nodes }: Plan): boolean {
+  return nodes === true && (kv.historyBytes ?? 0) > 0 && faults.some(({ kind }) => kind === "diskFull");
+}

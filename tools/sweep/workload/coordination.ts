@@ -147,6 +147,7 @@ export class Coordination implements WorkloadContext {
     const said = `${who} asks for revision ${from}, and is told that the oldest is ${oldest}`;
     if (oldest <= from || oldest > store.revision + 1) return this.fail("watchOldest", said);
     if (replyBytesOf(store.revisions[oldest - 2], prefix) > maxReplyBytes) return;
+    if (this.#sim.histories?.mayBeginAt(oldest) === true) return;
     const bytes = bytesSince(store, oldest - 1);
     if (oldest > store.rememberedFrom && bytes <= historyBytes) {
       this.fail(
