@@ -62,7 +62,11 @@ export interface CheckResult {
   readonly counterexample?: readonly CheckedOperation[];
   /** A human-readable explanation: one sentence, or a timeline of the counterexample. */
   readonly explanation: string;
+  /** Set if the history is linearizable but none of its operations succeeded, as with a store that never answers. */
+  readonly warning?: string;
 }
+
+const NO_SUCCESS = "No operation succeeded, so the verdict proves little.";
 
 const DEFAULT_MAX_NODES = 5_000_000;
 /** All keys get a small budget first, then a larger one: a key that is easily seen to be wrong is found early. */
@@ -149,6 +153,12 @@ function checkInitialValue(value: unknown, operations: readonly Operation[]): vo
  */
 export function checkLinearizable(history: readonly HistoryEvent[], options: CheckOptions = {}): CheckResult {
   checkOptions("checkLinearizable", options, CHECK_OPTIONS);
+  const result = checkHistory(history, options);
+  if (result.verdict !== "linearizable" || history.some(({ type }) => type === "ok")) return result;
+  return { ...result, explanation: `${result.explanation} ${NO_SUCCESS}`, warning: NO_SUCCESS };
+}
+
+function checkHistory(history: readonly HistoryEvent[], options: CheckOptions): CheckResult {
   const { timeoutMs, maxNodes = DEFAULT_MAX_NODES, initialValue = null, formatTime = milliseconds } = options;
   requirePositive("timeoutMs", timeoutMs);
   requirePositive("maxNodes", maxNodes);

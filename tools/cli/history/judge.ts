@@ -37,6 +37,7 @@ function judgeOwn({ entries }: HistoryFile, { initial, ignoreNilReads, limits }:
   const initialValue = parsed === null || typeof parsed === "string" ? parsed : (initial as string);
   const lines = entries.map(({ line }) => line);
   const result = check(events, lines, { ...limits(), initialValue });
+  if (result.warning !== undefined) return { ...result, notes: [result.warning] };
   if (!result.counterexample?.some(({ f, type }) => f === "cas" && type === "fail")) return result;
   return {
     ...result,
@@ -53,7 +54,7 @@ function judgeJepsen(file: HistoryFile, { initial, ignoreNilReads, limits }: Jud
   const result = check(events, lines, { ...limits(), initialValue, formatTime: (time) => `line ${lineAt(time)}` });
   const { counterexample, window } = result;
   const hints = [`Read as a Jepsen history: ${notes.join(", ")}.`];
-  if (!events.some(({ type }) => type === "ok")) hints.push("No operation succeeded, so the verdict proves little.");
+  if (result.warning !== undefined) hints.push(result.warning);
   if (!counterexample || !window) return { ...result, notes: hints };
   if (
     !ignoreNilReads &&
