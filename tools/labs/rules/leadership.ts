@@ -1,12 +1,18 @@
 import { APPLY_MS } from "./calibrate.js";
 import { entriesOf, type Entry, lastIndexOf, type Terms } from "./messages.js";
 import { ELECTION_LIMIT_MS } from "./replica.js";
-import type { Script } from "./script.js";
+import type { Script, Statement } from "./script.js";
 import { checkOrder, describeApplied } from "./steps.js";
 import { describeRange } from "./transcript.js";
 
 /** Long enough for a leader that sends or steps back by one entry per heartbeat. */
 const REPLICATION_LIMIT_MS = 20_000;
+
+/** Whatever a leader sends or commits, each server is responsible for the order on its own applyCh. */
+const APPLY_ORDER: Statement = {
+  place: "Figure 2, rules for all servers; Figure 13, step 8",
+  says: "Each server sends entries and snapshots to applyCh in the order of their indexes. If it defers one, as with a timer, later ones must wait for it.",
+};
 
 /** Lets the server win its next election. `log` is what it has by then, and `followers` decides about its calls. */
 export async function elect(script: Script, followers: Script["followers"], log: Terms = []): Promise<Leadership> {
@@ -96,7 +102,7 @@ export class Leadership {
       server.appliedIndex >= index,
       `${describeApplied(server)}, not index ${index}; ${this.#describeProgress()}`,
     );
-    checkOrder(script, server, this.entries);
+    checkOrder(script, server, this.entries, APPLY_ORDER);
   }
 
   /** Checks that the leader applies no more than a majority has confirmed. */
@@ -118,8 +124,9 @@ export class Leadership {
     for (const twin of twins) twin.thaw();
     await script.until(ELECTION_LIMIT_MS, () => twins.every((twin) => twin.appliedIndex >= index));
     for (const twin of twins) {
+      // The order comes first, because a late snapshot also takes appliedIndex back.
+      checkOrder(script, twin, this.entries, APPLY_ORDER);
       script.check(twin.appliedIndex >= index, `all servers store index ${index}, but ${describeApplied(twin)}`);
-      checkOrder(script, twin, this.entries);
     }
   }
 

@@ -8,14 +8,10 @@ import type { LabTest, Part } from "../test.js";
 import { calibrate } from "./calibrate.js";
 import type { Dialect } from "./dialect.js";
 import { type Level, Unreadable } from "./names.js";
-import { RuleViolation, Script, type ScriptOptions } from "./script.js";
+import { RuleViolation, Script, type ScriptOptions, type Statement } from "./script.js";
 
-export interface Rule {
+export interface Rule extends Statement {
   readonly title: string;
-  /** Its place in the paper. */
-  readonly place: string;
-  /** What it demands, as the report of a failure says it. */
-  readonly says: string;
   /** Each call of `begin` ends the previous case, and starts a new server. */
   play(begin: Begin): Promise<void>;
 }
@@ -44,10 +40,10 @@ async function play(lab: Lab, dialect: Dialect, rule: Rule): Promise<void> {
   let abort!: (error: unknown) => void;
   const aborted = new Promise<never>((_, reject) => (abort = reject));
   lab.describers.push((error) => {
-    const verdict =
-      error instanceof RuleViolation
-        ? [`Rule broken (${rule.place}):`, `  ${rule.says}`]
-        : ["The test ended before it could check its rule."];
+    const broken = error instanceof RuleViolation ? (error.otherRule ?? rule) : undefined;
+    const verdict = broken
+      ? [`Rule broken (${broken.place}):`, `  ${broken.says}`]
+      : ["The test ended before it could check its rule."];
     const lines = script?.transcript.print() ?? [];
     if (script === undefined || lines.length === 0) return verdict;
     const heading = `What happened to ${script.name}, one of ${script.size} servers:`;

@@ -13,8 +13,24 @@ import { Transcript } from "./transcript.js";
 
 const HANDLER_LIMIT_MS = 1000;
 
-/** The server has violated the rule under test. Any other failure says nothing about that rule. */
-export class RuleViolation extends LabError {}
+/** A rule as the report of a failure states it. */
+export interface Statement {
+  /** Its place in the paper. */
+  readonly place: string;
+  /** What it demands. */
+  readonly says: string;
+}
+
+/** A server has violated a rule. Any other failure says nothing about the rules. */
+export class RuleViolation extends LabError {
+  /** The violated rule, unless it is the one under test. */
+  readonly otherRule: Statement | undefined;
+
+  constructor(message: string, otherRule?: Statement) {
+    super(message);
+    this.otherRule = otherRule;
+  }
+}
 
 /** The fate of a call. With "hold", the peer handles the request, and its reply waits for `release`. */
 export type Fate = "answer" | "hold" | "lose";

@@ -14,7 +14,7 @@ import {
   type Terms,
 } from "./messages.js";
 import { ELECTION_LIMIT_MS, type Replica } from "./replica.js";
-import type { Answer, Call, Script } from "./script.js";
+import { type Answer, type Call, RuleViolation, type Script, type Statement } from "./script.js";
 import { describeLog } from "./transcript.js";
 
 /** The pause between repeated requests. It is shorter than any workable election timeout. */
@@ -209,8 +209,16 @@ export function describeApplied({ me, appliedIndex }: Replica): string {
   return appliedIndex === 0 ? `S${me} has applied nothing` : `S${me} has applied only up to index ${appliedIndex}`;
 }
 
-/** Checks that a server has applied each entry once and in order. A gap in `entries` stands for a no-op. */
-export function checkOrder(script: Script, server: Replica, entries: readonly (Entry | undefined)[]): void {
+/**
+ * Checks that a server has applied each entry once and in order. A gap in `entries` stands for a no-op. A wrong order violates
+ * `orderRule`, by default the rule under test.
+ */
+export function checkOrder(
+  script: Script,
+  server: Replica,
+  entries: readonly (Entry | undefined)[],
+  orderRule?: Statement,
+): void {
   const name = `S${server.me}`;
   let position = server.restoredIndex;
   for (const msg of server.applied) {
@@ -219,16 +227,17 @@ export function checkOrder(script: Script, server: Replica, entries: readonly (E
     if (msg.type === "snapshot") {
       // A server may begin with its stored snapshot, although the service has restored that already.
       const isStored = msg === server.applied[0] && index === position;
-      script.check(
-        index > position || isStored,
-        `${name} applied a snapshot at index ${index} after index ${position}`,
-      );
+      if (!(index > position || isStored)) {
+        throw new RuleViolation(`${name} applied a snapshot at index ${index} after index ${position}`, orderRule);
+      }
       script.check(
         indexOfSnapshot(msg.snapshot) === index,
         `${name} applied other bytes than those of the snapshot at index ${index}`,
       );
     } else {
-      script.check(index === position + 1, `${name} applied index ${index} when index ${position + 1} was next`);
+      if (index !== position + 1) {
+        throw new RuleViolation(`${name} applied index ${index} when index ${position + 1} was next`, orderRule);
+      }
       const command = describeData(msg.command, LONGEST_COMMAND);
       script.check(
         !entry || msg.command === entry.command,

@@ -45,6 +45,18 @@ test.each([
   expect(text).not.toContain("Rule broken");
 });
 
+test.each(["entries follow the snapshot", "InstallSnapshot of its earlier term"])(
+  "a follower that applies its snapshot late is not reported as a wrong leader: %s",
+  async (title) => {
+    const send = 'this.applyCh.send({ type: "snapshot", index, term, snapshot: data })';
+    const { text } = await verdictOf(
+      titled(title),
+      withEdits([send, `this.runtime.clock.setTimeout(() => ${send}, 0)`]),
+    );
+    expect(text).toMatch(/^S2 applied .*\nRule broken \(Figure 2, rules for all servers; Figure 13, step 8\)/);
+  },
+);
+
 test("the skeleton fails every rule test, so it earns no points", async () => {
   const verdicts = [];
   for (const each of ALL_RULES) verdicts.push(await verdictOf(each, studentOf(makeSkeleton)));
