@@ -77,6 +77,11 @@ function headed(lab: Lab): string[] {
   return lab.figures.flatMap((figures) => [`Test: ${figures.title} ...`, passedLine(figures)]);
 }
 
+/** Names the columns of `passedLine`. The labs' format leaves the number of servers only one character. */
+export function columnHeading(engine: string): string {
+  return `${engine.padEnd(14)} seconds  n   RPCs     bytes    ops   (n: servers)`;
+}
+
 /** The labs' line of a passed test: seconds, servers, RPCs, bytes, operations. */
 export function passedLine(figures: Omit<Figures, "title">): string {
   const { seconds, servers, rpcs, bytes, operations } = figures;

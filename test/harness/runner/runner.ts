@@ -4,7 +4,7 @@ import { test } from "vitest";
 
 import { LabError, LIMIT_MS } from "../../../tools/labs/lab.js";
 import { RULE_TESTS } from "../../../tools/labs/rules/index.js";
-import { type Outcome, runTest, summary } from "../../../tools/labs/run.js";
+import { columnHeading, type Outcome, runTest, summary } from "../../../tools/labs/run.js";
 import { ENGINES, LAB_SIZES, RAFT, titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
 import { makeRaft } from "../../tools/labs/student-raft.js";
@@ -34,7 +34,8 @@ function print(lines: readonly string[]): void {
   process.stdout.write(`${lines.join("\n")}\n`);
 }
 
-async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promise<void> {
+/** Runs a test with each seed, and returns the lines that report its success. */
+async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promise<readonly string[]> {
   const name = titleFor(subject, labTest.title);
   const { seeds, time } = settings;
   const outcomes: Outcome[] = [];
@@ -70,7 +71,7 @@ async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promi
       { cause: first.error },
     );
   }
-  print(seeds.length === 1 ? outcomes[0]!.lines : summary(name, outcomes, performance.now() - started));
+  return seeds.length === 1 ? outcomes[0]!.lines : summary(name, outcomes, performance.now() - started);
 }
 
 function messageOf(error: unknown): string {
@@ -78,18 +79,25 @@ function messageOf(error: unknown): string {
 }
 
 /**
- * Declares the tests of a suite for each engine; Raft's have the labs' own names. A test runs in a simulation, once
+ * Declares the tests of a suite engine by engine; Raft's have the labs' own names. A test runs in a simulation, once
  * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
  * after 60 s of real time where time is virtual.
  */
 export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[] = ENGINES): void {
   const timeout = (REAL_LIMIT_MS + 2 * WATCHDOG_GRACE_MS) * settings.seeds.length;
-  for (const labTest of suite.tests) {
-    const subjects = RAFT_RULES.has(labTest) ? [REFERENCE] : engines.filter((each) => concerns(labTest, each));
-    for (const engine of subjects) {
+  for (const engine of [REFERENCE, ...engines]) {
+    const tests = suite.tests.filter((each) =>
+      engine === REFERENCE ? RAFT_RULES.has(each) : !RAFT_RULES.has(each) && concerns(each, engine),
+    );
+    let hasHeading = false;
+    for (const labTest of tests) {
       // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
       test(titleFor(engine, labTest.title), { timeout }, async ({ task }) => {
-        await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));
+        const lines = await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));
+        // One seed of a rule test prints no figures.
+        const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
+        print(hasFigures && !hasHeading ? ["", columnHeading(engine.name), ...lines] : lines);
+        hasHeading ||= hasFigures;
       });
     }
   }
