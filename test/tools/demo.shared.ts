@@ -1,5 +1,6 @@
-import type { DemoOptions } from "../../tools/demo/options.js";
+import { parseOptions, type DemoOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
+import { parseScript } from "../../tools/inspector/index.js";
 import { PASSING_FAULTS } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/process/fake-outside.js";
 
@@ -22,3 +23,9 @@ export async function play(
   const code = await runDemo({ ...fast, ...options }, outside);
   return Object.assign(outside, { code });
 }
+
+export const STORY = "examples/scripts/lost-reply.txt";
+
+export const optionsOf = (...args: string[]) => parseOptions(["--script", ...args], () => 0.5);
+export const parse = (text: string) => parseScript(Buffer.from(text));
+export const playText = (text: string) => play({ script: { ...parse(text), file: "script.txt" } });

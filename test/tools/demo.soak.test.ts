@@ -88,6 +88,13 @@ describe("demo: a person at the keys", () => {
     expect(again.printed.endsWith(summaryOf(outside))).toBe(true);
   });
 
+  test("counts the user's own faults, and the recovery from them", async () => {
+    const args = "--fast --seed 3 --servers 3 --clients 1 --faults none --seconds 4 --keys x1,h2,c3".split(" ");
+    const { printed } = await play(parseOptions(args, () => 0));
+    expect(printed).toMatch(/^faults +2: 1 partition, 1 crash$/m);
+    expect(printed).toMatch(/^slowest recovery +\d\.\d\d s, from "your (crash|isolation) of S\d" at [13]\.0 s$/m);
+  });
+
   test("pauses the simulation, and changes its speed", async () => {
     const plain = await at([[1, "?"]]);
     const paused = await at([

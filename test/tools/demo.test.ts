@@ -4,6 +4,7 @@ import type { ReplicaStatus, Role } from "../../consensus/index.js";
 import type { HistoryEvent } from "../../sim/index.js";
 import { EventLog, type ActiveFault } from "../../tools/demo/event-log.js";
 import { parseOptions, UsageExit, type DemoOptions } from "../../tools/demo/options.js";
+import { planOf } from "../../tools/demo/plan.js";
 import { summarize } from "../../tools/demo/summary.js";
 import { renderFrame, statusLine, type Frame } from "../../tools/demo/view.js";
 import { PASSING_FAULTS, INVARIANTS, type Outcome, type ServerView } from "../../tools/sweep/index.js";
@@ -189,6 +190,21 @@ describe("demo: a run", () => {
     const { printed, code } = await play({ faults: [], seconds: 2, servers: 1, clients: 1 });
     expect(code).toBe(0);
     expect(printed).toMatch(/^faults +none$/m);
+  });
+
+  test("has a partition and a crash by default, whatever the seed", () => {
+    for (let seed = 1; seed <= 100; seed++) {
+      const { faults } = planOf({ ...parseOptions([], () => 0), seed, clients: 0 });
+      const lasting = faults.filter(({ forMs }) => forMs >= 1000);
+      expect(
+        lasting.some((fault) => fault.kind === "partition" && fault.groups.length > 1),
+        `seed ${seed}`,
+      ).toBe(true);
+      expect(
+        lasting.some((fault) => fault.kind === "crash" && fault.servers.length > 0),
+        `seed ${seed}`,
+      ).toBe(true);
+    }
   });
 
   test("a process that exits mid-run restores the terminal", async () => {

@@ -87,15 +87,18 @@ export class Display implements Pace {
     }
     if (this.#isLive) await this.#show(nowMs);
     else {
-      this.printEvents();
-      if (nowMs % STATUS_EVERY_MS === 0) this.print([statusLine(this.#frame(nowMs))]);
+      this.#printEvents();
+      if (nowMs % STATUS_EVERY_MS === 0 && !this.#eventLog.isScripted) this.print([statusLine(this.#frame(nowMs))]);
     }
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
-  /** Prints the events that have not been printed yet. Does nothing in the live view, which draws them itself. */
-  printEvents(): void {
-    if (this.#isLive) return;
+  /** Prints the remaining events after the run. The live view's events vanish with it, unless they are those of a script. */
+  printRest(): void {
+    if (!this.#isLive || this.#eventLog.isScripted) this.#printEvents();
+  }
+
+  #printEvents(): void {
     const { events } = this.#eventLog;
     this.print(events.slice(this.#printed).map(plainLine));
     this.#printed = events.length;
@@ -133,7 +136,8 @@ export class Display implements Pace {
       if (key === " ") this.#isPaused = !this.#isPaused;
       else if (key === "+" || key === "=") this.#speed = Math.min(FASTEST, this.#speed * 2);
       else if (key === "-") this.#speed = Math.max(SLOWEST, this.#speed / 2);
-      else if (isKeyAction(key)) this.#controls.press({ key, atMs: nowMs }, this.#eventLog.servers);
+      else if (isKeyAction(key) && !this.#eventLog.isScripted)
+        this.#controls.press({ key, atMs: nowMs }, this.#eventLog.servers);
       else if (key === CTRL_Z) {
         this.close();
         await this.#outside.suspend();

@@ -1,8 +1,12 @@
+import type { CallStep } from "../inspector/index.js";
 import {
   describeAction,
+  describeChange,
   describeFault,
+  type Fault,
   type FaultKind,
   type ServerView,
+  type ClusterEvent,
   type ClusterEventOf,
   type ClusterObserver,
   type ClusterState,
@@ -61,12 +65,23 @@ export class EventLog implements ClusterObserver {
   readonly #begun = new Map<number, number>();
   /** The ids of the user's own operations that are in flight. */
   readonly #byHand = new Set<number>();
-  /** Whether the user has intervened since the last check for a majority. */
-  #isTouched = false;
+  /** The user's own faults that have not ended: crashes by server, and partitions. */
+  readonly #ownCrashes = new Map<number, ActiveFault>();
+  readonly #ownPartitions: ActiveFault[] = [];
   /** The faults that have not ended, by their number in the plan. */
   readonly #open = new Map<number, ActiveFault>();
   readonly #awake = new Set<number>();
   readonly #leads = new Map<number, number>();
+  /** Whether the run follows the user's script. */
+  readonly isScripted: boolean;
+  /** The steps of the script's calls that are still to come, the next one last. */
+  readonly #steps: CallStep[];
+
+  /** If the run follows a script, `steps` are the steps of its calls. Each becomes an event when the run reaches it. */
+  constructor(steps?: readonly CallStep[]) {
+    this.isScripted = steps !== undefined;
+    this.#steps = steps?.toReversed() ?? [];
+  }
 
   /** The number of operations in flight. */
   get waiting(): number {
@@ -81,10 +96,20 @@ export class EventLog implements ClusterObserver {
     this.#cluster = cluster;
   }
 
+  any({ atMs, seq }: ClusterEvent): void {
+    while ((this.#steps.at(-1)?.seq ?? Infinity) <= seq) {
+      const { isLoss, text } = this.#steps.pop() as CallStep;
+      this.#add(atMs, isLoss ? "fault" : "note", text);
+    }
+  }
+
   // ---- servers ------------------------------------------------------------------------------------------------------------
 
   started({ atMs, server, boot }: ClusterEventOf<"started">): void {
     if (boot > 1) this.#add(atMs, "healed", `S${server} is back`);
+    const crash = this.#ownCrashes.get(server);
+    if (crash !== undefined) crash.untilMs = atMs;
+    this.#ownCrashes.delete(server);
     this.#wakes(atMs, server);
   }
 
@@ -117,15 +142,16 @@ export class EventLog implements ClusterObserver {
     this.stepped(event);
   }
 
+  changeRequested({ atMs, change }: ClusterEventOf<"changeRequested">): void {
+    this.#add(atMs, "note", `operator: ${describeChange(change)}`);
+  }
+
   // ---- faults -------------------------------------------------------------------------------------------------------------
 
   faultBegan({ atMs, number, fault, servers }: ClusterEventOf<"faultBegan">): void {
-    const text = describeFault(fault, servers);
+    const text = this.isScripted && fault.kind === "partition" ? describeSides(fault) : describeFault(fault, servers);
     this.#add(atMs, "fault", text);
-    const activeFault = { kind: fault.kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
-    this.activeFaults.push(activeFault);
-    this.#open.set(number, activeFault);
-    this.#checkLoss();
+    this.#open.set(number, this.#beginFault(atMs, fault.kind, text));
   }
 
   faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
@@ -139,13 +165,35 @@ export class EventLog implements ClusterObserver {
   }
 
   intervened({ atMs, intervention: { action } }: ClusterEventOf<"intervened">): void {
+    if (this.isScripted) return;
     const kind = action.type === "crash" || action.type === "cut" ? "fault" : "healed";
     this.#add(atMs, action.type === "operation" ? "note" : kind, `you: ${describeAction(action)}`);
-    this.#isTouched = true;
+    if (action.type === "crash" && !this.#ownCrashes.has(action.server)) {
+      this.#ownCrashes.set(action.server, this.#beginFault(atMs, "crash", `your crash of S${action.server}`));
+    } else if (action.type === "cut") {
+      const [leader] = action.links[0] ?? [];
+      this.#ownPartitions.push(this.#beginFault(atMs, "partition", `your isolation of S${leader}`));
+    } else if (action.type === "heal") this.#endOwnPartitions(atMs);
   }
 
   phase({ atMs, phase }: ClusterEventOf<"phase">): void {
-    if (phase === "liveness") this.#add(atMs, "note", "no more faults: everything must recover");
+    if (phase !== "liveness") return;
+    this.#add(atMs, "note", "no more faults: everything must recover");
+    this.#endOwnPartitions(atMs);
+    // The run now heals every link and restarts every server.
+    for (const fault of this.#unrecovered()) fault.recoverableMs = Math.min(fault.recoverableMs, atMs);
+  }
+
+  #beginFault(atMs: number, kind: FaultKind, text: string): ActiveFault {
+    const fault = { kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
+    this.activeFaults.push(fault);
+    this.#checkLoss();
+    return fault;
+  }
+
+  #endOwnPartitions(atMs: number): void {
+    for (const partition of this.#ownPartitions.splice(0)) partition.untilMs = atMs;
+    this.#checkMajority(atMs);
   }
 
   #wakes(atMs: number, server: number): void {
@@ -178,11 +226,7 @@ export class EventLog implements ClusterObserver {
 
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     this.#begun.set(id, atMs);
-    if (operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") this.#byHand.add(id);
-    if (!this.#isTouched) return;
-    this.#isTouched = false;
-    this.#checkMajority(atMs);
-    this.#checkLoss();
+    if (!this.isScripted && operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") this.#byHand.add(id);
   }
 
   returned({ atMs, id, end }: ClusterEventOf<"returned">): void {
@@ -205,6 +249,15 @@ export class EventLog implements ClusterObserver {
   #add(atMs: number, kind: DemoEvent["kind"], text: string): void {
     this.events.push({ atMs, kind, text });
   }
+}
+
+/** Describes a partition with the clients on each side. */
+function describeSides({ groups, clients }: Extract<Fault, { kind: "partition" }>): string {
+  const sides = groups.map((group, side) => {
+    const ownClients = clients.flatMap((each, client) => (each === side ? [`c${client}`] : []));
+    return [...group.map((server) => `S${server}`), ...ownClients].join(" ");
+  });
+  return `partition ${sides.join(" | ")}`;
 }
 
 /** Returns the log of the leader, or null if there is none. If several servers claim to lead, the highest term wins. */

@@ -2,7 +2,8 @@ import { homedir } from "node:os";
 
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 
-import { integer, setting } from "../../runtime/index.js";
+import { integer, KvraftError, setting } from "../../runtime/index.js";
+import { readScript, type ScriptPlan } from "../inspector/index.js";
 import { PASSING_FAULTS, type FaultKind } from "../sweep/index.js";
 import { KEY_ACTIONS, isKeyAction, STEP_MS, type KeyPress } from "./key-controls.js";
 
@@ -17,11 +18,15 @@ export interface DemoOptions {
   readonly fast: boolean;
   /** The key presses to replay from an earlier run. */
   readonly keys: readonly KeyPress[];
+  /** The user's own schedule, which replaces the random faults and load. */
+  readonly script?: ScriptPlan & { readonly file: string };
   /** The file for the history of all operations. */
   readonly history?: string;
   /** The file for the run's timeline page. */
   readonly inspect?: string;
 }
+
+type Flags = Omit<DemoOptions, "seed" | "fast" | "script"> & { seed?: number; fast?: boolean; script?: string };
 
 /** The command line was wrong, or asked for help: print `text` and exit with `exitCode`. */
 export class UsageExit extends Error {
@@ -56,7 +61,7 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
     )
     .option(
       "--seed <number>",
-      "random seed; the same seed replays the same run (default: random)",
+      "random seed; the same seed replays the same run (default: random, or 1 with --script)",
       integerIn(0, Number.MAX_SAFE_INTEGER),
     )
     .option("--servers <number>", "number of servers", integerIn(1, 9), DEFAULTS.servers)
@@ -66,6 +71,11 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
       new Option("--faults <list>", `"all", "none", or some of ${PASSING_FAULTS.join(",")}`)
         .argParser(parseFaults)
         .default(PASSING_FAULTS, "all"),
+    )
+    .addOption(
+      new Option("--script <file>", "play your own partitions, crashes and calls; see examples/scripts/lost-reply.txt")
+        .argParser(parsePath)
+        .conflicts(["clients", "seconds", "faults", "keys"]),
     )
     .option("--fast", "run at full speed and print events as lines")
     .option("--keys <list>", "replay key presses from a run's summary, e.g. c12.34,h14.00", parseKeys, [])
@@ -80,9 +90,28 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
     if (!(error instanceof CommanderError)) throw error;
     throw new UsageExit(printed, error.exitCode === 0 ? 0 : 2);
   }
-  const options = command.opts<Omit<DemoOptions, "seed" | "fast"> & { seed?: number; fast?: boolean }>();
-  const { fast = false, seed = 1 + Math.floor(random() * LARGEST_RANDOM_SEED) } = options;
-  return { ...options, fast, seed };
+  const { script: file, fast = false, seed, ...options } = command.opts<Flags>();
+  if (file === undefined) return { ...options, fast, seed: seed ?? 1 + Math.floor(random() * LARGEST_RANDOM_SEED) };
+  const script = loadScript(file, command.getOptionValueSource("servers") === "cli" ? options.servers : undefined);
+  const { plan, clients } = script;
+  return {
+    ...options,
+    fast,
+    seed: seed ?? plan.seed,
+    servers: plan.servers,
+    clients,
+    seconds: plan.chaosMs / 1000,
+    script: { ...script, file },
+  };
+}
+
+function loadScript(file: string, servers: number | undefined): ScriptPlan {
+  try {
+    return readScript(file, servers);
+  } catch (error) {
+    if (!(error instanceof KvraftError)) throw error;
+    throw new UsageExit(`error: ${error.message}\n`, 2);
+  }
 }
 
 function integerIn(least: number, most: number): (text: string) => number {

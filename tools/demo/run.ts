@@ -1,18 +1,20 @@
 import { shellWord } from "../../runtime/index.js";
-import { recordPlan } from "../inspector/index.js";
+import { narrateCalls, recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
-import { generateShow, PASSING_FAULTS, runPlan } from "../sweep/index.js";
+import { PASSING_FAULTS, runPlan } from "../sweep/index.js";
 import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";
 import { formatKeys, KeyControls, type KeyPress } from "./key-controls.js";
 import { DEFAULTS, type DemoOptions } from "./options.js";
+import { planOf } from "./plan.js";
 import { summarize } from "./summary.js";
 
 /** Runs the demo and prints its summary. Resolves to the exit code: 0, or 1 if an invariant was violated. */
 export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
-  const { seed, servers, clients, seconds, faults, history: historyFile, inspect } = options;
-  const plan = generateShow({ seed, servers, clients, chaosMs: seconds * 1000, faults });
-  const eventLog = new EventLog();
+  const { seed, script, history: historyFile, inspect } = options;
+  const plan = planOf(options);
+  // A plan always gives the same run, so a rehearsal tells what will become of each call.
+  const eventLog = new EventLog(script && narrateCalls((await recordPlan(plan)).record, script.clients));
   const controls = new KeyControls();
   const display = new Display(options, outside, eventLog, controls);
   let history: readonly HistoryEvent[] = [];
@@ -39,7 +41,7 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
   } finally {
     display.close();
   }
-  display.printEvents();
+  display.printRest();
   const summary = summarize(outcome, eventLog, history);
   display.print(["", ...summary.lines]);
   if (controls.pressed.length > 0) {
@@ -53,12 +55,14 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
     outside.writeFile(historyFile, toJsonLines(history));
     display.print(["", `check it again: npx kvraft check ${shellWord(historyFile)}`]);
   }
-  display.print(["", ...NEXT]);
+  if (script === undefined) display.print(["", ...NEXT]);
   return summary.exitCode;
 }
 
 const NEXT = [
   "Next, try:",
+  "  npm start -- --script examples/scripts/lost-reply.txt",
+  "                               a retried Append, call by call; copy and edit it",
   "  npm run play                 this cluster as a live picture in the browser",
   "  npm run play -- figure-8     a lesson: stop, guess, see the answer",
   "  npx kvraft lab init my-raft  your own Raft, under the tests of MIT's labs",
@@ -67,10 +71,11 @@ const NEXT = [
 
 /** Returns the command that repeats this run. It omits options that have their default value. */
 function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): string {
-  const { faults } = options;
+  const { faults, script, seed, servers } = options;
+  if (script) return `npm start -- --script ${shellWord(script.file)} --servers ${servers} --seed ${seed}`;
   const numbers = (["servers", "clients", "seconds"] as const).filter((name) => options[name] !== DEFAULTS[name]);
   return [
-    `npm start -- --seed ${options.seed}`,
+    `npm start -- --seed ${seed}`,
     ...numbers.map((name) => `--${name} ${options[name]}`),
     ...(faults.length === PASSING_FAULTS.length ? [] : [`--faults ${faults.join() || "none"}`]),
     ...(pressed.length === 0 ? [] : [`--keys ${formatKeys(pressed)}`]),

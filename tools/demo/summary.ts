@@ -1,6 +1,6 @@
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
 import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";
-import { countDone, type EventLog, type ActiveFault } from "./event-log.js";
+import { countDone, leaderOf, type EventLog, type ActiveFault } from "./event-log.js";
 import { count, seconds } from "./text.js";
 
 export interface Summary {
@@ -23,7 +23,8 @@ export function summarize(outcome: Outcome, eventLog: EventLog, history: readonl
     ...describeOperations(eventLog),
     row("elections", describeElections(eventLog)),
     row("faults", describeFaults(eventLog.activeFaults)),
-    row("slowest recovery", describeRecovery(eventLog.activeFaults)),
+    // Only a steady load shows when the cluster has recovered.
+    ...(eventLog.isScripted ? [] : [row("slowest recovery", describeRecovery(eventLog.activeFaults))]),
     ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(eventLog))] : []),
     // A linearizability violation needs no row, because the checker's verdict below explains it.
     ...(violation === null || violation.rule === INVARIANTS.linearizable
@@ -60,10 +61,11 @@ function describeFaults(faults: readonly ActiveFault[]): string {
   return faults.length === 0 ? "none" : `${faults.length}: ${words.join(", ")}`;
 }
 
-/** Describes the final store. One server is enough, because the run has checked that all agree. */
+/** Describes the final store. One server is enough, because the run has checked that all members agree. */
 function describeAgreement({ servers }: EventLog): string {
-  const store = servers[0]?.store;
-  return `${count(servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
+  const leader = leaderOf(servers);
+  const store = servers[leader?.id ?? 0]?.store;
+  return `${count(leader?.members.length ?? servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
 }
 
 function describeRecovery(faults: readonly ActiveFault[]): string {
@@ -85,5 +87,6 @@ const ANSWERS = { linearizable: "yes", "not-linearizable": "NO", unknown: "NOT D
 function describeVerdict(result: CheckResult): string[] {
   const what = `${count(result.operations, "operation")} on ${count(result.keys, "key")}`;
   const line = row("linearizable", `${ANSWERS[result.verdict]}: ${what}`);
+  if (result.warning !== undefined) return [line, row("", result.warning)];
   return result.verdict === "linearizable" ? [line] : [line, "", ...result.explanation.split("\n")];
 }

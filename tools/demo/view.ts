@@ -1,5 +1,6 @@
 import type { ServerView } from "../sweep/index.js";
 import { BUCKET_MS, countDone, leaderOf, type EventLog, type DemoEvent } from "./event-log.js";
+import { isKeyAction } from "./key-controls.js";
 import { count, layOut, seconds, type Piece, type Style } from "./text.js";
 
 export const MAX_WIDTH = 80;
@@ -50,7 +51,7 @@ export function renderFrame(frame: Frame, canvas: Canvas): string[] {
 const MAX_EVENTS = 10;
 
 function headline(frame: Frame): Piece[] {
-  const load = `${frame.servers.length} servers, ${frame.clients} clients`;
+  const load = `${count(frame.servers.length, "server")}, ${count(frame.clients, "client")}`;
   const { speed = 1, waiting = 0 } = frame;
   const paused = waiting === 0 ? "   paused" : `   paused; ${count(waiting, "action")} to come`;
   const pace = speed === 0 ? paused : speed < 1 ? `   1/${1 / speed} speed` : `   ${speed}x speed`;
@@ -69,9 +70,10 @@ const KEYS = [
 ] as const;
 const WIDE = KEYS.map(([key, words]) => `${key} ${words}`).join("  ").length;
 
-function keyLine({ hasKeys = false }: Frame, width: number): Piece[] {
+function keyLine({ hasKeys = false, eventLog }: Frame, width: number): Piece[] {
   if (!hasKeys) return [["Ctrl-C ends it and sums up", "dim"]];
-  return KEYS.flatMap(([key, long, short]): Piece[] => [key, [` ${width >= WIDE ? long : short}  `, "dim"]]);
+  const keys = KEYS.filter(([key]) => !eventLog.isScripted || !isKeyAction(key));
+  return keys.flatMap(([key, long, short]): Piece[] => [key, [` ${width >= WIDE ? long : short}  `, "dim"]]);
 }
 
 function progress({ nowMs, seconds: length }: Frame, width: number): Piece[] {

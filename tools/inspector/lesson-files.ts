@@ -40,15 +40,19 @@ export function readLesson(nameOrFile: string): Lesson {
   }
   const file = isName ? `${shippedLessons()}${nameOrFile}${ENDING}` : nameOrFile;
   try {
-    return checkLesson(parseLesson(readFileSync(file)));
+    return checkLesson(parseLesson(decodeText(readFileSync(file))));
   } catch (error) {
     throw new InvalidArgumentError(`${file}: ${(error as Error).message}`);
   }
 }
 
-/** Parses JSON with comments and trailing commas. A byte order mark selects UTF-16, which Windows PowerShell writes. */
-function parseLesson(bytes: Uint8Array): unknown {
-  const text = new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes);
+/** Decodes a text file without its byte order mark. The mark may select UTF-16, which Windows PowerShell writes. */
+export function decodeText(bytes: Uint8Array): string {
+  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes);
+}
+
+/** Parses JSON with comments and trailing commas. */
+export function parseLesson(text: string): unknown {
   const errors: ParseError[] = [];
   const value: unknown = parse(text, errors, { allowTrailingComma: true });
   const [first] = errors;

@@ -15,7 +15,7 @@ import { SCRIPT_EVENTS, Script } from "./script-events.js";
 import { MOMENTS, type Moment } from "./moments.js";
 import type { Run } from "./page/run.js";
 import { States } from "./page/state.js";
-import { checkNames, readSentence, type Cast } from "./sentences.js";
+import { checkNames, readSentence, type Cast, type Genre } from "./sentences.js";
 import { checkStagePlan, type StagePlan } from "./sharded-plan.js";
 
 /** One stop of a lesson. */
@@ -57,13 +57,17 @@ export interface Lesson {
   readonly steps: readonly Step[];
 }
 
+/** The cluster and the events of a lesson, without its texts. */
+export type Scenario = Omit<Lesson, "title" | "summary" | "steps">;
+
 /** The latency of every message. */
 const DELAY_MS = 40;
 /** How long the run continues after the last scripted event. */
 const CALM_MS = 3000;
 /** The latest time at which a scripted event may happen. */
-const MOST_MS = 50_000;
-const MOST_SERVERS = 7;
+export const MOST_MS = 50_000;
+export const MOST_SERVERS = 7;
+const MOST_SCRIPT_CLIENTS = 50;
 /** The shard groups of a lesson are drawn in one row, which must fit on a phone. */
 const MOST_SHARDED_SERVERS = 4;
 
@@ -102,16 +106,21 @@ const settings: Check<Plan["raft"]> = (value, field) => {
 
 const step = allOf({ when: nonEmpty, caption: nonEmpty }, { question: nonEmpty, answer: nonEmpty });
 
-const fields = allOf(
-  {
-    title: nonEmpty,
-    summary: nonEmpty,
-    servers: integer(1, MOST_SERVERS),
-    happens: listOf(scriptEvent, "pairs"),
-    steps: listOf(step, "steps"),
-  },
-  { engine: oneOf(ENGINE_NAMES), members: integer(1, MOST_SERVERS), sharded: boolean, far: distances, settings },
-);
+const HEADINGS = { title: nonEmpty, summary: nonEmpty };
+const REQUIRED = { servers: integer(1, MOST_SERVERS), happens: listOf(scriptEvent, "pairs") };
+const OPTIONAL = {
+  engine: oneOf(ENGINE_NAMES),
+  members: integer(1, MOST_SERVERS),
+  sharded: boolean,
+  far: distances,
+  settings,
+};
+const steps = listOf(step, "steps");
+
+const fields = allOf({ ...HEADINGS, ...REQUIRED, steps }, OPTIONAL);
+
+/** Checks the fields of a lesson whose texts may be missing. */
+export const checkScenario: Check<Scenario> = allOf(REQUIRED, { ...HEADINGS, steps, ...OPTIONAL });
 
 /** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
 export function checkLesson(value: unknown): Lesson {
@@ -131,27 +140,32 @@ export function checkLesson(value: unknown): Lesson {
 
 /** Returns the plan that simulates a lesson. @throws InvalidArgumentError if the script is invalid */
 export function planOfLesson(lesson: Lesson): StagePlan {
-  const { engine = "raft", far = {}, happens, servers, members = servers, sharded = false } = lesson;
+  return planOfScenario(lesson, "lesson", (index) => `happens[${index}]`);
+}
+
+/** Like `planOfLesson`. `placeOf` names an event of `happens` in errors. */
+export function planOfScenario(scenario: Scenario, genre: Genre, placeOf: (index: number) => string): StagePlan {
+  const { engine = "raft", far = {}, happens, servers, members = servers, sharded = false } = scenario;
   integer(1, servers)(members, "members");
-  const cast = castOf(lesson);
-  const script = new Script();
+  const cast = castOf(scenario, genre);
+  const script = new Script(genre);
   let lastMs = 0;
   for (const [i, [atMs, what]] of happens.entries()) {
-    const field = `happens[${i}]`;
+    const field = placeOf(i);
     if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
     lastMs = atMs;
     const problem = readSentence(SCRIPT_EVENTS, what, field, cast)(script, atMs);
     if (problem !== undefined) throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
-  checkSharding(lesson, script);
+  checkSharding(scenario, script);
   const chaosMs = lastMs + CALM_MS;
   script.finish(chaosMs);
   return checkStagePlan({
     seed: 1,
     ...(engine !== "raft" && { engine }),
     servers,
-    raft: { ...QUIET, ...lesson.settings },
+    raft: { ...QUIET, ...scenario.settings },
     kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: 10 * MOST_MS },
     storage: { segmentBytes: 1 << 16, recordBytes: 1 << 20, diskFullRetryMs: 50 },
     disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
@@ -174,7 +188,7 @@ export function planOfLesson(lesson: Lesson): StagePlan {
 }
 
 /** @throws InvalidArgumentError if the script does not fit the kind of store. */
-function checkSharding({ engine, members, servers, sharded }: Lesson, { changes, faults, moves }: Script): void {
+function checkSharding({ engine, members, servers, sharded }: Scenario, { changes, faults, moves }: Script): void {
   if (sharded !== true) {
     if (moves.length > 0) throw new InvalidArgumentError('this lesson moves a shard; add "sharded": true', "sharded");
     return;
@@ -190,9 +204,10 @@ function checkSharding({ engine, members, servers, sharded }: Lesson, { changes,
 }
 
 /** Counts a lesson's servers and clients. The highest client number in the script gives the number of clients. */
-function castOf({ happens, servers }: Lesson): Cast {
+function castOf({ happens, servers }: Scenario, genre: Genre): Cast {
   const named = happens.flatMap(([, what]) => [...what.matchAll(/\bc(\d+)\b/g)].map(([, number]) => Number(number)));
-  return { servers, clients: Math.max(-1, ...named) + 1 };
+  const clients = named.reduce((count, client) => Math.max(count, client + 1), 0);
+  return { servers, clients: genre === "script" ? Math.min(clients, MOST_SCRIPT_CLIENTS) : clients, genre };
 }
 
 interface Part {
@@ -202,7 +217,7 @@ interface Part {
 
 /** Parses each step's condition into parts, all of which must hold. */
 function momentsIn(lesson: Lesson): Part[][] {
-  const cast = castOf(lesson);
+  const cast = castOf(lesson, "lesson");
   return lesson.steps.map(({ when }, i) => {
     const read = (text: string): Part => {
       const times = lesson.happens.filter(([, what]) => what === text).map(([atMs]) => atMs);

@@ -1,5 +1,5 @@
 import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
-import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
+import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Genre, type Sentence } from "./sentences.js";
 import { MAP_SERVER } from "./sharded-plan.js";
 
 /** Adds a scripted event to a lesson's plan. Returns the reason if the event is not possible at that time. */
@@ -19,7 +19,21 @@ export class Script {
   readonly electionTimeouts: { server: number; atMs: number }[] = [];
   readonly moves: { server: number; atMs: number }[] = [];
   readonly #operations: { client: number; atMs: number; operation: Operation }[] = [];
+  readonly #genre: Genre;
   #open: Open[] = [];
+
+  constructor(genre: Genre) {
+    this.#genre = genre;
+  }
+
+  /** Returns the reason to refuse an event that can have no effect. Lessons may have such events. */
+  pointless(reason: string): string | undefined {
+    return this.#genre === "script" ? reason : undefined;
+  }
+
+  isDown(server: number): boolean {
+    return this.#open.some(({ by }) => by === `S${server}`);
+  }
 
   /** Begins a fault that lasts until `end` is called with the same `by`. */
   begin(by: string, fault: Fault): void {
@@ -42,7 +56,7 @@ export class Script {
     // The operation is pipelined, so it starts at its scripted time even if the previous one has not returned.
     const operation = { thinkMs: 0, byAbort: false, pipelined: true, ...given };
     this.#operations.push({ client, atMs, operation });
-    return this.#repetitionIn(given.key);
+    return this.#genre === "lesson" ? this.#repetitionIn(given.key) : undefined;
   }
 
   /**
@@ -84,11 +98,14 @@ const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", deletes
 export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   sentence("S0 times out", `${SERVER} times out`, (server) => (script, atMs) => {
     script.electionTimeouts.push({ server: numberOf(server), atMs });
+    return script.isDown(numberOf(server)) ? script.pointless(`${server} is down`) : undefined;
   }),
   sentence("S0 crashes", `${SERVERS} crash(?:es)?`, (servers) => (script, atMs) => {
+    const down = numbersOf(servers).find((server) => script.isDown(server));
     for (const server of numbersOf(servers)) {
       script.begin(`S${server}`, { kind: "crash", atMs, forMs: 0, servers: [server], power: false });
     }
+    return down === undefined ? undefined : script.pointless(`S${down} is already down`);
   }),
   sentence("S0 restarts", `${SERVERS} restarts?`, (servers) => (script, atMs) => {
     const up = numbersOf(servers).find((server) => !script.end(`S${server}`, atMs));
@@ -104,6 +121,8 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
       }
       const fault = { kind: "partition", atMs, forMs: 0, groups, clients: Array.from(clients, (side) => side ?? -1) };
       script.begin("links", fault as Fault);
+      const twice = one.split(" ").find((name) => other.split(" ").includes(name));
+      return twice === undefined ? undefined : script.pointless(`${twice} is on both sides`);
     };
   }),
   sentence("S0 no longer hears S1", `${SERVERS} no longer hears? ${SERVERS}`, (to, from) => (script, atMs) => {
@@ -117,6 +136,7 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   ),
   sentence("S0 takes a snapshot", `${SERVER} takes a snapshot`, (server) => (script, atMs) => {
     script.faults.push({ kind: "snapshot", atMs, forMs: 0, server: numberOf(server) });
+    return script.isDown(numberOf(server)) ? script.pointless(`${server} is down`) : undefined;
   }),
   sentence("the leader hands over to S1", `the leader hands over to ${SERVER}`, (server) => (script, atMs) => {
     script.faults.push({ kind: "transfer", atMs, forMs: 0, server: numberOf(server) });
@@ -129,7 +149,9 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   }),
   sentence("the shard moves to S2", `the shard moves to ${SERVER}`, (server) => (script, atMs) => {
     script.moves.push({ server: numberOf(server), atMs });
-    return numberOf(server) === MAP_SERVER ? `${server} holds the map, and cannot own the shard` : undefined;
+    return numberOf(server) === MAP_SERVER
+      ? `${server} holds the map, and cannot own the shard`
+      : script.pointless("the demo has no shards");
   }),
   ...(
     [

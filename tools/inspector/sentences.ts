@@ -9,10 +9,15 @@ export interface Sentence<T> {
   readonly read: (...parts: string[]) => T;
 }
 
+/** The kinds of file that are written in sentences: a lesson of the visualizer, and a script of the demo. */
+export type Genre = "lesson" | "script";
+
 /** How many servers and clients a lesson has. */
 export interface Cast {
   readonly servers: number;
   readonly clients: number;
+  /** What errors call the file. Default: "lesson". */
+  readonly genre?: Genre;
 }
 
 /** The pattern for one or more servers. */
@@ -51,13 +56,13 @@ export function readSentence<T>(forms: readonly Sentence<T>[], text: string, fie
 }
 
 /** @throws InvalidArgumentError if the text names a server or client that does not exist */
-export function checkNames(text: string, field: string, { clients, servers }: Cast): void {
+export function checkNames(text: string, field: string, { clients, servers, genre = "lesson" }: Cast): void {
   for (const [name, kind, number] of text.matchAll(/\b([Sc])(\d+)\b/g)) {
     const count = kind === "S" ? servers : clients;
     if (Number(number) < count) continue;
     const what = kind === "S" ? "servers" : "clients";
     const all = count === 1 ? `only ${kind}0` : `${kind}0 to ${kind}${count - 1}`;
-    const why = count === 0 ? `nothing that happens names any ${what}` : `the ${what} of this lesson are ${all}`;
+    const why = count === 0 ? `nothing that happens names any ${what}` : `the ${what} of this ${genre} are ${all}`;
     throw new InvalidArgumentError(`${field}: there is no ${name}; ${why}`, field);
   }
 }

@@ -1,0 +1,62 @@
+import { describe, expect, test } from "vitest";
+
+import { parseScript } from "../../tools/inspector/index.js";
+import { optionsOf, parse, play, STORY } from "./demo.shared.js";
+
+describe("demo: a script", () => {
+  test("the shipped one commits an append, loses its reply, and retries it at the new leader without effect", async () => {
+    const { printed, code } = await play(optionsOf(STORY, "--fast"));
+    const story = [
+      'S0 commits append x "b": x is "ab"',
+      "S0 → c0  reply: revision 2  LOST",
+      "S1 leads term 2",
+      'S1 commits append x "b": a duplicate',
+      'c0 returns append x "b"',
+      'c0 returns read x → "ab"',
+      "linearizable +yes",
+    ];
+    expect(printed).toMatch(new RegExp(story.join("[^]*")));
+    expect(code).toBe(0);
+  });
+
+  test("may give times in several ways, or be the JSON of a lesson", () => {
+    const json = '{ "servers": 3, "happens": [[500, "S0 crashes"], [1500, "S0 restarts"], [2500, "c0 reads x"]] }';
+    expect(parse("500 ms: S0  crashes\n\t1.5s S0 restarts # again\nc0 reads x")).toEqual(parse(`// lesson\n${json}`));
+    expect(optionsOf("examples/lessons/figure-8.json").servers).toBe(5);
+    expect(optionsOf(STORY, "--servers", "5", "--seed", "9")).toMatchObject({ servers: 5, seed: 9, clients: 1 });
+  });
+
+  test.each([
+    ["200 S0 crashed", 'line 4: "S0 crashed" is not understood; did you mean "S0 crashes"?'],
+    ["200 S3 crashes", "line 4: there is no S3; the servers of this script are S0 to S2"],
+    ["200 c999999999 reads x", "line 4: there is no c999999999"],
+    ["50 S0 crashes", "line 4 is at 50 ms; put it before that at 100 ms"],
+    ["200 S0 restarts", 'line 4: "S0 restarts" at 200 ms, but S0 is not down'],
+    ["200 S1 crashes", /line 4: .* S1 is already down/],
+    ["200 S0 is cut off from S0 S2", /line 4: .* S0 is on both sides/],
+    ["200 the shard moves to S2", /line 4: .* the demo has no shards/],
+    ["60s S0 crashes", "line 4: the time must be"],
+    ["servers many", "line 4: servers must be"],
+    ["engine zab", "line 4: engine must be"],
+  ])("names the wrong line %j, in any encoding", (line, message) => {
+    const text = `# a comment\n\n100 S1 crashes\n${line}\n`;
+    const windows = `\uFEFF${text.replaceAll("\n", "\r\n")}`;
+    for (const bytes of [Buffer.from(text), Buffer.from(windows), Buffer.from(windows, "utf16le")]) {
+      expect(() => parseScript(bytes)).toThrow(message);
+    }
+  });
+
+  test("names a wrong line of JSON, and refuses an empty file", () => {
+    expect(() => parse('\uFEFF{ "servers": 3,\r\n"happens": [\r\n[1, "S0 burns"]] }')).toThrow('line 3: "S0 burns"');
+    expect(() => parse("# only a comment")).toThrow("nothing happens");
+  });
+
+  test.each([
+    [["absent.txt"], "absent.txt: no such file"],
+    [["examples/lessons/moving-shard.json"], "kvraft play"],
+    [[STORY, "--faults", "crash"], "cannot be used with option '--faults"],
+  ])("%j exits with code 2", (args, text) => {
+    const refusal = { exitCode: 2, message: expect.stringContaining(text) };
+    expect(() => optionsOf(...args)).toThrow(expect.objectContaining(refusal));
+  });
+});

@@ -1,0 +1,110 @@
+// Reads the demo's scripts. A script has the events of a lesson, either one per line or in a lesson's JSON.
+import { readFileSync } from "node:fs";
+
+import { findNodeAtLocation, parseTree } from "jsonc-parser";
+
+import { integer, InvalidArgumentError, oneOf } from "../../runtime/index.js";
+import { ENGINE_NAMES, type Intervention, type Plan } from "../sweep/index.js";
+import { decodeText, parseLesson } from "./lesson-files.js";
+import { checkScenario, MOST_MS, MOST_SERVERS, planOfScenario, type Scenario, type ScriptEvent } from "./lesson.js";
+
+export interface ScriptPlan {
+  readonly plan: Plan;
+  /** The number of the script's own clients. Any further clients of the run only check it. */
+  readonly clients: number;
+}
+
+interface Source {
+  readonly scenario: Scenario;
+  /** The line number of each event. */
+  readonly lines: readonly number[];
+}
+
+const DEFAULT_SERVERS = 3;
+/** An event without a time comes this long after the previous one. */
+const DEFAULT_GAP_MS = 1000;
+
+const LINE_BREAK = /\r\n?|\n/;
+const COMMENT = /(#|\/\/).*/;
+const SETTING = /^(servers|members|engine):? (.*)$/;
+const TIMED_EVENT = /^(\d+(?:\.\d+)?) ?(ms|s)?:? (.+)$/;
+
+/**
+ * Reads a script. `servers` overrides its number of servers.
+ * @throws InvalidArgumentError that names the file, and the line if one is wrong
+ */
+export function readScript(file: string, servers?: number): ScriptPlan {
+  try {
+    return parseScript(readFileSync(file), servers);
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    const isAbsent = code === "ENOENT" || code === "EISDIR";
+    const problem = isAbsent ? "no such file; to write a script, copy examples/scripts/lost-reply.txt" : message;
+    // The message may quote the file, whose control characters must not reach the terminal.
+    throw new InvalidArgumentError(`${file}: ${problem}`.replaceAll(/\p{Cc}/gu, "?"));
+  }
+}
+
+/** Like `readScript`, for the contents of a file. */
+export function parseScript(bytes: Uint8Array, servers?: number): ScriptPlan {
+  const text = decodeText(bytes);
+  const isJson = /^\s*\{/.test(text.replaceAll(/\/\/.*|\/\*[^]*?\*\//g, ""));
+  const { scenario, lines } = isJson ? parseJson(text) : parseLines(text);
+  if (scenario.sharded === true) throw new InvalidArgumentError("the demo has no shards; open this with `kvraft play`");
+  if (lines.length === 0) throw new InvalidArgumentError('nothing happens; add an event such as "300 c0 puts x 1"');
+  const sized = { ...scenario, servers: integer(1, MOST_SERVERS)(servers ?? scenario.servers, "--servers") };
+  const plan = planOfScenario(sized, "script", (index) => `line ${lines[index]}`);
+  return { plan: allowRepeatedValues(plan), clients: plan.clients.length };
+}
+
+function parseJson(text: string): Source {
+  const scenario = checkScenario(parseLesson(text), "");
+  const root = parseTree(text);
+  const events = (root && findNodeAtLocation(root, ["happens"])?.children) ?? [];
+  return { scenario, lines: events.map(({ offset }) => text.slice(0, offset).split(LINE_BREAK).length) };
+}
+
+function parseLines(text: string): Source {
+  const settings: { servers?: number; members?: number; engine?: "raft" | "paxos" } = {};
+  const happens: ScriptEvent[] = [];
+  const lines: number[] = [];
+  for (const [index, written] of text.split(LINE_BREAK).entries()) {
+    const line = written.replace(COMMENT, "").trim().replaceAll(/\s+/g, " ");
+    if (line === "") continue;
+    const place = `line ${index + 1}`;
+    const [, name, value = ""] = SETTING.exec(line) ?? [];
+    if (name === "engine") settings.engine = oneOf(ENGINE_NAMES)(value, `${place}: engine`);
+    else if (name === "servers" || name === "members") {
+      settings[name] = integer(1, MOST_SERVERS)(/^\d+$/.test(value) ? Number(value) : value, `${place}: ${name}`);
+    } else {
+      happens.push(parseEvent(line, place, happens.at(-1)?.[0] ?? 0));
+      lines.push(index + 1);
+    }
+  }
+  return { scenario: { servers: DEFAULT_SERVERS, ...settings, happens }, lines };
+}
+
+function parseEvent(line: string, place: string, previousMs: number): ScriptEvent {
+  const [, time, unit, what = line] = TIMED_EVENT.exec(line) ?? [];
+  let atMs = previousMs + DEFAULT_GAP_MS;
+  if (time !== undefined) atMs = unit === "s" ? Math.round(Number(time) * 1000) : Number(time);
+  return [integer(0, MOST_MS, "ms")(atMs, `${place}: the time`), what];
+}
+
+/**
+ * The sweep takes a repeated letter in a value for an append that was applied twice, except in keys that an intervention has
+ * used. So if a script repeats a character, one more client reads each key with appends in an intervention at the start. The
+ * linearizability checker still covers those keys.
+ */
+function allowRepeatedValues(plan: Plan): Plan {
+  const operations = plan.clients.flatMap((client) => client.operations);
+  const written = operations.map(({ value }) => value).join("");
+  const keys = new Set(operations.filter(({ kind }) => kind === "append").map(({ key }) => key));
+  if (keys.size === 0 || new Set(written).size === written.length) return plan;
+  const client = plan.clients.length;
+  const interventions = [...keys].map((key): Intervention => ({
+    seq: 1,
+    action: { type: "operation", client, kind: "read", key },
+  }));
+  return { ...plan, clients: [...plan.clients, { operations: [] }], interventions };
+}
