@@ -38,7 +38,9 @@ export const REAL_FUNCTION = Symbol.for("kvraft.realFunction");
 
 /** Returns the function behind a simulation's virtual global, or `fn` itself if it is none. */
 export function realFunction<F extends object>(fn: F): F {
-  return (fn as { [REAL_FUNCTION]?: F })[REAL_FUNCTION] ?? fn;
+  const mark = (fn as { [REAL_FUNCTION]?: { readonly standIn: F; readonly real: F } })[REAL_FUNCTION];
+  // A spy copies the properties of the function that it replaces.
+  return mark?.standIn === fn ? mark.real : fn;
 }
 
 export function isFakeDate(date: DateConstructor): boolean {

@@ -49,7 +49,7 @@ const shimEventLoop = rewrite("shim-event-loop", (code, path) =>
 );
 
 const shimBuffer = rewrite("shim-buffer", (code, path) => {
-  const isOwn = !path.includes("node_modules") && !path.startsWith(shims);
+  const isOwn = path.startsWith(root) && !path.includes("node_modules") && !path.startsWith(shims);
   return isOwn && /\bBuffer\b/.test(code) ? `${importOf("{ Buffer }", "buffer.ts")}\n${code}` : code;
 });
 

@@ -66,7 +66,7 @@ function stubPatch({ holder, key, name, instead, virtual }: GlobalFunction): Pat
   const real = (): Callable => realFunction(patch.original as Callable);
   Object.defineProperties(stub, {
     [IS_VIRTUAL]: { get: () => runningScopes() !== null },
-    [REAL_FUNCTION]: { get: () => (runningScopes() === null ? undefined : real()) },
+    [REAL_FUNCTION]: { get: () => (runningScopes() === null ? undefined : { standIn: stub, real: real() }) },
     // These two lead to other functions of the table.
     [promisify.custom]: { get: (): unknown => Reflect.get(real(), promisify.custom), configurable: true },
     bigint: { get: (): unknown => Reflect.get(real(), "bigint") },
@@ -180,12 +180,23 @@ export function installStubsEarly(): void {
   const patches = GLOBAL_FUNCTIONS.flatMap(({ holder, key }) => {
     const original = Reflect.get(holder, key) as Callable;
     if (REAL_FUNCTION in original || isFakeTimer(original)) return [];
+    // A spy on the wrapper can lead from the stub back to it.
+    let isForwarding = false;
     const wrapper = function (this: unknown, ...args: unknown[]): unknown {
       const present = Reflect.get(holder, key) as Callable & { [IS_VIRTUAL]?: boolean };
-      return Reflect.apply(present[IS_VIRTUAL] === true ? present : original, this, args);
+      if (present[IS_VIRTUAL] !== true || isForwarding) return Reflect.apply(original, this, args);
+      isForwarding = true;
+      try {
+        return Reflect.apply(present, this, args);
+      } finally {
+        isForwarding = false;
+      }
     };
     Object.setPrototypeOf(wrapper, original);
-    Object.defineProperties(wrapper, { name: { value: original.name }, [REAL_FUNCTION]: { value: original } });
+    Object.defineProperties(wrapper, {
+      name: { value: original.name },
+      [REAL_FUNCTION]: { value: { standIn: wrapper, real: original } },
+    });
     return [new Patch(holder, key, wrapper)];
   });
   install(patches);

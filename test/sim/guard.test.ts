@@ -3,7 +3,7 @@ import { performance as perfHooksPerformance } from "node:perf_hooks";
 import { setTimeout as namedSetTimeout } from "node:timers";
 import { scheduler, setTimeout as sleepReally } from "node:timers/promises";
 
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { realRuntime } from "../../runtime/index.js";
 import { simulate, SimulationGuardError, type SimRuntime } from "../../sim/index.js";
@@ -89,6 +89,9 @@ describe("sim: the guard", () => {
   });
 
   test("the guard applies after any await, and in timers", async () => {
+    // The run warns that the errors were caught.
+    const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
     await simulate({ seed: 1 }, async ({ clock }) => {
       for (let i = 0; i < 5000; i++) await clock.sleep(1);
       expect(() => Date.now()).toThrow(SimulationGuardError);

@@ -7,7 +7,7 @@ import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
 import { gzip, gzipSync } from "node:zlib";
 
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { makeService } from "../../labrpc/index.js";
 import { realFunction, realRuntime } from "../../runtime/index.js";
@@ -180,6 +180,15 @@ test("a function that is saved after the early stubs is virtual only under virtu
   const before = Date.now();
   expect(await simulate({ seed: 1 }, async () => saved.now())).toBeGreaterThanOrEqual(before);
   await saved.sleep(1);
+});
+
+test("spies on the early stubs keep working", async () => {
+  installStubsEarly();
+  onTestFinished(() => void vi.restoreAllMocks());
+  vi.spyOn(Date, "now").mockReturnValue(5);
+  vi.spyOn(globalThis, "clearTimeout");
+  expect(realRuntime().timeOfDay()).toBe(5);
+  await virtually(async () => clearTimeout(undefined));
 });
 
 describe("real work fails the run", () => {
