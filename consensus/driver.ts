@@ -32,7 +32,7 @@ import { LagTracker } from "./lag.js";
 import { MemberCalls } from "./member-calls.js";
 import { idsOf, MemberEnds } from "./member-ends.js";
 import { Messenger } from "./messenger.js";
-import { ObservedCore, type ReplicaObserver } from "./observer.js";
+import { ObservedCore, OBSERVER_SOURCE, type ObserverSource, type ReplicaObserver } from "./observer.js";
 import { checkLogOptions } from "./options.js";
 import { ReadCalls } from "./read-calls.js";
 import { RemovalPoll } from "./removal.js";
@@ -89,7 +89,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#onFailure = options.onFailure;
     this.#onFollowerDataLoss = options.onFollowerDataLoss ?? options.onAmnesia;
     this.#onBadSnapshot = options.onBadSnapshot;
-    this.#observer = options.observer;
+    this.#observer = options.observer ?? (runtime as ObserverSource)[OBSERVER_SOURCE]?.();
     const coreOptions = {
       me,
       members: ids,
@@ -106,7 +106,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const { electionTimeoutMaxMs, maxEntryBytes } = coreOptions.config;
     this.#maxEntryBytes = maxEntryBytes;
     const core = engine.makeCore(coreOptions);
-    this.#core = options.observer === undefined ? core : new ObservedCore(core, options.observer);
+    this.#core = this.#observer === undefined ? core : new ObservedCore(core, this.#observer);
     const { state } = this.#core;
     // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);

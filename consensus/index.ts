@@ -2,7 +2,7 @@ export { ApplyChannel } from "./apply-channel.js";
 export type { Engine, LogOptions, MemberOptions, ReplicaOptions } from "./engine.js";
 export { KilledError, NotLeaderError, StorageFailedError, TransferError } from "./errors.js";
 export { Gate } from "./gate.js";
-export type { ReplicaInput, ReplicaObserver } from "./observer.js";
+export { OBSERVER_SOURCE, type ObserverSource, type ReplicaInput, type ReplicaObserver } from "./observer.js";
 export { pagingOf } from "./paging-options.js";
 export { makeReplicatedLog } from "./driver.js";
 export type { ApplyMsg, BasicLog, ReplicatedLog, ReplicaStatus } from "./types.js";

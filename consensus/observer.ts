@@ -32,6 +32,14 @@ export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S 
   released(effect: ReplicaEffect<Q, A>, state: S): void;
 }
 
+/** The key of a runtime's `ObserverSource`. It is a symbol, because programs spread a simulated process into options. */
+export const OBSERVER_SOURCE = Symbol("observer source");
+
+/** A runtime that records its servers, as a simulated process may. It observes those that have no observer of their own. */
+export interface ObserverSource {
+  readonly [OBSERVER_SOURCE]?: () => ReplicaObserver<RequestMessage, Message, ReplicaState> | undefined;
+}
+
 /** Wraps a core and reports every step to an observer. */
 export class ObservedCore<Q extends RequestMessage, A extends Message, S extends ReplicaState> implements ReplicaCore<
   Q,

@@ -3,7 +3,9 @@
 export * from "./index.js";
 export { describeData } from "./describe.js";
 export { installStubsEarly, keepGuard } from "./guard.js";
-export { socketsOf } from "./net/index.js";
+export type { MachineContext } from "./cluster/machine.js";
+export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
+export { checkConditions, socketsOf } from "./net/index.js";
 export {
   EventKind,
   type KvEntry,

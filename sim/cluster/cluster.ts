@@ -1,16 +1,21 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { checkOptions, type Runtime } from "../../runtime/index.js";
+import { checkOptions, emitWarning, type Runtime } from "../../runtime/index.js";
+import { describeData } from "../describe.js";
 import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserver } from "../net/index.js";
-import { MessageRecorder, type RunRecorder } from "../record/index.js";
+import { CutRecorder, MessageRecorder, replicaRecording, type RunRecorder } from "../record/index.js";
 import { clientName, Machine, serverName, type Process, type MachineContext } from "./machine.js";
 
 /** A directed link between two servers. */
 type Direction = readonly [from: number, to: number];
 
+const MAX_SHOWN_LENGTH = 60;
+
 /** A simulated cluster: servers, numbered from 0, and their clients on one network. */
 export class Cluster<M extends Machine = Machine> {
   readonly network: LinkNetwork;
   readonly machines: readonly M[];
+  /** @internal */
+  cutRecorder: CutRecorder | undefined;
 
   constructor(network: LinkNetwork, servers: number, makeMachine: (server: number) => M) {
     this.network = network;
@@ -22,16 +27,47 @@ export class Cluster<M extends Machine = Machine> {
   }
 
   link(from: number, to: number): Link {
+    this.#warnOfUnknown("link", [from, to]);
     return this.network.link(serverName(from), serverName(to));
   }
 
   /** Cuts the given directed links. A link drops all messages until each of its cuts has been healed. */
   cut(ways: readonly Direction[]): void {
-    for (const [from, to] of ways) this.link(from, to).cut();
+    const all = [...ways];
+    for (const link of this.#linksAlong("cut", all)) link.cut();
+    const { cutRecorder } = this;
+    if (cutRecorder === undefined) return;
+    const known = all.filter((way) => this.#isDirection(way));
+    cutRecorder.cut(known);
+    for (const way of known) this.link(...way).onHealed = () => cutRecorder.heal(way);
   }
 
   heal(ways: readonly Direction[]): void {
-    for (const [from, to] of ways) this.link(from, to).heal();
+    for (const link of this.#linksAlong("heal", [...ways])) link.heal();
+  }
+
+  /** A meaningless link causes only a warning, because releases have accepted it. */
+  #linksAlong(call: string, ways: readonly Direction[]): Link[] {
+    const wrong = ways.find((way) => !this.#isDirection(way));
+    if (wrong !== undefined) {
+      const expected = `directed links [from, to] between the servers 0 to ${this.machines.length - 1}`;
+      emitWarning(
+        `${call} takes ${expected}, not ${describeData(wrong, MAX_SHOWN_LENGTH)}; linksOf returns such links`,
+      );
+    }
+    return ways.map(([from, to]) => this.network.link(serverName(from), serverName(to)));
+  }
+
+  #isDirection(way: Direction): boolean {
+    return Array.isArray(way) && way.length === 2 && way.every((server) => this.machines[server] !== undefined);
+  }
+
+  #warnOfUnknown(call: string, servers: readonly unknown[]): void {
+    for (const server of servers) {
+      if (this.machines[server as number] !== undefined) continue;
+      const found = server instanceof Promise ? "a promise; await it first" : describeData(server, MAX_SHOWN_LENGTH);
+      emitWarning(`${call} takes a server's number from 0 to ${this.machines.length - 1}, not ${found}`);
+    }
   }
 
   /** @deprecated Use `linksOf`. */
@@ -41,6 +77,7 @@ export class Cluster<M extends Machine = Machine> {
 
   /** Returns the directed links between `server` and every other server, in both directions. */
   linksOf(server: number): Direction[] {
+    this.#warnOfUnknown("linksOf", [server]);
     return this.machines.flatMap(({ number }): Direction[] => {
       if (number === server) return [];
       return [
@@ -76,7 +113,7 @@ export interface ClusterOptions {
   /** The speed at which machines encode and decode messages. Default: unlimited. */
   readonly processor?: MachineContext["processor"];
   readonly observer?: NetObserver;
-  /** Records every message and every start and stop of a machine. */
+  /** Records the messages, the cuts, the starts and stops of machines, and the roles and logs of kvraft's own servers. */
   readonly recorder?: RunRecorder;
   /** The server program. It runs at the start and after each restart, with the data that survived on the disk. */
   readonly run: (process: Process) => unknown;
@@ -94,6 +131,7 @@ export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster
   const network = new LinkNetwork(runtime, { conditions, observer });
   const context = { runtime, network, servers, disk, processor };
   const cluster = new Cluster(network, servers, (server) => new ProgramMachine(server, context, run, recorder));
+  if (recorder) cluster.cutRecorder = new CutRecorder(recorder);
   for (const machine of cluster.machines) machine.start();
   return cluster;
 }
@@ -114,7 +152,11 @@ class ProgramMachine extends Machine {
   }
 
   protected override run(process: Process): void {
-    this.#recorder?.start(this.number);
+    if (this.#recorder) {
+      this.#recorder.start(this.number);
+      const isAlive = (): boolean => this.boot === process.boot;
+      Object.assign(process, replicaRecording(this.#recorder, this.number, isAlive));
+    }
     this.#program(process);
   }
 

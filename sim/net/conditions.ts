@@ -1,3 +1,5 @@
+import { InvalidArgumentError, mustBe, number, positive, someOf } from "../../runtime/index.js";
+
 /** The conditions of a link. Rates are probabilities from 0 to 1. Times are in ms and are sampled uniformly from their ranges. */
 export interface LinkConditions {
   /** The one-way latency. */
@@ -31,6 +33,37 @@ export const quietConditions: LinkConditions = {
   duplicateMs: [0, 0],
   noticeMs: [50, 100],
 };
+
+function checkRange(value: unknown, field: string): readonly [min: number, max: number] {
+  const [min, max] = Array.isArray(value) && value.length === 2 ? (value as unknown[]) : [];
+  if (typeof min === "number" && typeof max === "number" && min >= 0 && min <= max) return [min, max];
+  throw mustBe(field, "a range of milliseconds, [min, max]", value);
+}
+
+const checkRate = number(0, 1);
+
+const checkFields = someOf({
+  delayMs: checkRange,
+  loss: checkRate,
+  slow: checkRate,
+  slowMs: checkRange,
+  late: checkRate,
+  lateMs: checkRange,
+  duplicate: checkRate,
+  duplicateMs: checkRange,
+  noticeMs: checkRange,
+  bytesPerMs: positive(Infinity),
+});
+
+/** Validates the conditions that a user has given. @throws InvalidArgumentError */
+export function checkConditions(value: unknown, field: string): Partial<LinkConditions> {
+  const conditions = checkFields(value, field);
+  for (const rate of ["slow", "late"] as const) {
+    if (!conditions[rate] || conditions[`${rate}Ms`] !== undefined) continue;
+    throw new InvalidArgumentError(`${field}.${rate} delays no message without ${rate}Ms; set that range too`, field);
+  }
+  return conditions;
+}
 
 /** Maps `fraction`, a number in [0, 1), to the corresponding point of a range. */
 export function within([min, max]: readonly [number, number], fraction: number): number {

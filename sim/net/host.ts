@@ -61,6 +61,8 @@ export class Link {
   distanceMs = 0;
   /** Whether the user has cut the link manually. This is independent of `cut` and `heal`. */
   isBlocked = false;
+  /** @internal Called when the last cut of the link has been healed. */
+  onHealed: (() => void) | null = null;
   #cuts = 0;
   /** For each ordering key, the FIFO queue of callbacks that wait for their predecessors. */
   readonly #lines = new Map<string, (() => void)[]>();
@@ -99,12 +101,14 @@ export class Link {
 
   heal(): void {
     if (this.#cuts > 0) this.#cuts--;
+    if (!this.isCut) this.onHealed?.();
   }
 
   /** Heals all cuts of this link. */
   healAll(): void {
     this.#cuts = 0;
     this.isBlocked = false;
+    this.onHealed?.();
   }
 }
 

@@ -1,4 +1,4 @@
-export { quietConditions, within, type LinkConditions } from "./conditions.js";
+export { checkConditions, quietConditions, within, type LinkConditions } from "./conditions.js";
 export { Host, Link, type Computer } from "./host.js";
 export type { Diversion, Leg, NetLoss, NetMessage, NetObserver } from "./message.js";
 export { LinkNetwork } from "./network.js";

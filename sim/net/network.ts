@@ -1,5 +1,6 @@
 import {
   checkOptions,
+  emitWarning,
   forkRandom,
   InvalidArgumentError,
   type Clock,
@@ -7,7 +8,7 @@ import {
   type Runtime,
 } from "../../runtime/index.js";
 import { checkHint, encodeRequest } from "../../labrpc/internal.js";
-import { deliveryOf, quietConditions, type Delivery, type LinkConditions } from "./conditions.js";
+import { checkConditions, deliveryOf, quietConditions, type Delivery, type LinkConditions } from "./conditions.js";
 import { LinkCall } from "./call.js";
 import { Host, type Fabric, type Link } from "./host.js";
 import type { NetObserver } from "./message.js";
@@ -36,6 +37,7 @@ export class LinkNetwork implements Fabric {
   constructor(runtime: Runtime, options: { conditions?: Partial<LinkConditions>; observer?: NetObserver } = {}) {
     checkOptions("LinkNetwork", options, ["conditions", "observer"]);
     checkOptions("the conditions of a network", options.conditions ?? undefined, CONDITIONS);
+    warnOfInvalid(options.conditions ?? {});
     this.conditions = { ...quietConditions, ...options.conditions };
     this.clock = runtime.clock;
     this.random = forkRandom(runtime.random, "network");
@@ -99,5 +101,15 @@ export class LinkNetwork implements Fabric {
 
   #describeWaiting(): string[] {
     return [...this.#hosts.values()].flatMap((host) => [...host.handling].map((call) => call.describe()));
+  }
+}
+
+/** Invalid conditions cause only a warning, because releases have accepted them. `checkOptions` reports unknown names. */
+function warnOfInvalid(conditions: Partial<LinkConditions>): void {
+  const known = Object.entries(conditions).filter(([name]) => CONDITIONS.includes(name));
+  try {
+    checkConditions(Object.fromEntries(known), "conditions");
+  } catch (error) {
+    emitWarning(`the simulated network will not behave as meant: ${(error as Error).message}`);
   }
 }

@@ -161,7 +161,7 @@ export type StoreChange = readonly [kind: 0 | 1 | 2, key: number, text: number, 
  * | restore            | server   | index     | [text of key, text of value, version, ...]                 |
  * | invoke             | client   | process   | [text of function, text of key, text of the argument]      |
  * | return             | operation| 0 ok, 1 fail, 2 unknown | text of the answer                           |
- * | faultBegin         | number   |           | [text of kind, text, ...servers]                           |
+ * | faultBegin         | number   |           | [text of kind, text, ...actors]                            |
  * | faultEnd           | number   |           | text                                                       |
  * | phase              |          |           | text                                                       |
  * | violation          |          |           | [text of rule, text]                                       |
@@ -201,6 +201,8 @@ export interface RunRecord {
   readonly title: string;
   readonly servers: number;
   readonly clients: number;
+  /** The names of the clients, if they have any. */
+  readonly clientNames?: readonly string[];
   readonly seed: number | null;
   /** The command that replays the run. */
   readonly replay: string | null;

@@ -25,3 +25,5 @@ export { findIllegal } from "./illegal.js";
 export { MessageRecorder } from "./messages.js";
 export { inspectorHtml, InspectorMissingError, pageWith } from "./page.js";
 export type { KvEntry } from "./describe.js";
+export { replicaRecording } from "./replica.js";
+export { CutRecorder } from "./cuts.js";

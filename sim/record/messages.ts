@@ -14,24 +14,25 @@ export class MessageRecorder {
   sent(message: NetMessage): undefined {
     const { call, from, id, leg, method, to } = message;
     const request = leg === "reply" ? (this.#numbers.get(call) ?? -1) : -1;
+    // The recording may have begun between a request and its reply.
+    if (leg === "reply" && request < 0) return;
     const payload = message.error === null ? message.body() : { error: message.error.message };
     this.#numbers.set(id, this.#recorder.send(actorOf(from), actorOf(to), method, payload, request));
   }
 
-  delivered(message: NetMessage): void {
-    this.#recorder.deliver(this.#numberOf(message));
+  delivered({ id }: NetMessage): void {
+    const number = this.#numbers.get(id);
+    if (number !== undefined) this.#recorder.deliver(number);
   }
 
-  dropped(message: NetMessage, why: NetLoss): void {
-    this.#recorder.drop(this.#numberOf(message), why);
+  dropped({ id }: NetMessage, why: NetLoss): void {
+    const number = this.#numbers.get(id);
+    if (number !== undefined) this.#recorder.drop(number, why);
   }
 
-  duplicated(message: NetMessage): void {
-    this.#recorder.duplicate(this.#numberOf(message));
-  }
-
-  #numberOf({ id }: NetMessage): number {
-    return this.#numbers.get(id) ?? -1;
+  duplicated({ id }: NetMessage): void {
+    const number = this.#numbers.get(id);
+    if (number !== undefined) this.#recorder.duplicate(number);
   }
 }
 

@@ -258,7 +258,17 @@ export class RunRecorder {
 
   /** Records the completion of an operation. "info" means that its outcome is unknown. */
   return(operation: number, type: "ok" | "fail" | "info", value?: HistoryValue): void {
-    const text = type === "ok" ? describeValue(value, LONGEST_VALUE) : "";
+    this.callEnds(operation, type, type === "ok" ? describeValue(value, LONGEST_VALUE) : "");
+  }
+
+  /** @internal Records the start of any call of a client, even one that is no operation of a history. */
+  call(client: number, method: string, key: string, argument: string): number {
+    const words = [method, key, argument].map((word) => this.#interner.text(word));
+    return this.#add(EventKind.invoke, client, -1 - client, words);
+  }
+
+  /** @internal Records the end of a call, with a description of its result. */
+  callEnds(operation: number, type: "ok" | "fail" | "info", text: string): void {
     this.#add(EventKind.return, operation, ["ok", "fail", "info"].indexOf(type), this.#interner.text(text));
   }
 

@@ -1,8 +1,10 @@
 import {
   clientActor,
   findIllegal,
+  logChanges,
   MessageRecorder,
   RunRecorder,
+  storedLog,
   type HistoryEvent,
   type RunRecord,
 } from "../../sim/internal.js";
@@ -12,12 +14,10 @@ import {
   describeFault,
   describeViolation,
   HISTORY_NAMES,
-  logChanges,
   runPlan,
   type RunOptions,
   scaleClientCount,
   shardClientCount,
-  storedLog,
   WrittenEntries,
   type Outcome,
   type Intervention,

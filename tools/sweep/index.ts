@@ -27,7 +27,7 @@ export { MARKS, PAXOS_MARKS, SHARD_MARKS, type Mark, type PaxosMark } from "./ma
 export { generateShow, type ShowOptions } from "./plan/show.js";
 export type { MakeProgram, MemberCommands, MembersReport, Program, ProgramWatch } from "./cluster/program.js";
 export { INVARIANTS, type Invariant } from "./invariant-list.js";
-export { logChanges, storedLog, WrittenEntries } from "./invariants/logs.js";
+export { WrittenEntries } from "./invariants/logs.js";
 export type { ScenarioName } from "./plan/scenarios.js";
 export { runPlan, runSeed, type RunOptions } from "./run.js";
 export { describeShards, generateShardedPlan, shardClientCount } from "./shards/generate.js";

@@ -225,6 +225,7 @@ export function operationGist(operation: Operation): string {
   const { f, key, argument, outcome, answer } = operation;
   const call = `${f} ${key}${argument === "" ? "" : ` ${argument}`}`;
   if (outcome === "ok") return answer === "" ? call : `${call} → ${answer}`;
+  if (answer !== "") return `${call} → ${answer}${outcome === "unknown" ? ", maybe applied" : ""}`;
   return `${call} → ${outcome === "open" ? "no answer" : outcome === "fail" ? "did not happen" : "unknown"}`;
 }
 

@@ -46,11 +46,11 @@ function drawFaultBands(surface: Surface, { theme, viewport, loaded, lanes }: Sc
   for (const { fault, fromMs, toMs } of loaded.visible.faultsWithin(viewport)) {
     const [x, right] = viewport.clip(fromMs, toMs);
     const width = Math.max(2, right - x);
-    // A fault that names its servers shades their lanes. Any other fault shades all lanes, more faintly.
+    // A fault that names servers or clients shades their lanes. Any other fault shades all lanes, more faintly.
     const isAimed = fault.servers.length > 0;
-    for (const server of isAimed ? fault.servers : loaded.states.spans.keys()) {
-      const y = lanes.y(server) - lanes.serverHeight / 2;
-      surface.box(theme.fault, x, y, width, lanes.serverHeight, isAimed ? 0.13 : 0.05);
+    for (const actor of isAimed ? fault.servers : loaded.states.spans.keys()) {
+      const height = actor < 0 ? lanes.clientHeight : lanes.serverHeight;
+      surface.box(theme.fault, x, lanes.y(actor) - height / 2, width, height, isAimed ? 0.13 : 0.05);
     }
   }
 }
@@ -89,7 +89,8 @@ function drawLabels(surface: Surface, { theme, loaded, cursor, caption, lanes }:
   surface.text(theme.diverge, "600 11px", caption, 12, AXIS_HEIGHT + 8);
   const every = Math.max(1, Math.ceil(11 / Math.max(1, lanes.clientHeight)));
   for (let client = 0; client < loaded.run.record.clients; client += every) {
-    surface.text(theme.dim, "11px", every === 1 ? `client ${client}` : `c${client}`, 12, lanes.y(-1 - client));
+    const name = loaded.run.record.clientNames?.[client] ?? (every === 1 ? `client ${client}` : `c${client}`);
+    surface.text(theme.dim, "11px", surface.fit("11px", name, GUTTER - 12), 12, lanes.y(-1 - client));
   }
   const isRoomy = lanes.serverHeight > 30;
   for (const [server, { isUp, isPaused, role, term }] of loaded.states.at(cursor).entries()) {

@@ -1,0 +1,38 @@
+// Converts stored states to logs for recorders and tests. An instance without a vote is shown as a no-op without an author.
+
+import { entryOf, EntryType, HeadAt, makeEntry, snapshotOf } from "../../consensus/index.js";
+import type { Entry, Message, ReplicaEffect, RequestMessage } from "../../consensus/index.js";
+import type { Row, StoredState } from "../../storage/index.js";
+import type { LogChange, StoredLog } from "./recorder.js";
+
+export const HOLE = makeEntry(0, EntryType.noop, new Uint8Array(0));
+
+/** In Paxos the ballot of the vote stands in front of the entry. */
+export const entryIn = (row: Row | undefined): Entry => (row === undefined ? HOLE : entryOf(row.slice(-3)));
+
+export function storedLog({ head, snapshot, rows }: StoredState): StoredLog {
+  return {
+    term: (head?.[HeadAt.term] as number | undefined) ?? 0,
+    votedFor: (head?.[HeadAt.votedFor] as number | null | undefined) ?? null,
+    snapshot: snapshot && snapshotOf(snapshot),
+    entries: rows.map(entryIn),
+  };
+}
+
+/** Returns the log changes of a step. Each change holds the log from its first index on. */
+export function logChanges(
+  effects: readonly ReplicaEffect<RequestMessage, Message>[],
+  lastIndex: number,
+  entryAt: (index: number) => Entry | undefined,
+): LogChange[] {
+  const changes: LogChange[] = [];
+  for (const effect of effects) {
+    if (effect.type !== "persist" || (effect.snapshot === null && effect.firstIndex === 0)) continue;
+    const { snapshot, isForeign, firstIndex: first } = effect;
+    const firstIndex = snapshot !== null && isForeign ? snapshot.index + 1 : first;
+    const entries: Entry[] = [];
+    for (let i = firstIndex; i > 0 && i <= lastIndex; i++) entries.push(entryAt(i) ?? HOLE);
+    changes.push({ snapshot: snapshot && snapshotOf(snapshot), discardLog: isForeign, firstIndex, entries });
+  }
+  return changes;
+}
