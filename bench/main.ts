@@ -61,6 +61,11 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "the CPU time in which an ordinary solution passes a lab: 3A, or the parts that are named",
     programs: [new URL("./labs.js", import.meta.url)],
   },
+  testing: {
+    about: "CPU time and memory of simulateStore over many seeds: 300, or the number that is given",
+    programs: [new URL("./testing.js", import.meta.url)],
+    nodeOptions: ["--expose-gc"],
+  },
   parts: {
     about: "micro-benchmarks of the core, store, checker, simulator, log and transport",
     programs: [

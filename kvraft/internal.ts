@@ -90,3 +90,4 @@ export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
 export { OrderedMap, prefixEnd, SortedList } from "./store/ordered-map.js";
 export { setsTtl, stampOf } from "./stamps.js";
 export { isLocalLeaseId } from "./client/ids.js";
+export { DEFAULT_TTL_MS } from "./client/lease.js";

@@ -23,7 +23,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   kvraft: ["runtime", "labrpc", "consensus", "service"],
   shards: ["runtime", "labrpc", "service", "kvraft"],
   adapters: ["runtime", "kvraft"],
-  sim: ["runtime", "labrpc", "raft", "service", "kvraft", "shards"],
+  sim: ["runtime", "labrpc", "storage", "consensus", "raft", "service", "kvraft", "shards"],
   "tools/sweep": [
     "runtime",
     "labrpc",
@@ -39,6 +39,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "shards",
   ],
   "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "tools/sweep"],
+  testing: ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim", "tools/inspector"],
   "tools/labs": [
     "runtime",
     "labrpc",
@@ -163,6 +164,8 @@ function mayBypassEntryPoint(importer: string, module: string, target: string): 
   if (importer === "test" || importer === "bench") return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
+  // The entry point would load the whole sweep into a user's test.
+  if (importer === "testing") return target === "tools/inspector/files.ts";
   // A fleet calls them through a port of its own.
   if (importer === "tools/sweep/fleet" && module === "etcd") return true;
   return MAY_IMPORT_ANY_FILE.has(importer) && target !== posix.join(module, "index.ts");

@@ -1,0 +1,159 @@
+// Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault hurts.
+
+import { DEFAULT_TTL_MS, KVClerk, type HeldLock, type Lock } from "../kvraft/internal.js";
+import { hashString, type KvraftError } from "../runtime/index.js";
+import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
+
+type Method = (...args: unknown[]) => unknown;
+
+const RETURNS_LOCK = new Set(["lock", "tryLock", "semaphore", "elect"]);
+/** These call a function while they hold a lock. */
+const RUNS_LOCKED = new Set(["withLock", "every"]);
+/** A program that computes its timeouts has ever new ones. */
+const MAX_DEADLINES = 8;
+const MAX_SHOWN_LENGTH = 120;
+
+/** What the Clerks of one run share. */
+export interface CallContext {
+  readonly runtime: SimRuntime;
+  readonly recorder: RunRecorder | undefined;
+  readonly counts: { calls: number; successfulCalls: number };
+}
+
+export class CallObserver {
+  /** The TTLs that the calls have used, in ms. */
+  readonly ttls = new Set<number>();
+  /** The timeouts that the calls have used, in ms. */
+  readonly timeouts = new Set<number>();
+  /** Called when the Clerk has acquired a lock. */
+  onLock: (() => void) | undefined;
+  readonly #context: CallContext;
+  readonly #actor: number;
+  readonly #locks = new Set<HeldLock>();
+  /** The record's numbers of the calls in flight. */
+  readonly #inFlight = new Set<number>();
+
+  constructor(context: CallContext, actor: number) {
+    this.#context = context;
+    this.#actor = actor;
+  }
+
+  get holdsLock(): boolean {
+    return [...this.#locks].some(({ signal }) => !signal.aborted);
+  }
+
+  /** Wraps every method of the Clerk, so that a new call cannot be left out. */
+  attach(clerk: KVClerk): void {
+    const methods = clerk as unknown as Record<string, Method>;
+    for (const name of Object.getOwnPropertyNames(KVClerk.prototype)) {
+      if (name === "constructor") continue;
+      const method = (methods[name] as Method).bind(clerk);
+      methods[name] = (...args) => this.#call(name, method, args);
+    }
+  }
+
+  /** Notes that the Clerk's process has died. */
+  crash(): void {
+    this.#locks.clear();
+    for (const call of this.#inFlight) this.#recordEnd(call, "info", "");
+  }
+
+  #call(name: string, method: Method, args: unknown[]): unknown {
+    const { counts } = this.#context;
+    this.#noteArguments(name, args);
+    const returned = method(...(RUNS_LOCKED.has(name) ? args.map((each) => this.#asLocked(each)) : args));
+    const call = this.#recordStart(name, args);
+    if (!(returned instanceof Promise)) {
+      if (call !== undefined) this.#recordEnd(call, "ok", "");
+      return returned;
+    }
+    counts.calls++;
+    // The caller gets the derived promise, so that a rejection which it ignores is still unhandled.
+    return returned.then(
+      (result: unknown) => {
+        counts.successfulCalls++;
+        if (call !== undefined) this.#recordEnd(call, "ok", describeResult(name, result));
+        if (RETURNS_LOCK.has(name) && result !== null) this.#holdUntilRelease(result as Lock);
+        return result;
+      },
+      (error: Partial<KvraftError> | undefined) => {
+        if (call !== undefined) this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String(error?.code ?? ""));
+        throw error;
+      },
+    );
+  }
+
+  #noteArguments(name: string, args: readonly unknown[]): void {
+    let ttlMs: unknown =
+      RETURNS_LOCK.has(name) || RUNS_LOCKED.has(name) || name === "lease" ? DEFAULT_TTL_MS : undefined;
+    for (const argument of args) {
+      // Two runs must count as different even if they differ only in what they write.
+      if (typeof argument === "string") this.#context.runtime.note(hashString(argument));
+      if (typeof argument !== "object" || argument === null) continue;
+      if ("ttlMs" in argument) ttlMs = argument.ttlMs ?? ttlMs;
+      if ("timeoutMs" in argument) addDeadline(this.timeouts, argument.timeoutMs);
+    }
+    addDeadline(this.ttls, ttlMs);
+  }
+
+  /** If the argument is a function, returns one that counts as holding a lock while it runs. */
+  #asLocked(argument: unknown): unknown {
+    if (typeof argument !== "function") return argument;
+    return async (lock: HeldLock): Promise<unknown> => {
+      this.#hold(lock);
+      try {
+        return await (argument as Method)(lock);
+      } finally {
+        this.#locks.delete(lock);
+      }
+    };
+  }
+
+  #holdUntilRelease(lock: Lock): void {
+    const release = lock.release.bind(lock);
+    lock.release = (...args) => {
+      this.#locks.delete(lock);
+      return release(...args);
+    };
+    this.#hold(lock);
+  }
+
+  #hold(lock: HeldLock): void {
+    for (const held of this.#locks) if (held.signal.aborted) this.#locks.delete(held);
+    this.#locks.add(lock);
+    this.onLock?.();
+  }
+
+  #recordStart(name: string, args: readonly unknown[]): number | undefined {
+    const { recorder } = this.#context;
+    if (recorder === undefined) return undefined;
+    const [key, value] = args;
+    const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
+    const argument = isValue ? describe(value) : "";
+    const call = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
+    this.#inFlight.add(call);
+    return call;
+  }
+
+  #recordEnd(call: number, type: "ok" | "fail" | "info", text: string): void {
+    if (this.#inFlight.delete(call)) this.#context.recorder?.callEnds(call, type, text);
+  }
+}
+
+function addDeadline(deadlines: Set<number>, ms: unknown): void {
+  if (typeof ms === "number" && ms > 0 && deadlines.size < MAX_DEADLINES) deadlines.add(ms);
+}
+
+function describeResult(name: string, result: unknown): string {
+  if (result === undefined || name === "lease") return "";
+  return RETURNS_LOCK.has(name) && result !== null ? `token ${(result as HeldLock).token}` : describe(result);
+}
+
+/** A transaction may return any value of the program's, even a cyclic one, and recording it must not change the run. */
+function describe(value: unknown): string {
+  try {
+    return describeData(value, MAX_SHOWN_LENGTH);
+  } catch {
+    return "an object";
+  }
+}

@@ -1,0 +1,234 @@
+// The nemesis behind `cluster.chaos`.
+//
+// It plans two streams of faults, one for the servers and one for the programs. Each fault has a number and its own random
+// source, so that leaving some out, as shrinking does, keeps the others as they were. A fault of a program usually waits for a
+// moment that matters (moments.ts), and lasts a little less or a little more than one of that program's TTLs or timeouts.
+
+import { forkRandom, type Clock, type Random } from "../runtime/index.js";
+import type { LinkConditions } from "../sim/internal.js";
+import type { FaultKind } from "./contract.js";
+import type { FaultLog } from "./fault-log.js";
+import type { MachineMember, Program } from "./machines.js";
+import { MOMENTS, type Moment, type Moments, type Trigger } from "./moments.js";
+import { describePartition, type Partitions } from "./partitions.js";
+import type { Servers } from "./servers.js";
+
+export const SERVER_FAULTS: readonly FaultKind[] = ["partition", "loss", "crash", "pause"];
+export const APP_FAULTS: readonly FaultKind[] = ["isolateApp", "crashApp", "pauseApp"];
+
+type Range = readonly [min: number, max: number];
+
+/** The mean time between two faults is drawn for each call, because some mistakes show only in a calm and others in a storm. */
+const STREAMS: readonly { readonly kinds: readonly FaultKind[]; readonly meanGapMs: Range }[] = [
+  { kinds: SERVER_FAULTS, meanGapMs: [2000, 6000] },
+  { kinds: APP_FAULTS, meanGapMs: [800, 3000] },
+];
+/** A short call still gets about this many faults in each stream. */
+const MIN_FAULTS = 3;
+const SERVER_FAULT_MS: Range = [300, 4000];
+const APP_FAULT_MS: Range = [100, 6000];
+const LOSS_RATE: Range = [0.05, 0.4];
+/** The length of a fault in relation to a TTL or timeout. */
+const UNDER_DEADLINE: Range = [0.3, 0.9];
+const OVER_DEADLINE: Range = [1.1, 2];
+/** Null is any moment. Repeated entries are more likely. */
+const AIMS: readonly (Moment | null)[] = [
+  "lock",
+  "lock",
+  "lock",
+  "commit",
+  "commit",
+  "commit",
+  "read",
+  "startup",
+  null,
+];
+/** If its moment has not come by then, a fault hits any program. */
+const MAX_WAIT_MS = 3000;
+
+export interface ChaosContext {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly servers: Servers;
+  readonly programs: readonly Program[];
+  readonly partitions: Partitions;
+  readonly moments: Moments;
+  readonly log: FaultLog;
+  /** If present, only the faults with these numbers happen. */
+  readonly onlyFaults: ReadonlySet<number> | undefined;
+}
+
+/** One call of `chaos`. */
+interface Period {
+  readonly endMs: number;
+  /** The functions that undo its faults in effect. */
+  readonly undos: Set<() => void>;
+}
+
+interface Fault {
+  readonly number: number;
+  readonly kind: FaultKind;
+  readonly random: Random;
+  readonly period: Period;
+}
+
+export class Chaos {
+  readonly #context: ChaosContext;
+  readonly #baseConditions: LinkConditions;
+  readonly #lossRates = new Map<Fault, number>();
+  #planned = 0;
+
+  constructor(context: ChaosContext) {
+    this.#context = context;
+    this.#baseConditions = context.servers.cluster.network.conditions;
+  }
+
+  async run(ms: number, selected: readonly FaultKind[]): Promise<void> {
+    const { clock, onlyFaults } = this.#context;
+    const period: Period = { endMs: clock.now() + ms, undos: new Set() };
+    for (const stream of STREAMS) {
+      const random = forkRandom(this.#context.random, "chaos");
+      const kinds = stream.kinds.filter((kind) => selected.includes(kind));
+      if (kinds.length === 0) continue;
+      const meanGapMs = Math.min(sample(random, stream.meanGapMs), ms / MIN_FAULTS);
+      for (let atMs = random.next() * meanGapMs; atMs < ms; atMs += 2 * random.next() * meanGapMs) {
+        const number = ++this.#planned;
+        const fault = { number, kind: pick(random, kinds), random: forkRandom(random, "fault"), period };
+        if (onlyFaults?.has(number) === false) continue;
+        clock.setTimeout(() => (APP_FAULTS.includes(fault.kind) ? this.#aim(fault) : this.#hitServers(fault)), atMs);
+      }
+    }
+    await clock.sleep(ms);
+    for (const undo of period.undos) undo();
+  }
+
+  #hitServers(fault: Fault): void {
+    const { servers } = this.#context;
+    const { kind, random } = fault;
+    const durationMs = sample(random, SERVER_FAULT_MS);
+    if (kind === "loss") return this.#undoAfter(fault, durationMs, this.#loseMessages(fault));
+    const leader = servers.leader();
+    const anyServer = pick(random, servers.members);
+    const target = random.next() < 0.5 ? (leader ?? anyServer) : anyServer;
+    if (kind !== "partition") return this.#stop(fault, target, target === leader ? " while it leads" : "", durationMs);
+    const side = new Set([target]);
+    const size = random.int(1, Math.max(1, Math.floor(servers.members.length / 2)));
+    while (side.size < size) side.add(pick(random, servers.members));
+    const text = describePartition([[...side]]) + (leader && side.has(leader) ? ", with the leader" : "");
+    if (side.size < servers.members.length) this.#cutOff(fault, [...side], text, durationMs);
+  }
+
+  /** Hits a program, now or at the next moment of the kind that the fault has drawn. */
+  #aim(fault: Fault): void {
+    const { clock, moments } = this.#context;
+    const { kind, random, period } = fault;
+    const moment = pick(random, AIMS);
+    if (moment === null) return this.#hitAnyProgram(fault);
+    const holders = moment === "lock" ? this.#awakePrograms().filter(({ calls }) => calls.holdsLock) : [];
+    if (holders.length > 0) return this.#hitProgram(fault, pick(random, holders), moment);
+    const trigger: Trigger = {
+      moment,
+      dropsReply: kind === "isolateApp",
+      // Otherwise a program that works in bursts would be hit only in the first call of each.
+      skips: moment === "lock" ? 0 : Math.floor(sample(random, [1, 5])) - 1,
+      // The timer lets the code that is running reach its next wait, and fires before the reply arrives.
+      fire: (program) => void clock.setTimeout(() => this.#hitProgram(fault, program, moment), 0),
+    };
+    moments.arm(trigger);
+    const leftMs = period.endMs - clock.now();
+    // A start may be far off, because it takes a crash first.
+    const waitMs = moment === "startup" ? leftMs * 0.9 : Math.min(MAX_WAIT_MS, leftMs / 2);
+    clock.setTimeout(() => {
+      if (moments.disarm(trigger)) this.#hitAnyProgram(fault);
+    }, waitMs);
+  }
+
+  #awakePrograms(): Program[] {
+    return this.#context.programs.filter(({ machine }) => machine.isOn && !machine.isPaused);
+  }
+
+  #hitAnyProgram(fault: Fault): void {
+    const programs = this.#awakePrograms();
+    if (programs.length > 0) this.#hitProgram(fault, pick(fault.random, programs), null);
+  }
+
+  #hitProgram(fault: Fault, program: Program, moment: Moment | null): void {
+    const leftMs = fault.period.endMs - this.#context.clock.now();
+    if (leftMs <= 0) return;
+    const durationMs = durationFor(fault.random, program, moment, leftMs);
+    const when = moment === null ? "" : ` ${MOMENTS[moment]}`;
+    if (fault.kind === "isolateApp") this.#cutOff(fault, [program], `${program.name} is cut off${when}`, durationMs);
+    else this.#stop(fault, program, when, durationMs);
+  }
+
+  #cutOff(fault: Fault, side: readonly MachineMember[], text: string, durationMs: number): void {
+    const onHeal = this.#log(fault, text, side);
+    this.#undoAfter(fault, durationMs, this.#context.partitions.begin({ sides: [side], bindsPrograms: false, onHeal }));
+  }
+
+  /** Crashes or pauses a machine, unless another fault has stopped it already. */
+  #stop(fault: Fault, member: MachineMember, when: string, durationMs: number): void {
+    const { machine, name } = member;
+    if (!machine.isOn || machine.isPaused) return;
+    const isCrash = fault.kind === "crash" || fault.kind === "crashApp";
+    const logEnd = this.#log(fault, `${name} ${isCrash ? "crashes" : "is paused"}${when}`, [member]);
+    if (isCrash) machine.crash(false);
+    else machine.pause();
+    const { boot } = machine;
+    this.#undoAfter(fault, durationMs, () => {
+      logEnd();
+      if (machine.boot !== boot || member.isKeptDown) return;
+      if (isCrash) machine.start();
+      else machine.resume();
+    });
+  }
+
+  /** Returns a function that ends the loss. */
+  #loseMessages(fault: Fault): () => void {
+    const rate = sample(fault.random, LOSS_RATE);
+    const logEnd = this.#log(fault, `the network loses ${Math.round(100 * rate)}% of all messages`, []);
+    const update = (): void => {
+      const loss = Math.max(this.#baseConditions.loss, ...this.#lossRates.values());
+      this.#context.servers.cluster.network.conditions = { ...this.#baseConditions, loss };
+    };
+    this.#lossRates.set(fault, rate);
+    update();
+    return () => {
+      logEnd();
+      this.#lossRates.delete(fault);
+      update();
+    };
+  }
+
+  #log({ kind, number }: Fault, text: string, members: readonly MachineMember[]): () => void {
+    const actors = members.map(({ actor }) => actor);
+    return this.#context.log.begin(kind, text, actors, number);
+  }
+
+  /** Calls `undo` once: after `durationMs`, or at the end of the period. */
+  #undoAfter({ period }: Fault, durationMs: number, undo: () => void): void {
+    const once = (): void => {
+      if (period.undos.delete(once)) undo();
+    };
+    period.undos.add(once);
+    this.#context.clock.setTimeout(once, durationMs);
+  }
+}
+
+/** One fault in four ignores the known deadlines, because a program may have others, such as `AbortSignal.timeout`. */
+function durationFor(random: Random, { calls }: Program, moment: Moment | null, leftMs: number): number {
+  const known = moment === "lock" ? [...calls.ttls] : [...calls.ttls, ...calls.timeouts];
+  const deadlines = known.filter((ms) => ms < leftMs);
+  if (random.next() < 0.25 || deadlines.length === 0) return sample(random, APP_FAULT_MS);
+  return pick(random, deadlines) * sample(random, random.next() < 0.3 ? UNDER_DEADLINE : OVER_DEADLINE);
+}
+
+/** Samples the log-uniform distribution, in which every order of magnitude is equally likely. */
+function sample(random: Random, [min, max]: Range): number {
+  // `**` may differ in its last bit between versions of Node, and a seed must not.
+  return Math.fround(min * (max / min) ** random.next());
+}
+
+function pick<T>(random: Random, items: readonly T[]): T {
+  return items[random.int(0, items.length - 1)] as T;
+}

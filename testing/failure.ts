@@ -1,0 +1,124 @@
+// The report of a failed seed: a message that fits on one screen, and a page.
+
+import { resolve } from "node:path";
+import { inspect, stripVTControlCharacters } from "node:util";
+
+import { KvraftError } from "../runtime/index.js";
+import { inspectorHtml, type RunRecorder } from "../sim/internal.js";
+import { writeText } from "../tools/inspector/files.js";
+import type { LoggedFault } from "./fault-log.js";
+import { replayVariables } from "./options.js";
+import { chaosFaultsOf, codeOf, type Run } from "./run.js";
+import type { Shrunk } from "./shrink.js";
+
+const MAX_ERROR_LINES = 10;
+const MAX_FAULT_LINES = 8;
+const MAX_LINE_LENGTH = 400;
+
+/**
+ * A seed of `simulateStore` has failed, and `cause` is what was thrown. The code is `SEED_FAILED`, or `NOT_DETERMINISTIC` if the
+ * test depends on something outside the simulation.
+ */
+export class SeedFailedError extends KvraftError {
+  readonly seed: number;
+  /** The path of the HTML page that shows the run, if one was written. */
+  readonly page: string | undefined;
+
+  constructor(code: string, message: string, details: { seed: number; cause: unknown; page?: string | undefined }) {
+    super(code, message, { cause: details.cause });
+    this.seed = details.seed;
+    this.page = details.page;
+  }
+}
+
+/** Returns the error for a seed whose two runs differ. */
+export function divergenceError(first: Run, second: Run): SeedFailedError {
+  const { seed } = first.plan;
+  const describe = (run: Run): string => {
+    const outcome = run.failure === undefined ? "passed" : `failed with ${errorLines(run)[0]}`;
+    return `${run.counts.calls} calls in ${seconds(run.report.virtualMs)}, hash ${run.report.traceHash}, ${outcome}`;
+  };
+  const headline = `seed ${seed} is not deterministic: it ran twice, and the runs differ`;
+  const lines = [
+    headline,
+    `  first:  ${describe(first)}`,
+    `  second: ${describe(second)}`,
+    "Likely causes:",
+    "  - State outlives a run, such as a counter or a cache in a module's variable. Create it inside the test's body.",
+    '  - A library has saved a real timer, clock or random function. Import "kvraft/testing" before it.',
+    "  - The code does real I/O, with files or sockets. Replace that with a fake in memory.",
+    `Replay: run this test with ${replayVariables(seed, undefined)}`,
+  ];
+  const cause = (first.failure ?? second.failure)?.error ?? new KvraftError("NOT_DETERMINISTIC", headline);
+  return new SeedFailedError("NOT_DETERMINISTIC", lines.join("\n"), { seed, cause });
+}
+
+/** Writes the page of a failure, and returns its error. `recorded` is the same run as `shrunk.run`, with a recorder. */
+export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageDir: string): SeedFailedError {
+  const { run } = shrunk;
+  const { seed, onlyFaults } = run.plan;
+  const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
+  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${errorLines(run).join("\n  ")}`];
+  if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
+  lines.push(
+    "",
+    faultsHeading(original, shrunk),
+    ...truncated(run.faults.map(describeFault), MAX_FAULT_LINES).map((line) => `  ${line}`),
+    "",
+    `Replay: run this test with ${replayVariables(seed, onlyFaults)}`,
+  );
+  let page: string | undefined;
+  try {
+    page = writePage(recorded, pageDir);
+    lines.push(`Page:   ${page}`);
+  } catch (error) {
+    lines.push(`Page:   none, because ${(error as Error).message}`);
+  }
+  const code = codeOf(run) === "NOT_DETERMINISTIC" ? "NOT_DETERMINISTIC" : "SEED_FAILED";
+  return new SeedFailedError(code, lines.join("\n"), { seed, cause: run.failure?.error, page });
+}
+
+function faultsHeading(original: Run, { run, isMinimal }: Shrunk): string {
+  const before = chaosFaultsOf(original).length;
+  const after = chaosFaultsOf(run).length;
+  if (run.faults.length === 0) return "It fails without any fault.";
+  if (before === 0 || (run === original && !isMinimal)) return "Faults:";
+  const search = isMinimal ? "" : "; the search for fewer reached its limit";
+  return `The fewest faults that still cause it (${after} of ${before} random ones${search}):`;
+}
+
+function describeFault({ number, text, fromMs, toMs }: LoggedFault): string {
+  const length = toMs === undefined ? "until the end" : `for ${seconds(toMs - fromMs)}`;
+  return `${seconds(fromMs).padStart(9)}  ${text}, ${length}${number === undefined ? " (by the test)" : ""}`;
+}
+
+/** An error from another realm, as under Jest, is no instance of this realm's Error. */
+function errorLines({ failure }: Run): string[] {
+  const { name = "Error", message } = (failure?.error ?? {}) as Partial<Error>;
+  const text = typeof message === "string" ? `${name}: ${message}` : inspect(failure?.error);
+  const lines = stripVTControlCharacters(text)
+    .split("\n")
+    .filter((line) => line.trim() !== "")
+    .map((line) => (line.length > MAX_LINE_LENGTH ? `${line.slice(0, MAX_LINE_LENGTH)}...` : line));
+  return truncated(lines, MAX_ERROR_LINES);
+}
+
+function truncated(lines: string[], max: number): string[] {
+  return lines.length <= max ? lines : [...lines.slice(0, max - 1), `... and ${lines.length - max + 1} more lines`];
+}
+
+function seconds(ms: number): string {
+  return `${(ms / 1000).toFixed(3)} s`;
+}
+
+/** The file's name holds the run's hash, so that two tests which fail with one seed keep their own pages. */
+function writePage(run: Run, pageDir: string): string {
+  const { clientNames, report } = run;
+  const recorder = run.recorder as RunRecorder;
+  const text = errorLines(run).join(" ");
+  recorder.violation(run.failure?.program ?? "the test", text);
+  const record = recorder.finish({ outcome: { ok: false, text }, illegal: null, hash: report.traceHash });
+  const path = resolve(pageDir, `seed-${run.plan.seed}-${report.traceHash.slice(0, 8)}.html`);
+  writeText(path, inspectorHtml({ ...record, clients: clientNames.length, clientNames }));
+  return path;
+}

@@ -1,0 +1,21 @@
+/**
+ * Tests of unmodified application code against a simulated cluster, with partitions, crashes and pauses.
+ * @module kvraft/testing
+ */
+import { installStubsEarly } from "../sim/internal.js";
+
+export type {
+  ChaosOptions,
+  FaultKind,
+  PartitionSide,
+  SimulatedCluster,
+  SimulatedMachine,
+  SimulatedProgram,
+  SpawnOptions,
+} from "./contract.js";
+export { SeedFailedError } from "./failure.js";
+export type { SimulateStoreOptions } from "./options.js";
+export { simulateStore } from "./simulate-store.js";
+
+// A library that is loaded after this module, and saves a global such as `setTimeout`, saves one that follows the simulation.
+installStubsEarly();

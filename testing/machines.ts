@@ -1,0 +1,100 @@
+import { InvalidArgumentError } from "../runtime/index.js";
+import { Machine, type Host, type MachineClock, type MachineContext, type Process } from "../sim/internal.js";
+import type { CallObserver } from "./calls.js";
+import type { SimulatedMachine } from "./contract.js";
+import type { FaultLog } from "./fault-log.js";
+
+/** A server, a program or a Clerk of the test. */
+export interface Member {
+  readonly name: string;
+  /** Its number in the record: a server's own, and a negative one for a client. */
+  readonly actor: number;
+  readonly host: Host;
+}
+
+/** A server or a program. */
+export interface MachineMember extends Member {
+  readonly machine: Machine;
+  /** Whether the test has crashed the machine, so that `chaos` must not restart it. */
+  isKeptDown: boolean;
+}
+
+export interface Program extends MachineMember {
+  readonly calls: CallObserver;
+  /** How many reads the servers have answered since the program's last start. Only the first few are counted. */
+  earlyReads: number;
+}
+
+/** The machine of a program. */
+export class AppMachine extends Machine {
+  readonly #calls: CallObserver;
+  readonly #main: (process: Process) => void;
+
+  constructor(number: number, context: MachineContext, calls: CallObserver, main: (process: Process) => void) {
+    super(number, context);
+    this.#calls = calls;
+    this.#main = main;
+  }
+
+  protected override run(process: Process): void {
+    this.#main(process);
+  }
+
+  override crash(power: boolean): void {
+    this.#calls.crash();
+    super.crash(power);
+  }
+}
+
+/** A machine as the test holds it. It logs the faults that the test injects. */
+export class MachineHandle implements SimulatedMachine {
+  readonly name: string;
+  readonly clock: MachineClock;
+  readonly #member: MachineMember;
+  readonly #log: FaultLog;
+  readonly #pauseEnds: (() => void)[] = [];
+  #endCrash: (() => void) | undefined;
+
+  constructor(member: MachineMember, log: FaultLog) {
+    this.name = member.name;
+    this.clock = member.machine.clock;
+    this.#member = member;
+    this.#log = log;
+  }
+
+  get isOn(): boolean {
+    return this.#member.machine.isOn;
+  }
+
+  get isPaused(): boolean {
+    return this.#member.machine.isPaused;
+  }
+
+  pause(...surplus: unknown[]): void {
+    if (typeof surplus[0] === "number") {
+      throw new InvalidArgumentError("pause takes no duration; sleep after it, and then call resume()");
+    }
+    if (!this.isOn) return;
+    this.#pauseEnds.push(this.#log.begin("pause", `${this.name} is paused`, [this.#member.actor]));
+    this.#member.machine.pause();
+  }
+
+  resume(): void {
+    this.#pauseEnds.pop()?.();
+    this.#member.machine.resume();
+  }
+
+  crash(): void {
+    for (const end of this.#pauseEnds.splice(0)) end();
+    this.#endCrash ??= this.#log.begin("crash", `${this.name} crashes`, [this.#member.actor]);
+    this.#member.isKeptDown = true;
+    this.#member.machine.crash(false);
+  }
+
+  start(): void {
+    this.#endCrash?.();
+    this.#endCrash = undefined;
+    this.#member.isKeptDown = false;
+    this.#member.machine.start();
+  }
+}

@@ -1,0 +1,131 @@
+import { KvraftError, refusal } from "../runtime/index.js";
+import { MessageRecorder, RunRecorder, simulate } from "../sim/internal.js";
+import type { CheckResult, NetObserver, SimReport, SimRuntime } from "../sim/internal.js";
+import type { SimulatedCluster } from "./contract.js";
+import { FaultLog, type LoggedFault } from "./fault-log.js";
+import { StoreHistory } from "./history.js";
+import { replayVariables, type Settings } from "./options.js";
+import { StoreCluster } from "./store-cluster.js";
+
+export type TestBody = (cluster: SimulatedCluster) => unknown;
+
+/** What decides a run, besides the test and its settings. */
+export interface RunPlan {
+  readonly seed: number;
+  /** If present, `chaos` injects only the faults with these numbers. */
+  readonly onlyFaults: readonly number[] | undefined;
+}
+
+export interface Failure {
+  readonly error: unknown;
+  /** The name of the program that threw the error, if one did. */
+  readonly program?: string;
+}
+
+/** One finished run of a test. */
+export interface Run {
+  readonly plan: RunPlan;
+  readonly counts: { calls: number; successfulCalls: number };
+  readonly clientNames: string[];
+  report: SimReport;
+  faults: readonly LoggedFault[];
+  failure?: Failure;
+  check?: CheckResult;
+  recorder?: RunRecorder;
+}
+
+/**
+ * Runs a test once, and checks its history. With `messagesFromMs`, the run is recorded, with the messages from that time on.
+ * @throws AbortError if the signal aborts. Every other error is the run's `failure`.
+ */
+export async function runOnce(
+  settings: Settings,
+  body: TestBody,
+  plan: RunPlan,
+  messagesFromMs?: number,
+): Promise<Run> {
+  const { seed, onlyFaults } = plan;
+  const { limitMs, servers, signal } = settings;
+  const run: Run = {
+    plan,
+    counts: { calls: 0, successfulCalls: 0 },
+    clientNames: [],
+    report: { traceHash: "", events: 0, virtualMs: 0 },
+    faults: [],
+  };
+
+  const main = (runtime: SimRuntime): Promise<StoreHistory> => {
+    const { clock } = runtime;
+    let messages: NetObserver = {};
+    if (messagesFromMs !== undefined) {
+      const replay = replayVariables(seed, onlyFaults);
+      run.recorder = new RunRecorder({ title: `Seed ${seed}`, servers, clients: 0, seed, replay, clock });
+      messages = recordMessages(run.recorder, messagesFromMs);
+    }
+    const history = new StoreHistory(clock);
+    const log = new FaultLog(clock, run.recorder);
+    run.faults = log.faults;
+    return new Promise((resolve, reject) => {
+      const cluster = new StoreCluster(settings, {
+        runtime,
+        seed,
+        onlyFaults: onlyFaults && new Set(onlyFaults),
+        recorder: run.recorder,
+        counts: run.counts,
+        clientNames: run.clientNames,
+        history,
+        log,
+        messages,
+        onProgramError: (program, error) => {
+          run.failure ??= { error, program };
+          reject(error);
+        },
+      });
+      const finished = cluster.leader().then(() => body(cluster));
+      finished.then(() => resolve(history), reject);
+    });
+  };
+
+  const cancellation = signal === undefined ? {} : { signal };
+  const onEnd = (report: SimReport): void => void (run.report = report);
+  try {
+    const history = await simulate({ seed, limitMs, globals: "virtual", onEnd, ...cancellation }, main);
+    run.check = history.check();
+    if (run.check.verdict === "not-linearizable") {
+      const message = `the store's answers are not linearizable, which is a bug in kvraft or in the engine; please report it`;
+      throw new KvraftError("NOT_LINEARIZABLE", `${message}\n${run.check.explanation}`);
+    }
+  } catch (error) {
+    run.failure ??= { error };
+  }
+  const aborted = refusal("simulateStore", cancellation);
+  if (aborted !== undefined) throw aborted;
+  return run;
+}
+
+function recordMessages(recorder: RunRecorder, fromMs: number): NetObserver {
+  const messages = new MessageRecorder(recorder);
+  return {
+    sent: (message) => (message.sentAtMs < fromMs ? undefined : messages.sent(message)),
+    delivered: (message) => messages.delivered(message),
+    // The only intervention is the loss of the reply with which a program is cut off.
+    dropped: (message, why) => messages.dropped(message, why === "intervention" ? "cut" : why),
+    duplicated: (message) => messages.duplicated(message),
+  };
+}
+
+/** Returns the numbers of the faults that `chaos` has injected. */
+export function chaosFaultsOf({ faults }: Run): number[] {
+  return faults.flatMap(({ number }) => number ?? []);
+}
+
+export function codeOf({ failure }: Run): unknown {
+  return (failure?.error as Partial<KvraftError> | undefined)?.code;
+}
+
+/** Returns the innermost stack frame of a run's error that is outside Node and libraries, or "". */
+export function throwSiteOf({ failure }: Run): string {
+  if (failure?.error instanceof KvraftError) return "";
+  const lines = String((failure?.error as Partial<Error> | undefined)?.stack).split("\n");
+  return lines.find((line) => /^\s+at .*:\d+/.test(line) && !/node:|node_modules/.test(line))?.trim() ?? "";
+}

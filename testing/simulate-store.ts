@@ -1,0 +1,75 @@
+import { emitWarning, mustBe } from "../runtime/index.js";
+import type { SimulatedCluster } from "./contract.js";
+import { divergenceError, failureError, type SeedFailedError } from "./failure.js";
+import { settingsOf, type Settings, type SimulateStoreOptions } from "./options.js";
+import { chaosFaultsOf, codeOf, runOnce, type Run, type TestBody } from "./run.js";
+import { shrink } from "./shrink.js";
+
+/** The page of a long run has the messages of about this many of its last events, so that a browser can open it. */
+const MAX_PAGE_EVENTS = 100_000;
+
+/**
+ * Runs `body` once for each seed, against a simulated cluster that has elected a leader. Node's timers, clocks and randomness
+ * follow the simulation, so application code runs unmodified, and waiting takes no real time.
+ *
+ * The first seed and a failing seed run again, so `body` must create all the state that it changes.
+ *
+ * @throws SeedFailedError at the first seed that fails. Its message has the fewest faults that cause the failure, the
+ * environment variables that replay it, and the path of a page that shows it.
+ * @throws InvalidArgumentError if an option is unknown or invalid.
+ * @example
+ * await simulateStore({ seeds: 100 }, async (cluster) => {
+ *   for (let i = 0; i < 3; i++) cluster.spawn((clerk) => worker(clerk));
+ *   await cluster.chaos(20_000);
+ *   assert.equal(await cluster.clerk().get("duplicates"), "");
+ * });
+ */
+export async function simulateStore(
+  options: SimulateStoreOptions,
+  body: (cluster: SimulatedCluster) => unknown,
+): Promise<void> {
+  const settings = settingsOf(options, process.env);
+  if (typeof body !== "function") throw mustBe("the body of simulateStore", "a function: async (cluster) => ...", body);
+  let calls = 0;
+  let successfulCalls = 0;
+  let undecidedSeeds = 0;
+  for (let i = 0; i < settings.seeds; i++) {
+    const run = await runOnce(settings, body, { seed: settings.firstSeed + i, onlyFaults: settings.onlyFaults });
+    if (run.failure !== undefined) throw await investigate(settings, body, run);
+    if (i === 0) {
+      const again = await runOnce(settings, body, run.plan);
+      if (differ(run, again)) throw divergenceError(run, again);
+    }
+    calls += run.counts.calls;
+    successfulCalls += run.counts.successfulCalls;
+    if (run.check?.verdict === "unknown") undecidedSeeds++;
+  }
+  if (calls > 0 && successfulCalls === 0) {
+    emitWarning(`simulateStore passed, but none of its ${calls} calls succeeded; assert that the work gets done`);
+  }
+  if (undecidedSeeds > 0) {
+    const remedy = "fewer concurrent writes to one key make that easier";
+    emitWarning(`simulateStore could not decide whether ${undecidedSeeds} of its seeds are linearizable; ${remedy}`);
+  }
+}
+
+/** Confirms that a failure repeats, shrinks it, and records it. */
+async function investigate(settings: Settings, body: TestBody, failed: Run): Promise<SeedFailedError> {
+  const record = ({ plan, report }: Run): Promise<Run> =>
+    runOnce(settings, body, plan, report.virtualMs * (1 - MAX_PAGE_EVENTS / Math.max(1, report.events)));
+  // In this case the simulator has named the cause, which says more than a difference between two runs.
+  const usesRealWorld = codeOf(failed) === "NOT_DETERMINISTIC";
+  const shouldShrink =
+    settings.shrink && settings.onlyFaults === undefined && !usesRealWorld && chaosFaultsOf(failed).length > 0;
+  const again = await (shouldShrink ? runOnce(settings, body, failed.plan) : record(failed));
+  if (!usesRealWorld && differ(failed, again)) return divergenceError(failed, again);
+  if (!shouldShrink) return failureError(failed, { run: failed, isMinimal: false }, again, settings.pageDir);
+  const shrunk = await shrink(failed, (onlyFaults) => runOnce(settings, body, { ...failed.plan, onlyFaults }));
+  const recorded = await record(shrunk.run);
+  if (differ(shrunk.run, recorded)) return divergenceError(shrunk.run, recorded);
+  return failureError(failed, shrunk, recorded, settings.pageDir);
+}
+
+function differ(a: Run, b: Run): boolean {
+  return a.report.traceHash !== b.report.traceHash || (a.failure === undefined) !== (b.failure === undefined);
+}
