@@ -44,3 +44,4 @@ export { disk as diskPlan, network as networkPlan } from "./plan/plan.js";
 export { ms, type Of } from "./plan/shape.js";
 export { generateDisk, generateNetwork } from "./plan/generate.js";
 export { effectiveKv, mayOmitHistory } from "./plan/node-limits.js";
+export { forwardingMs } from "./plan/stress.js";

@@ -15,6 +15,14 @@ const TOTALS = [...Array<number>(20).fill(64 * KB), ...Array<number>(10).fill(25
 
 /** Time that the slowest link, or disk, needs for all values of a run. */
 const MOST_MS = 2000;
+/** The liveness bound lets each value cross a link this often, because clients resend a slow request and read the value back. */
+const CROSSINGS = 10;
+
+/** Returns the time that a plan's values need in addition if a node forwards all calls, so that each crosses a second slow link. */
+export function forwardingMs({ clients, network }: Plan): number {
+  const total = clients.flatMap(({ operations }) => operations).reduce((sum, { bytes = 0 }) => sum + bytes, 0);
+  return Math.ceil((CROSSINGS * total) / (network.bytesPerMs ?? Infinity));
+}
 
 /** Adds resource limits to a plan: large values, slow links, disks and CPUs, and distant servers. */
 export function addStress(random: Random, plan: Plan): Plan {
@@ -46,7 +54,9 @@ export function addStress(random: Random, plan: Plan): Plan {
     // of the two takes two round trips.
     limits: {
       livenessMs:
-        limits.livenessMs + 20_000 + 8 * delayMs * Math.max(...plan.clients.map((one) => one.operations.length)),
+        limits.livenessMs +
+        CROSSINGS * MOST_MS +
+        8 * delayMs * Math.max(...plan.clients.map((one) => one.operations.length)),
       eventsPerSecond: limits.eventsPerSecond,
     },
   };

@@ -1,5 +1,5 @@
 import type { FleetPlan } from "../fleet/index.js";
-import { generatePlan, generateShardedPlan, runPlan } from "../index.js";
+import { forwardingMs, generatePlan, generateShardedPlan, runPlan } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
 /**
@@ -40,7 +40,8 @@ function withHiddenLeader(plan: Plan): Plan {
   const isAlone = plan.members === undefined && plan.core.servers.length < 2;
   if (Object.keys(measured).length > 0 || isAlone) return plan;
   const first = firstAnswerMs === undefined ? {} : { firstAnswerMs: firstAnswerMs + NOTICE_CUT_MS };
-  return { ...plan, hidesLeader: true, limits: { livenessMs, eventsPerSecond, ...first } };
+  const limits = { livenessMs: livenessMs + forwardingMs(plan), eventsPerSecond, ...first };
+  return { ...plan, hidesLeader: true, limits };
 }
 
 /** What `runPlan` needs for this plan. Whole nodes are loaded only where they run. */
