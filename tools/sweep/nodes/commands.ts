@@ -3,12 +3,13 @@ import type { KvClient, KvNode, NodeAddress } from "../../../server/internal.js"
 import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { describeMembers, type MemberCommands, type MembersReport } from "../index.js";
 
-/** Returns the operator's calls. `running` holds the node of each machine's latest boot. */
+/** Returns the operator's calls. `running` holds the node of each machine's latest boot. The calls add to `removals`. */
 export function commandsOf(
   client: KvClient,
   nodes: readonly NodeAddress[],
   founders: readonly NodeAddress[],
   running: ReadonlyMap<number, KvNode>,
+  removals: Set<number>,
 ): MemberCommands {
   const at = (server: number): NodeAddress => nodes[server] as NodeAddress;
   const options = { wait: false, timeoutMs: 3000 };
@@ -17,8 +18,14 @@ export function commandsOf(
   const note = ({ generation }: { readonly generation: number }): void => void (accepted = generation);
   return {
     add: (server, isVoter) => client.members.add(at(server), { ...options, learner: !isVoter }).then(note),
-    remove: (server) => client.members.remove(server, options).then(note),
-    replace: (server, by) => client.members.replace(server, at(by), options).then(note),
+    remove: (server) => {
+      removals.add(server);
+      return client.members.remove(server, options).then(note);
+    },
+    replace: (server, by) => {
+      if (by !== server) removals.add(server);
+      return client.members.replace(server, at(by), options).then(note);
+    },
     report: () => reportOf(founders, running, accepted),
     isWaiting: (server) => running.get(server)?.status().isAdmitted === false,
     close: () => client.close(),

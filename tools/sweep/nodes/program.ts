@@ -30,6 +30,8 @@ export function nodeProgram(plan: Plan): Program {
     logMemoryBytes: kv.logMemoryBytes,
   };
   const running = new Map<number, KvNode>();
+  /** The nodes that the operator has asked to remove or replace. */
+  const removals = new Set<number>();
   const clientHosts = new Set<Host>();
   // Without ids, the clients also have to learn the members.
   const seeds = hidesLeader === true ? nodes.map(({ host, port }) => ({ host, port })) : nodes;
@@ -49,7 +51,12 @@ export function nodeProgram(plan: Plan): Program {
       // A joining node may ask any machine, because all founders may be gone.
       const own = { myid, join, replaceLostData, nodes: join ? nodes : nodes.slice(0, members?.first) };
       const node = await startNode({ ...settings, ...limits, ...own, ...environment });
-      node.on("error", (error) => watch.failed(error));
+      node.on("error", (error) => {
+        // A founder that is removed before its admission stops with this error instead of the event.
+        const isOutsider = (error as { code?: string }).code === "NOT_A_MEMBER";
+        if (isOutsider && !join && removals.has(myid)) watch.removed();
+        else watch.failed(error);
+      });
       node.on("removed", () => watch.removed());
       running.set(myid, node);
     },
@@ -61,7 +68,7 @@ export function nodeProgram(plan: Plan): Program {
     waitsToBeAdded: (server) => running.get(server)?.status().memberState === "waiting",
     makeCommands: (host, runtime) => {
       const client = connect({ nodes, secret: SECRET, runtime, sockets: socketsOf(host) });
-      return commandsOf(client, nodes, nodes.slice(0, members?.first), running);
+      return commandsOf(client, nodes, nodes.slice(0, members?.first), running, removals);
     },
     makeClerks: (host, runtime) => {
       clientHosts.add(host);
