@@ -4,26 +4,18 @@
 // A process may also fall asleep at its work (a long pause, a suspended machine) and finish when another one has done it again.
 // No lock can prevent that. So whatever the job changes remembers the highest token, and refuses lower ones.
 import assert from "node:assert/strict";
-import { EventEmitter, once } from "node:events";
+import { realpathSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-
-import { connect, startNode } from "kvraft/server";
+import { fileURLToPath } from "node:url";
 
 /** For a job at 03:00 UTC each night: every("reports", 24 * HOUR, job, { offsetMs: 3 * HOUR }). */
-const PERIOD_MS = 1000;
-
-const dataDir = await mkdtemp(join(tmpdir(), "kvraft-cron-"));
-const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7220 + id }));
-const running = await Promise.all(nodes.map(({ id }) => startNode({ nodes, myid: id, dataDir })));
-
-const archive = connect({ nodes });
-const events = new EventEmitter();
+export const PERIOD_MS = 1000;
 
 /** Stores a report, unless a later holder of the job has been here. Returns whether it did. */
-async function publish(dueMs, token, text) {
-  return archive.clerk.transaction(async (tx) => {
+async function publish(clerk, { dueMs, token }, text) {
+  return clerk.transaction(async (tx) => {
     if (Number(await tx.get("archive/token")) > token) return false;
     tx.put("archive/token", String(token));
     tx.put(`archive/${dueMs}`, text);
@@ -31,27 +23,46 @@ async function publish(dueMs, token, text) {
   });
 }
 
-let sleeper = null;
-async function report(node, { dueMs, token }) {
-  console.log(`node ${node.id} has token ${token} and writes the report of ${new Date(dueMs).toISOString()}`);
-  if (sleeper === null) {
-    sleeper = { id: node.id, dueMs, token };
-    console.log(`node ${node.id} dies before it is done`);
-    return node.close();
-  }
-  assert.equal(await publish(dueMs, token, `by node ${node.id}`), true);
-  events.emit("published", { dueMs, token });
+/** Call this in every process. One of them calls `write` in each period, and publishes the text that it returns. */
+export function scheduleReports(clerk, write, onError) {
+  const job = async (run) => publish(clerk, run, await write(run));
+  return clerk.every("reports", PERIOD_MS, job, { onError });
 }
 
-for (const node of running) node.clerk.every("reports", PERIOD_MS, (run) => report(node, run));
+async function main() {
+  const { connect, startNode } = await import("kvraft/server");
+  const dataDir = await mkdtemp(join(tmpdir(), "kvraft-cron-"));
+  const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7220 + id }));
+  const running = await Promise.all(nodes.map(({ id }) => startNode({ nodes, myid: id, dataDir })));
 
-const [again] = await once(events, "published");
-assert.equal(again.dueMs, sleeper.dueMs, "the same period");
-assert.ok(again.token > sleeper.token, "under a higher token");
-assert.equal(await publish(sleeper.dueMs, sleeper.token, `by node ${sleeper.id}`), false);
-console.log("what the first one had still under way is refused");
-const [next] = await once(events, "published");
-assert.equal(next.dueMs, again.dueMs + PERIOD_MS, "no period is left out");
+  const runs = [];
+  async function write(node, run) {
+    runs.push(run);
+    console.log(`node ${node.id} has token ${run.token} and writes the report of ${new Date(run.dueMs).toISOString()}`);
+    if (runs.length === 1) {
+      console.log(`node ${node.id} dies before it is done`);
+      await node.close();
+    }
+    return `by node ${node.id}`;
+  }
+  for (const node of running) {
+    const onError = (error) => console.log(`node ${node.id} has failed: ${error.message}`);
+    scheduleReports(node.clerk, (run) => write(node, run), onError);
+  }
 
-await Promise.all([archive, ...running].map((each) => each.close()));
-await rm(dataDir, { recursive: true });
+  const archive = connect({ nodes });
+  // The archive has the token and two reports by then.
+  for await (const { values } of archive.clerk.follow("archive/")) if (values.size >= 3) break;
+  const [first, again] = runs;
+  assert.equal(again.dueMs, first.dueMs, "the same period");
+  assert.ok(again.token > first.token, "under a higher token");
+  assert.ok(await archive.clerk.get(`archive/${first.dueMs + PERIOD_MS}`), "no period is left out");
+  assert.equal(await publish(archive.clerk, first, "too late"), false);
+  console.log("what the first one had still under way is refused");
+
+  await Promise.all([archive, ...running].map((each) => each.close()));
+  await rm(dataDir, { recursive: true });
+}
+
+// A test imports the functions above without running this.
+if (process.argv[1] && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) await main();

@@ -3,9 +3,9 @@
 // start twice, but only the worker that still has the claim can finish it.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { realpathSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-
-import { openStore } from "kvraft/server";
+import { fileURLToPath } from "node:url";
 
 // All keys are in one folder, so the queue also works in a sharded store.
 const taskKey = (id) => `mail/tasks/${id}`;
@@ -13,7 +13,7 @@ const claimKey = (id) => `mail/claims/${id}`;
 /** A worker looks for an unclaimed task among this many, so it must exceed the number of workers. */
 const WINDOW = 100;
 
-async function enqueue(clerk, task) {
+export async function enqueue(clerk, task) {
   const id = String(await clerk.increment("mail/last-id")).padStart(16, "0");
   await clerk.putJSON(taskKey(id), task);
 }
@@ -40,7 +40,12 @@ async function claim(clerk, lease, worker, signal) {
 }
 
 /** Handles tasks until `signal` aborts. A task whose `handle` throws stays in the queue, and the error ends this worker. */
-async function work(clerk, handle, signal) {
+export async function work(clerk, handle, signal) {
+  while (!signal.aborted) await workUnderLease(clerk, handle, signal);
+}
+
+/** Handles tasks until its lease ends, as it does in a long pause or partition. Its claims end with the lease. */
+async function workUnderLease(clerk, handle, signal) {
   const worker = randomUUID();
   const lease = await clerk.lease({ ttlMs: 10_000, folder: "mail" });
   try {
@@ -55,29 +60,37 @@ async function work(clerk, handle, signal) {
       await clerk.compare([[claimKey(id), "value", "=", worker]], finish);
     }
   } catch (error) {
-    if (!signal.aborted) throw error;
+    // After a pause, the servers may report the end of the lease before its signal does, or have compacted the watch's revision.
+    const hasFallenBehind = lease.signal.aborted || ["LEASE_ENDED", "COMPACTED"].includes(error?.code);
+    if (!signal.aborted && !hasFallenBehind) throw error;
   } finally {
     await lease.release();
   }
 }
 
-const clerk = await openStore(); // in production, connect().clerk in each process
-const stop = new AbortController();
-const TASKS = 20;
-for (let number = 1; number <= TASKS; number++) await enqueue(clerk, { to: `customer ${number}` });
+async function main() {
+  const { openStore } = await import("kvraft/server");
+  const clerk = await openStore(); // in production, connect().clerk in each process
+  const stop = new AbortController();
+  const TASKS = 20;
+  for (let number = 1; number <= TASKS; number++) await enqueue(clerk, { to: `customer ${number}` });
 
-const failing = work(clerk, ({ to }) => Promise.reject(new Error(`cannot reach ${to}`)), stop.signal);
-await failing.catch((error) => console.log(`a worker has failed: ${error.message}`));
-const send = async ({ to }, signal) => sleep(10, `sent to ${to}`, { signal });
-const workers = [1, 2, 3].map(() => work(clerk, send, stop.signal));
+  const failing = work(clerk, ({ to }) => Promise.reject(new Error(`cannot reach ${to}`)), stop.signal);
+  await failing.catch((error) => console.log(`a worker has failed: ${error.message}`));
+  const send = async ({ to }, signal) => sleep(10, `sent to ${to}`, { signal });
+  const workers = [1, 2, 3].map(() => work(clerk, send, stop.signal));
 
-for await (const { values } of clerk.follow("mail/results/")) {
-  if (values.size < TASKS) continue;
-  console.log(`three others have finished all ${values.size} tasks`);
-  assert.equal(new Set(values.values()).size, TASKS);
-  break;
+  for await (const { values } of clerk.follow("mail/results/")) {
+    if (values.size < TASKS) continue;
+    console.log(`three others have finished all ${values.size} tasks`);
+    assert.equal(new Set(values.values()).size, TASKS);
+    break;
+  }
+  stop.abort();
+  await Promise.all(workers);
+  assert.deepEqual((await clerk.list(taskKey(""))).entries, []);
+  await clerk.close();
 }
-stop.abort();
-await Promise.all(workers);
-assert.deepEqual((await clerk.list(taskKey(""))).entries, []);
-await clerk.close();
+
+// A test imports the functions above without running this.
+if (process.argv[1] && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) await main();
