@@ -82,7 +82,8 @@ test("the cron job leaves no period out, and no former holder overwrites a repor
     await sleep(15_000);
     sleeper.resume();
     await cluster.chaos(CHAOS_MS);
-    await sleep(RECOVERY_MS);
+    // The job may be a minute behind, and gains less than two periods per second.
+    await sleep(1.5 * RECOVERY_MS);
 
     const { entries } = await cluster.clerk().list("archive/");
     const reports = entries.filter(({ key }) => key !== "archive/token");
