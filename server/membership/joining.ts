@@ -174,10 +174,21 @@ export class Joining {
     }
     const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
     const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
-    if (state.name === "replacing" && mayBeListed && !(canChange && hasLost)) return this.#roundOf(view, founders);
+    const needsChange = canChange && hasLost && !this.#isHalfConfirmed(view);
+    if (state.name === "replacing" && mayBeListed && !needsChange) return this.#roundOf(view, founders);
     if (state.name !== "waiting" && listed !== undefined && canChange) await this.#requestReplacement(view);
     else this.#logCommand(view);
     return null;
+  }
+
+  /**
+   * Whether the founders' round must be finished, although the cluster version has risen since it began. A leader that has recorded this
+   * incarnation takes this node for the member already, and would answer a request to replace it by changing nothing.
+   */
+  #isHalfConfirmed({ newest, reports, silent }: View): boolean {
+    const isUnchanged = newest.generation === 0 && reports.every(({ desired }) => (desired?.generation ?? 0) === 0);
+    const isKnown = reports.some(({ isLeading, known }) => isLeading === true && known === this.#self.incarnation);
+    return isUnchanged && isKnown && silent === 0;
   }
 
   /** Asks all contacts. Resolves to null if no member of the intended cluster answers. */

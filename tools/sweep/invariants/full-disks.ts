@@ -21,7 +21,7 @@ export class FullDisks implements ClusterObserver {
   /** Whether `error` is a `DISK_FULL` that names only nodes whose disks were full during a call that began at `sinceMs`. */
   explains(error: unknown, sinceMs: number): boolean {
     if (!(error instanceof KvraftError) || error.code !== "DISK_FULL") return false;
-    const named = /disks? of nodes? (\d+(?:, \d+)*)/.exec(error.message)?.[1];
+    const [, named] = /disks? of nodes? (\d+(?:, \d+)*)/.exec(error.message) ?? [];
     const recent = [...this.#faults.values()].filter(({ untilMs }) => sinceMs <= untilMs + RESUME_MS);
     const full = recent.flatMap(({ servers }) => servers);
     return named !== undefined && named.split(", ").every((id) => full.includes(Number(id)));
