@@ -38,7 +38,7 @@ const NOT_STANDARD = [...configDefaults.exclude, "**/*.soak.test.ts"];
 /** The soak files that never wait for real time, so that they tolerate a busy machine. */
 const VIRTUAL_SOAK = [
   "test/*.soak.test.ts",
-  "test/{kvraft,labrpc,paxos,properties,raft,server/simulated,service,shards,sim,storage,stories,tools/sweep}/**/*.soak.test.ts",
+  "test/{kvraft,labrpc,paxos,properties,raft,server/simulated,service,shards,sim,storage,stories,testing,tools/sweep}/**/*.soak.test.ts",
 ];
 
 /** The tiers. `vitest --mode NAME` selects one, and the default mode is "test". */

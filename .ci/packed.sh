@@ -7,6 +7,9 @@ install_packed() {
   npm pack --silent --pack-destination "$scratch" || return
   mkdir -p "$scratch/app" && cp "$top"/.ci/smoke/* "$scratch/app/" || return
   node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
+  node .ci/readme-block.mjs "Test your code under partitions" js >"$scratch/app/readme-test.mjs" || return
+  node .ci/readme-block.mjs "A first test" js docs/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
+  node .ci/readme-block.mjs "Choose the faults yourself" js docs/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
   node .ci/readme-block.mjs "The API in one screen" js $use >"$scratch/app/api.mjs" || return
   node .ci/readme-block.mjs "Open a store" js $use >"$scratch/app/open-store.mjs" || return
   node .ci/readme-block.mjs "A unit test" js $use >"$scratch/app/unit-test.mjs" || return

@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 const REFERENCE = "docs/reference";
 const SCRATCH = "build/api";
 /** A name that several import paths export is documented under the first of them in this order, and linked from the others. */
-const ORDER = ["labrpc", "raft", "paxos", "service", "kvraft", "shards", "server", "sim", "index", "labs"];
+const ORDER = ["labrpc", "raft", "paxos", "service", "kvraft", "shards", "server", "sim", "testing", "index", "labs"];
 /** Matches a table of parameters without descriptions, or a return type without one. */
 const BARE_SECTION =
   /^#+ (?:(?:Type )?Parameters\n\n\| (?:Parameter \| Type|Type Parameter) \|\n(?:\|.*\n)+|Returns\n\n.*\n)\n(?=#|\*{3})/gm;

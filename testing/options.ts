@@ -58,8 +58,8 @@ function checkSignal(value: unknown, field: string): AbortSignal {
 }
 
 const CHECKS = {
-  seeds: integer(1),
   seed: checkSeed,
+  seeds: integer(1),
   servers: integer(1, MAX_SERVERS),
   engine: checkEngine,
   conditions: checkConditions,

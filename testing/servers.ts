@@ -1,12 +1,14 @@
 import { DEFAULT_HISTORY_BYTES, startKVServer, type KVServer } from "../kvraft/internal.js";
 import { Persister } from "../raft/internal.js";
-import { concatBytes, runToEnd, type Steps } from "../runtime/index.js";
+import { charge, concatBytes, runToEnd, workDone, type Steps } from "../runtime/index.js";
 import { joinChunks, NO_LIMITS, stepsOfEntry, type LogPosition, type Replicated } from "../service/internal.js";
 import { startCluster, type Cluster, type NetObserver, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 import type { MachineMember } from "./machines.js";
 import type { Settings } from "./options.js";
 
 const MAX_LOG_BYTES = 1 << 20;
+/** Followers that the quorum does not need get their entries with the heartbeats, which saves simulated messages. */
+const FOLLOWER_BATCH_MS = 100;
 
 /** The servers of the store. Their storage is in memory, and survives a crash. */
 export class Servers {
@@ -32,6 +34,7 @@ export class Servers {
           persister,
           runtime: process,
           engine: settings.engine,
+          config: { followerBatchMs: FOLLOWER_BATCH_MS },
           maxRaftState: MAX_LOG_BYTES,
           growsWithState: true,
           limits: { ...NO_LIMITS, historyBytes: DEFAULT_HISTORY_BYTES },
@@ -70,7 +73,7 @@ export class Servers {
 function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRecorder): Replicated<E, R> {
   function* applyInSteps(entry: E, position: LogPosition): Steps<R> {
     const results = yield* stepsOfEntry(state, entry, position);
-    recorder.apply(server, position.index, position.term, entry);
+    unmetered(() => recorder.apply(server, position.index, position.term, entry));
     return results;
   }
   return {
@@ -81,7 +84,8 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
       return state.hasStableSnapshots ?? false;
     },
     restore: (chunks, index) => {
-      const record = (): void => recorder.restore(server, index, concatBytes(joinChunks(state.snapshot())));
+      const record = (): void =>
+        unmetered(() => recorder.restore(server, index, concatBytes(joinChunks(state.snapshot()))));
       const restoring = state.restore(chunks, index);
       // The server handles a rejection itself.
       if (restoring instanceof Promise) restoring.then(record, () => {});
@@ -90,4 +94,11 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
     },
     streamsRestore: state.streamsRestore ?? false,
   };
+}
+
+/** Refunds the work of the recorder's own store. The server would pause earlier for it, and that would change the run. */
+function unmetered(record: () => void): void {
+  const before = workDone();
+  record();
+  charge(before - workDone());
 }

@@ -4,12 +4,14 @@ const { tmpdir } = require("node:os");
 const { join } = require("node:path");
 
 const register = require("./scenarios.cjs");
+const registerSimulated = require("./simulated.cjs");
 
 jest.useFakeTimers();
 const server = require("kvraft/server");
 jest.useRealTimers();
 
 register(test, register.timersOf(jest), server);
+registerSimulated(test, (actual, expected) => expect(actual).toBe(expected), require("kvraft/testing"));
 
 const subpaths = Object.keys(require("kvraft/package.json").exports).filter((path) => path !== "./package.json");
 test.each(subpaths)("%s loads", (subpath) => {

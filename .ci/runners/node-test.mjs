@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 
 import register from "./scenarios.cjs";
+import registerSimulated from "./simulated.cjs";
 
 const timers = {
   on: () => mock.timers.enable(),
@@ -19,7 +20,10 @@ timers.on();
 const server = await import("kvraft/server");
 timers.off();
 
+const testing = await import("kvraft/testing");
+
 register(test, timers, server);
+registerSimulated(test, assert.equal, testing);
 
 void test("it is enough to fake setTimeout", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });

@@ -1,9 +1,13 @@
-import { test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import register from "./scenarios.cjs";
+import registerSimulated from "./simulated.cjs";
 
 vi.useFakeTimers();
 const server = await import("kvraft/server");
 vi.useRealTimers();
 
+const testing = await import("kvraft/testing");
+
 register(test, register.timersOf(vi), server);
+registerSimulated(test, (actual, expected) => expect(actual).toBe(expected), testing);

@@ -5,6 +5,7 @@ import { makeService, Network, Server, type ClientEnd } from "kvraft/labrpc";
 import { makePaxos, makePaxosKV, startAcceptor, type PaxosKV } from "kvraft/paxos";
 import { committedIndex, makeRaft, Persister, voteResult, type ApplyMsg, type Raft } from "kvraft/raft";
 import { checkLinearizable, simulate, SimulationDeadlock, type HistoryEvent } from "kvraft/sim";
+import { SeedFailedError, simulateStore } from "kvraft/testing";
 
 const runtime: Runtime = realRuntime(1);
 export const clock: Clock = runtime.clock;
@@ -52,3 +53,11 @@ export async function consume(applyCh: AsyncIterable<ApplyMsg>): Promise<void> {
     void bytes;
   }
 }
+export const simulated: Promise<void> = simulateStore({ seeds: 2, engine: "paxos" }, async (cluster) => {
+  const program = cluster.spawn((own) => own.increment("count"));
+  cluster.partition([await cluster.leader(), program], [cluster.clerk()])();
+  await cluster.chaos(await program.result, { faults: ["pauseApp"] });
+  // @ts-expect-error -- The leader must be awaited.
+  cluster.machine(cluster.leader()).crash();
+});
+export const seedOf = (error: unknown): number | null => (error instanceof SeedFailedError ? error.seed : null);

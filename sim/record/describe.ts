@@ -29,11 +29,14 @@ import {
   RevokeAt,
   TouchAt,
   StepKind,
+  StreamKind,
+  SubscribeQueryAt,
   touchedByWrite,
   type Branches,
   type EtcdStep,
   type LeaderOp,
   type Query,
+  type StreamQuery,
   type Value,
   type WriteOp,
 } from "../../kvraft/internal.js";
@@ -162,7 +165,7 @@ export function describeQueries(queries: readonly Query[]): string {
   return queries.map(describeQuery).join("; ");
 }
 
-function describeQuery(query: Query): string {
+function describeQuery(query: Query | StreamQuery): string {
   if (typeof query === "string") return `read ${query}`;
   if (isShardCall(query)) return describeShardCall(query, describeQuery);
   switch (query[0]) {
@@ -176,6 +179,14 @@ function describeQuery(query: Query): string {
       return `sizes of ${query[ListQueryAt.prefix]}*`;
     case QueryKind.leases:
       return `leases of ${query[ListQueryAt.prefix]}*`;
+    case StreamKind.watch:
+      return `watch ${query[SubscribeQueryAt.key]}* from revision ${query[SubscribeQueryAt.revision]} on`;
+    case StreamKind.awaitPermit:
+      return `wait for the turn of ${query[SubscribeQueryAt.key]}`;
+    case StreamKind.poll:
+      return "poll for changes";
+    case StreamKind.unsubscribe:
+      return "unsubscribe";
     case QueryKind.readIndex:
       return "read index";
     case QueryKind.leaseTtl:

@@ -15,6 +15,7 @@ import * as server from "../../server/index.js";
 import * as service from "../../service/index.js";
 import * as shards from "../../shards/index.js";
 import * as sim from "../../sim/index.js";
+import { simulateStore } from "../../testing/index.js";
 import * as labs from "../../tools/labs/index.js";
 
 /** Options that are wrong on purpose. */
@@ -206,6 +207,7 @@ export const TABLE: Record<string, Row> = {
     () => ({ seed: 1 }),
     (options) => sim.simulate(options, async () => {}),
   ),
+  simulateStore: () => (options) => simulateStore(options, nothing),
   checkLinearizable: () => (options) => sim.checkLinearizable([], options),
   startCluster: withRequired(
     () => ({ servers: 1, run: nothing }),
@@ -292,6 +294,9 @@ export const TABLE: Record<string, Row> = {
 
 /** Calls whose parameter looks like options, but to which the rule does not apply. */
 export const EXEMPT: readonly string[] = [
+  // These exist only inside their own simulation. test/testing/cluster.test.ts checks their options.
+  "SimulatedCluster.chaos",
+  "SimulatedCluster.spawn",
   // Only a node calls these.
   "ShardController.readdress",
   "ShardController.identify",

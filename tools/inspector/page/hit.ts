@@ -22,7 +22,8 @@ export function hitTest(x: number, y: number, scene: Scene): Hit | null {
 function operationAt(x: number, y: number, { viewport, loaded, lanes }: Scene): Operation | null {
   const client = lanes.clientAt(y);
   if (client === null) return null;
-  const found = loaded.visible.operations[-1 - client]?.within(viewport.ms(x - 2), viewport.ms(x + 2)) ?? [];
+  const row = loaded.visible.operations[-1 - client]?.[lanes.rowAt(y)];
+  const found = row?.within(viewport.ms(x - 2), viewport.ms(x + 2)) ?? [];
   return found.at(-1) ?? null;
 }
 

@@ -60,9 +60,11 @@ function drawSpan(surface: Surface, span: Span, x: number, width: number, y: num
 /** Draws the clients' operations. It highlights the first one that violates linearizability, and those that contradict it. */
 export function drawClients(surface: Surface, scene: Scene): void {
   const { viewport, loaded, lanes } = scene;
-  const height = Math.max(2, Math.min(13, lanes.clientHeight - 3));
-  for (const [client, index] of loaded.visible.operations.entries()) {
-    const y = lanes.y(-1 - client) - height / 2;
+  const height = Math.max(2, Math.min(13, lanes.rowHeight - 3));
+  const rows = loaded.visible.operations.flatMap((lane, client) =>
+    lane.map((index, row) => ({ index, y: lanes.rowY(client, row) - height / 2 })),
+  );
+  for (const { index, y } of rows) {
     let lastRight = -Infinity;
     for (const operation of index.within(viewport.fromMs, viewport.toMs) ?? []) {
       const { run } = loaded;

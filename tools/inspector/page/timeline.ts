@@ -89,8 +89,15 @@ function drawLabels(surface: Surface, { theme, loaded, cursor, caption, lanes }:
   surface.text(theme.diverge, "600 11px", caption, 12, AXIS_HEIGHT + 8);
   const every = Math.max(1, Math.ceil(11 / Math.max(1, lanes.clientHeight)));
   for (let client = 0; client < loaded.run.record.clients; client += every) {
-    const name = loaded.run.record.clientNames?.[client] ?? (every === 1 ? `client ${client}` : `c${client}`);
-    surface.text(theme.dim, "11px", surface.fit("11px", name, GUTTER - 12), 12, lanes.y(-1 - client));
+    const name = loaded.run.record.clientNames?.[client];
+    const y = lanes.rowY(client, 0);
+    if (name === undefined) {
+      surface.text(theme.dim, "11px", every === 1 ? `client ${client}` : `c${client}`, 12, y);
+    } else {
+      // The list of events knows a client only by its number.
+      const label = name.endsWith(` ${client}`) ? name : `c${client} ${name}`;
+      surface.text(theme.dim, "11px", surface.fit("11px", label, GUTTER - 4), 4, y);
+    }
   }
   const isRoomy = lanes.serverHeight > 30;
   for (const [server, { isUp, isPaused, role, term }] of loaded.states.at(cursor).entries()) {

@@ -55,8 +55,9 @@ export interface FaultRow {
 /** Indexes the messages, operations and faults of a run by time. */
 export class Visible {
   readonly messages: IntervalIndex<Message>;
-  /** The operations of each client. */
-  readonly operations: readonly IntervalIndex<Operation>[];
+  /** The operations of each client, in rows. Calls that overlap, such as those inside `withLock`, have separate rows. */
+  readonly operations: readonly (readonly IntervalIndex<Operation>[])[];
+  readonly operationRows: number;
   readonly faults: readonly FaultRow[];
   readonly faultRows: number;
   /** The sorted send times, by server and message class. An extra last class has the lost messages. */
@@ -71,14 +72,8 @@ export class Visible {
     );
     const lanes = Array.from({ length: clients }, (): Operation[] => []);
     for (const operation of run.operations) lanes[-1 - operation.client]?.push(operation);
-    this.operations = lanes.map(
-      (lane) =>
-        new IntervalIndex(
-          lane,
-          (operation) => run.timeAt(operation.invoked),
-          (operation) => run.endAt(operation.returned),
-        ),
-    );
+    this.operations = lanes.map((lane) => placeOperations(run, lane));
+    this.operationRows = this.operations.reduce((most, rows) => Math.max(most, rows.length), 1);
     const sent = Array.from({ length: servers }, () => [...MESSAGE_CLASSES, "lost"].map((): number[] => []));
     for (const message of run.messages) {
       const own = sent[message.from];
@@ -100,6 +95,23 @@ export class Visible {
   countSent(server: number, fromMs: number, toMs: number): number[] {
     return (this.#sent[server] ?? []).map((times) => lowerBound(times, toMs) - lowerBound(times, fromMs));
   }
+}
+
+/** Further overlapping operations share the last row. */
+const MAX_OPERATION_ROWS = 3;
+
+function placeOperations(run: Run, operations: readonly Operation[]): IntervalIndex<Operation>[] {
+  const startOf = (operation: Operation): number => run.timeAt(operation.invoked);
+  const endOf = (operation: Operation): number => run.endAt(operation.returned);
+  // Only named clients are programs. The clients of a sweep are too many for several rows each.
+  const maxRows = run.record.clientNames === undefined ? 1 : MAX_OPERATION_ROWS;
+  const rows: Operation[][] = [];
+  for (const operation of operations) {
+    const free = rows.find((row) => endOf(row.at(-1) as Operation) <= startOf(operation)) ?? rows[maxRows - 1];
+    if (free === undefined) rows.push([operation]);
+    else free.push(operation);
+  }
+  return rows.map((row) => new IntervalIndex(row, startOf, endOf));
 }
 
 /** Overlapping faults get separate rows for their labels, up to this many. Further faults share the last row. */

@@ -1,0 +1,35 @@
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+import { onTestFinished } from "vitest";
+
+import type { RunRecord } from "../../sim/index.js";
+import { SeedFailedError, simulateStore } from "../../testing/index.js";
+import type { SimulatedCluster, SimulateStoreOptions } from "../../testing/index.js";
+
+export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+export function temporaryDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), "kvraft-testing-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+export async function failureOf(
+  options: SimulateStoreOptions,
+  body: (cluster: SimulatedCluster) => unknown,
+): Promise<SeedFailedError> {
+  try {
+    await simulateStore({ pageDir: temporaryDirectory(), ...options }, body);
+  } catch (error) {
+    if (error instanceof SeedFailedError) return error;
+    throw error;
+  }
+  throw new Error("every seed has passed");
+}
+
+export function recordOf({ page }: SeedFailedError): RunRecord {
+  const [, json] = /id="record">(\{"format[^<]*)</.exec(readFileSync(page!, "utf8"))!;
+  return JSON.parse(json!) as RunRecord;
+}
