@@ -2,7 +2,7 @@
 
 export * from "./index.js";
 export { describeData } from "./describe.js";
-export { installStubsEarly, keepGuard } from "./guard.js";
+export { installStubsEarly, runningScopes, keepGuard } from "./guard.js";
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
 export { checkConditions, socketsOf } from "./net/index.js";

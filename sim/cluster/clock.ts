@@ -1,4 +1,4 @@
-import { sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { emitWarning, sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 interface Timer {
   /** The time at which the timer is due, on this machine's clock. */
@@ -53,7 +53,10 @@ export class MachineClock {
   }
 
   /** Sets the clock's rate and makes it jump by `jumpMs`, backward if that is negative. */
-  change(rate: number, jumpMs: number): void {
+  change(rate: number, jumpMs = 0): void {
+    if (!(rate >= 0) || !Number.isFinite(jumpMs)) {
+      emitWarning(`clock.change needs a rate of 0 or more and a jump in ms, not ${rate} and ${jumpMs}`);
+    }
     this.#base = this.#linear() + jumpMs;
     this.#baseSimMs = this.#simClock.now();
     this.#rate = rate;

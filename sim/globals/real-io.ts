@@ -45,7 +45,7 @@ const REAL_WORK: readonly RealWork[] = [
     types: /^(HASH|SIGN|CIPHER|DERIVEBITS|KEYGEN)REQUEST$/,
     what: "real I/O in Node's thread pool",
     advice: "use the synchronous functions of node:crypto",
-    isAsync: (stack) => stack.includes("webcrypto"),
+    isAsync: (stack) => /webcrypto|\b(hkdf|generateKey) /.test(stack),
   },
 ];
 

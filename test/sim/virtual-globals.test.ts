@@ -199,6 +199,8 @@ describe("real work fails the run", () => {
     ["a saved timer", () => realSetTimeout(() => {}, 1), /a real timer.*import kvraft\/testing/],
     ["zlib", () => gzip("text", () => {}), /thread pool/],
     ["Web Crypto", () => crypto.subtle.digest("SHA-256", new Uint8Array(1)), /thread pool/],
+    ["hkdf", () => nodeCrypto.hkdf("sha256", "a", "b", "c", 8, () => {}), /thread pool/],
+    ["generateKey", () => nodeCrypto.generateKey("hmac", { length: 64 }, () => {}), /thread pool/],
     ["vi.waitFor", () => vi.waitFor(() => expect.unreachable(), 1).catch(() => {}), /a real timer.*vi\.waitFor/],
   ])("%s", async (_name, start, message) => {
     const run = virtually(async () => {
@@ -217,6 +219,8 @@ describe("real work fails the run", () => {
   test("but the synchronous forms do not", () =>
     virtually(async () => {
       expect([gzipSync("text").length > 0, nodeCrypto.pbkdf2Sync("a", "b", 1, 8, "sha256").length]).toEqual([true, 8]);
+      expect(nodeCrypto.hkdfSync("sha256", "a", "b", "c", 8).byteLength).toBe(8);
+      expect(nodeCrypto.generateKeySync("hmac", { length: 64 }).type).toBe("secret");
     }));
 });
 
@@ -224,3 +228,17 @@ test("an unknown mode is refused", () =>
   expect(simulate({ seed: 1, globals: "fake" as never }, async () => {})).rejects.toThrow(
     '"strict" or "virtual", not fake',
   ));
+
+test("a clock drifts without a jump, and warns of a negative rate", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  await virtually(async (runtime) => {
+    const { clock } = startCluster(runtime, { servers: 1, run() {} }).machines[0]!;
+    clock.change(2);
+    await sleep(500);
+    expect(clock.now()).toBe(1000);
+    expect(warn).not.toHaveBeenCalled();
+    clock.change(-1);
+  });
+  expect(String(warn.mock.calls)).toContain("a rate of 0 or more");
+});
