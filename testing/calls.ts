@@ -27,15 +27,22 @@ export class CallObserver {
   readonly timeouts = new Set<number>();
   /** Called when the Clerk has acquired a lock. */
   onLock: (() => void) | undefined;
+  /** Called at the start of each call. */
+  onCall: (() => void) | undefined;
   readonly #context: CallContext;
   readonly #actor: number;
   readonly #locks = new Set<HeldLock>();
-  /** The record's numbers of the calls in flight. */
-  readonly #inFlight = new Set<number>();
+  /** Describes the calls in flight, by their numbers in the record. */
+  readonly #inFlight = new Map<number, string>();
 
   constructor(context: CallContext, actor: number) {
     this.#context = context;
     this.#actor = actor;
+  }
+
+  /** Describes the calls in flight. Only a recorded run tracks them. */
+  get waiting(): string[] {
+    return [...new Set(this.#inFlight.values())];
   }
 
   get holdsLock(): boolean {
@@ -55,11 +62,12 @@ export class CallObserver {
   /** Notes that the Clerk's process has died. */
   crash(): void {
     this.#locks.clear();
-    for (const call of this.#inFlight) this.#recordEnd(call, "info", "");
+    for (const call of this.#inFlight.keys()) this.#recordEnd(call, "info", "");
   }
 
   #call(name: string, method: Method, args: unknown[]): unknown {
     const { counts } = this.#context;
+    this.onCall?.();
     this.#noteArguments(name, args);
     const returned = method(...(RUNS_LOCKED.has(name) ? args.map((each) => this.#asLocked(each)) : args));
     const call = this.#recordStart(name, args);
@@ -131,7 +139,7 @@ export class CallObserver {
     const isValue = name.startsWith("put") || typeof value === "string" || typeof value === "number";
     const argument = isValue ? describe(value) : "";
     const call = recorder.call(this.#actor, name, typeof key === "string" ? key : "", argument);
-    this.#inFlight.add(call);
+    this.#inFlight.set(call, typeof key === "string" ? `${name} ${describe(key)}` : name);
     return call;
   }
 

@@ -24,7 +24,7 @@ export interface SimulatedMachine {
   readonly isOn: boolean;
   readonly isPaused: boolean;
   /** The machine's clock. `clock.change(rate, jumpMs)` makes it drift or jump. */
-  readonly clock: MachineClock;
+  readonly clock: Pick<MachineClock, "now" | "rate" | "change">;
   /** Holds back the machine's timers and incoming messages, until each `pause` has been matched by a `resume`. */
   pause(): void;
   resume(): void;

@@ -58,7 +58,9 @@ export function failureError(original: Run, shrunk: Shrunk, recorded: Run, pageD
   const { run } = shrunk;
   const { seed, onlyFaults } = run.plan;
   const source = run.failure?.program === undefined ? "" : ` in ${run.failure.program}`;
-  const lines = [`seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${errorLines(run).join("\n  ")}`];
+  const lines = [
+    `seed ${seed} failed${source} at ${seconds(run.report.virtualMs)}: ${errorLines(recorded).join("\n  ")}`,
+  ];
   if (codeOf(run) === "SIMULATION_TIMEOUT") lines.push("If the test needs more virtual time, raise limitMs.");
   lines.push(
     "",
@@ -93,14 +95,21 @@ function describeFault({ number, text, fromMs, toMs }: LoggedFault): string {
 }
 
 /** An error from another realm, as under Jest, is no instance of this realm's Error. */
-function errorLines({ failure }: Run): string[] {
+function errorLines(run: Run): string[] {
+  const { failure } = run;
   const { name = "Error", message } = (failure?.error ?? {}) as Partial<Error>;
   const text = typeof message === "string" ? `${name}: ${message}` : inspect(failure?.error);
-  const lines = stripVTControlCharacters(text)
+  const lines = stripVTControlCharacters(codeOf(run) === "SIMULATION_TIMEOUT" ? describeTimeout(run) : text)
     .split("\n")
     .filter((line) => line.trim() !== "")
     .map((line) => (line.length > MAX_LINE_LENGTH ? `${line.slice(0, MAX_LINE_LENGTH)}...` : line));
   return truncated(lines, MAX_ERROR_LINES);
+}
+
+/** The simulator's own list names hosts and not programs, and the servers' messages would fill the screen. */
+function describeTimeout({ waiting }: Run): string {
+  const lines = waiting.length > 0 ? waiting : ["no call is in flight, so it waits for a timer, a watch or a promise"];
+  return ["SimulationTimeout: the body has not returned", ...lines].join("\n");
 }
 
 function truncated(lines: string[], max: number): string[] {

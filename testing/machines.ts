@@ -1,5 +1,5 @@
-import { InvalidArgumentError } from "../runtime/index.js";
-import { Machine, type Host, type MachineClock, type MachineContext, type Process } from "../sim/internal.js";
+import { InvalidArgumentError, number as numberBetween, positive } from "../runtime/index.js";
+import { Machine, type Host, type MachineContext, type Process } from "../sim/internal.js";
 import type { CallObserver } from "./calls.js";
 import type { SimulatedMachine } from "./contract.js";
 import type { FaultLog } from "./fault-log.js";
@@ -49,15 +49,23 @@ export class AppMachine extends Machine {
 /** A machine as the test holds it. It logs the faults that the test injects. */
 export class MachineHandle implements SimulatedMachine {
   readonly name: string;
-  readonly clock: MachineClock;
+  readonly clock: SimulatedMachine["clock"];
   readonly #member: MachineMember;
   readonly #log: FaultLog;
   readonly #pauseEnds: (() => void)[] = [];
+  #endDrift: (() => void) | undefined;
   #endCrash: (() => void) | undefined;
 
   constructor(member: MachineMember, log: FaultLog) {
     this.name = member.name;
-    this.clock = member.machine.clock;
+    const { clock } = member.machine;
+    this.clock = {
+      now: () => clock.now(),
+      get rate() {
+        return clock.rate;
+      },
+      change: (rate, jumpMs = 0) => this.#changeClock(rate, jumpMs),
+    };
     this.#member = member;
     this.#log = log;
   }
@@ -84,7 +92,10 @@ export class MachineHandle implements SimulatedMachine {
     this.#member.machine.resume();
   }
 
-  crash(): void {
+  crash(...surplus: unknown[]): void {
+    if (typeof surplus[0] === "number") {
+      throw new InvalidArgumentError("crash takes no duration; sleep after it, and then call start()");
+    }
     for (const end of this.#pauseEnds.splice(0)) end();
     this.#endCrash ??= this.#log.begin("crash", `${this.name} crashes`, [this.#member.actor]);
     this.#member.isKeptDown = true;
@@ -96,5 +107,15 @@ export class MachineHandle implements SimulatedMachine {
     this.#endCrash = undefined;
     this.#member.isKeptDown = false;
     this.#member.machine.start();
+  }
+
+  #changeClock(rate: number, jumpMs: number): void {
+    positive()(rate, "a clock's rate");
+    numberBetween(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)(jumpMs, "a clock's jump in ms");
+    const { actor, machine } = this.#member;
+    this.#endDrift?.();
+    const text = `the clock of ${this.name} jumps by ${jumpMs} ms and runs at rate ${rate}`;
+    this.#endDrift = this.#log.begin("clock", text, [actor]);
+    machine.clock.change(rate, jumpMs);
   }
 }

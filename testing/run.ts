@@ -29,6 +29,12 @@ export interface Run {
   readonly clientNames: string[];
   report: SimReport;
   faults: readonly LoggedFault[];
+  /** What the test and its programs were waiting for at the end. */
+  waiting: string[];
+  /** Whether the body returned during `chaos`, before its first fault. */
+  hasSkippedChaos?: boolean;
+  /** Whether a program has called a Clerk of the test. */
+  hasBorrowedClerk?: boolean;
   failure?: Failure;
   check?: CheckResult;
   recorder?: RunRecorder;
@@ -52,7 +58,9 @@ export async function runOnce(
     clientNames: [],
     report: { traceHash: "", events: 0, virtualMs: 0 },
     faults: [],
+    waiting: [],
   };
+  let started: StoreCluster | undefined;
 
   const main = (runtime: SimRuntime): Promise<StoreHistory> => {
     const { clock } = runtime;
@@ -76,18 +84,24 @@ export async function runOnce(
         history,
         log,
         messages,
+        onBorrowedClerk: () => void (run.hasBorrowedClerk = true),
         onProgramError: (program, error) => {
           run.failure ??= { error, program };
           reject(error);
         },
       });
+      started = cluster;
       const finished = cluster.leader().then(() => body(cluster));
       finished.then(() => resolve(history), reject);
     });
   };
 
   const cancellation = signal === undefined ? {} : { signal };
-  const onEnd = (report: SimReport): void => void (run.report = report);
+  const onEnd = (report: SimReport): void => {
+    run.report = report;
+    run.waiting = started?.waiting() ?? [];
+    run.hasSkippedChaos = started?.isInChaos === true && chaosFaultsOf(run).length === 0;
+  };
   try {
     const history = await simulate({ seed, limitMs, globals: "virtual", onEnd, ...cancellation }, main);
     run.check = history.check();

@@ -33,6 +33,8 @@ export async function simulateStore(
   let calls = 0;
   let successfulCalls = 0;
   let undecidedSeeds = 0;
+  let faultlessSeeds = 0;
+  let hasBorrowedClerk = false;
   for (let i = 0; i < settings.seeds; i++) {
     const run = await runOnce(settings, body, { seed: settings.firstSeed + i, onlyFaults: settings.onlyFaults });
     if (run.failure !== undefined) throw await investigate(settings, body, run);
@@ -43,6 +45,16 @@ export async function simulateStore(
     calls += run.counts.calls;
     successfulCalls += run.counts.successfulCalls;
     if (run.check?.verdict === "unknown") undecidedSeeds++;
+    if (run.hasSkippedChaos) faultlessSeeds++;
+    if (run.hasBorrowedClerk) hasBorrowedClerk = true;
+  }
+  // Chaos may run in the background on purpose, and then a few seeds end early by chance.
+  if (faultlessSeeds > settings.seeds / 2) {
+    emitWarning(`simulateStore passed, but ${faultlessSeeds} of its seeds ended before the first fault; await chaos`);
+  }
+  if (hasBorrowedClerk) {
+    const remedy = "use the Clerk that spawn passes to it";
+    emitWarning(`a program has called a Clerk of cluster.clerk(), so it escapes its crashes and pauses; ${remedy}`);
   }
   if (calls > 0 && successfulCalls === 0) {
     emitWarning(`simulateStore passed, but none of its ${calls} calls succeeded; assert that the work gets done`);

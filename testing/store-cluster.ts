@@ -11,7 +11,7 @@ import {
   type Random,
   type Runtime,
 } from "../runtime/index.js";
-import { clientActor, clientName, type NetObserver, type Process } from "../sim/internal.js";
+import { clientActor, clientName, runningScopes, type NetObserver, type Process } from "../sim/internal.js";
 import { CallObserver, type CallContext } from "./calls.js";
 import { APP_FAULTS, Chaos, SERVER_FAULTS } from "./chaos.js";
 import type { ChaosOptions, FaultKind, PartitionSide, SimulatedCluster } from "./contract.js";
@@ -39,6 +39,7 @@ export interface RunContext extends CallContext {
   readonly messages: NetObserver;
   /** The names of the programs and of the test's Clerks, by client number. */
   readonly clientNames: string[];
+  readonly onBorrowedClerk: () => void;
   readonly onProgramError: (name: string, error: unknown) => void;
 }
 
@@ -57,6 +58,9 @@ export class StoreCluster implements SimulatedCluster {
   readonly #moments = new Moments();
   readonly #partitions: Partitions;
   readonly #chaos: Chaos;
+  readonly #observers = new Map<Member, CallObserver>();
+  /** The numbers of unfinished calls of `chaos` and `leader`. */
+  readonly #pending = { chaos: 0, leader: 0 };
 
   constructor(settings: Settings, context: RunContext) {
     const { runtime, recorder, messages, log, onlyFaults } = context;
@@ -90,6 +94,24 @@ export class StoreCluster implements SimulatedCluster {
       log,
       onlyFaults,
     });
+    // A body may destructure its cluster.
+    for (const name of ["clerk", "spawn", "machine", "leader", "partition", "heal", "chaos"] as const) {
+      Reflect.set(this, name, this[name].bind(this));
+    }
+  }
+
+  get isInChaos(): boolean {
+    return this.#pending.chaos > 0;
+  }
+
+  /** Describes what the test and its programs wait for. */
+  waiting(): string[] {
+    const lines = [...this.#observers].flatMap(([{ name }, { waiting }]) =>
+      waiting.length === 0 ? [] : `${name} waits in ${waiting.join(", ")}`,
+    );
+    if (this.#pending.leader > 0) lines.unshift("the test waits for a leader with a majority");
+    if (this.isInChaos) lines.unshift("chaos is still running");
+    return lines;
   }
 
   clerk(...surplus: unknown[]): Clerk {
@@ -107,6 +129,9 @@ export class StoreCluster implements SimulatedCluster {
       describeWaiting: (reporter) => runtime.describeWaiting(reporter),
     };
     const calls = new CallObserver(this.#context, member.actor);
+    calls.onCall = () => {
+      if (runningScopes()?.current.clock !== this.clock) this.#context.onBorrowedClerk();
+    };
     return this.#makeClerk(member, calls, this.#servers.cluster.clientEnds(client), own);
   }
 
@@ -147,13 +172,13 @@ export class StoreCluster implements SimulatedCluster {
   }
 
   async leader(): Promise<number> {
-    const stopReporting = this.#context.runtime.describeWaiting(() => ["the test waits for a leader with a majority"]);
+    this.#pending.leader++;
     let leader = this.#servers.leader();
     while (leader === undefined) {
       await this.clock.sleep(LEADER_POLL_MS);
       leader = this.#servers.leader();
     }
-    stopReporting();
+    this.#pending.leader--;
     return leader.actor;
   }
 
@@ -184,7 +209,9 @@ export class StoreCluster implements SimulatedCluster {
     checkIsOptions("chaos", options, ["faults"]);
     const { faults = ALL_FAULTS } = checkChaosOptions(options, "");
     if (faults.length === 0) throw mustBe("faults", `a list with one or more of ${ALL_FAULTS.join(", ")}`, faults);
+    this.#pending.chaos++;
     await this.#chaos.run(ms, faults);
+    this.#pending.chaos--;
     // This is checked last, because a test may spawn its programs while the chaos runs.
     if (!faults.some((kind) => this.#hasTarget(kind))) {
       const remedy = "spawn a program, add servers, or choose other faults";
@@ -206,6 +233,7 @@ export class StoreCluster implements SimulatedCluster {
     const clerk = new KVClerk({ name: KV_SERVICE, servers, runtime });
     this.#context.history.attach(KVClerk.clientOf(clerk));
     calls.attach(clerk);
+    this.#observers.set(member, calls);
     this.#members.set(clerk, member);
     return clerk;
   }
