@@ -37,6 +37,13 @@ install_adapters() {
   in_adapters npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
 
+in_libraries() { (cd "$scratch/libraries" && "$@"); }
+
+install_libraries() {
+  cp -R "$top/.ci/libraries" "$scratch/" || return
+  in_libraries npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
+}
+
 in_runners() { (cd "$scratch/runners" && "$@"); }
 
 # This project has no "type" and no configuration, as a new CommonJS application has none.

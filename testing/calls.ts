@@ -85,7 +85,8 @@ export class CallObserver {
         return result;
       },
       (error: Partial<KvraftError> | undefined) => {
-        if (call !== undefined) this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String(error?.code ?? ""));
+        if (call !== undefined)
+          this.#recordEnd(call, error?.maybeApplied ? "info" : "fail", String((error?.code as unknown) ?? ""));
         throw error;
       },
     );

@@ -11,7 +11,10 @@ const server = require("kvraft/server");
 jest.useRealTimers();
 
 register(test, register.timersOf(jest), server);
-registerSimulated(test, (actual, expected) => expect(actual).toBe(expected), require("kvraft/testing"));
+function assertEqual(actual, expected) {
+  expect(actual).toBe(expected);
+}
+registerSimulated(test, assertEqual, require("kvraft/testing"));
 
 const subpaths = Object.keys(require("kvraft/package.json").exports).filter((path) => path !== "./package.json");
 test.each(subpaths)("%s loads", (subpath) => {

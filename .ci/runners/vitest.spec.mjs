@@ -10,4 +10,7 @@ vi.useRealTimers();
 const testing = await import("kvraft/testing");
 
 register(test, register.timersOf(vi), server);
-registerSimulated(test, (actual, expected) => expect(actual).toBe(expected), testing);
+function assertEqual(actual, expected) {
+  expect(actual).toBe(expected);
+}
+registerSimulated(test, assertEqual, testing);

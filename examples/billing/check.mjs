@@ -10,7 +10,7 @@ import { BillingWorker } from "./worker.mjs";
 const options = { seeds: { type: "string", default: "100" }, mistake: { type: "string" } };
 const { seeds, mistake } = parseArgs({ options }).values;
 if (mistake !== undefined && !Object.hasOwn(MISTAKES, mistake)) {
-  console.error(`there is no mistake "${mistake}"; choose one of ${Object.keys(MISTAKES).join(", ")}`);
+  console.error(`there is no mistake ${JSON.stringify(mistake)}; choose one of ${Object.keys(MISTAKES).join(", ")}`);
   process.exit(2);
 }
 

@@ -51,7 +51,7 @@ const LOSES_SOMETHING: Readonly<Record<string, string>> = {
   "new Clerks": "signal timeoutMs",
   "new Client": "signal timeoutMs",
   "new Proposer": "signal timeoutMs",
-  simulate: "signal timeoutMs limit",
+  simulate: "timeoutMs limit",
   // The data would not be in that directory. From here on, `limit` is a misspelling of the option `limits`.
   makePaxos: "dataDir",
   makeRaft: "dataDir",

@@ -38,7 +38,7 @@ test.each([
   );
   histories.faultBegan({ fault: { kind: "diskFull" }, servers: [story.fullServer] } as never);
   for (const index of [1, 2]) {
-    whole.apply([OpKind.put, "k", `${index}`], { rules: 4, limits: { ...NO_LIMITS, historyBytes: 1e5 } } as never);
+    whole.apply([OpKind.put, "k", `${index}`], { rules: 4, limits: { ...NO_LIMITS, historyBytes: 1e5 } });
     histories.applied({ server: 0, index } as never);
   }
   histories.snapshotTaken({ server: 1, index: story.snapshotIndex } as never);
