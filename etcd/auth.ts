@@ -10,9 +10,9 @@
 import type { X509Certificate } from "node:crypto";
 
 import { getOrMake, Shares, timeOfDay } from "../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../service/internal.js";
 import { clientNamesOf, clientOf, DEFAULT_USER, parseUserSecret, Passwords } from "../transport/index.js";
 import { UserPasswords, verifiersOf, type Secret } from "../transport/index.js";
+import { supports } from "../service/internal.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { isToken, nameInToken, SignedTokens, TokenKind, Tokens } from "./auth-tokens.js";
 import { Confirmation } from "./confirmation.js";
@@ -255,7 +255,7 @@ class Authenticator {
     const verifier = passwords.findVerified(secret, verifiers) ?? passwords.verify(secret, verifiers);
     if (user === undefined) return this.#noSuchUser(name);
     if (verifier === undefined) return new Refusal("the password is not the user's present secret", name);
-    const maySign = this.#replica.server.versions.cluster >= CLUSTER_VERSION_3 || verifier !== user.verifier;
+    const maySign = supports(this.#replica.server.versions.cluster, "userDetails") || verifier !== user.verifier;
     if (maySign) return { user, token: this.#signed.issue(user, verifier, secret.seed) };
     return { user, token: (this.#accepted[0] as Accepted).tokens.of(TokenKind.userSecret, user) };
   }

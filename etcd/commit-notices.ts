@@ -3,6 +3,7 @@
 
 import type { TimerHandle } from "../runtime/index.js";
 import { QueryKind } from "../kvraft/internal.js";
+import { supports } from "../service/internal.js";
 import type { Replica } from "./replica.js";
 
 const RENEW_MS = 1500;
@@ -44,7 +45,7 @@ export class CommitNotices {
     const replica = this.#replica;
     const { raft, versions } = replica.server;
     this.#renewIn(RENEW_MS);
-    if (replica.leader === null || raft.getState().isLeader || versions.cluster < 2) return;
+    if (replica.leader === null || raft.getState().isLeader || !supports(versions.cluster, "etcdApi")) return;
     // Unlike `linearize`, the bare query writes nothing to an empty store. The next renewal makes up for a failure.
     replica.query([QueryKind.readIndex]).catch(() => {});
   }

@@ -20,6 +20,7 @@ import {
   StepKind,
 } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
+import { supports } from "../service/internal.js";
 import { CHEAP_WORK, estimateWork } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, isEtcdError, shardedError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
@@ -260,7 +261,7 @@ export class Replica {
   }
 
   get #hasBegun(): boolean {
-    return this.store.revision > 0 && this.server.versions.cluster >= 2;
+    return this.store.revision > 0 && supports(this.server.versions.cluster, "etcdApi");
   }
 
   /** Raises an empty store to revision 1 with an empty transaction, so that no later change can get the revision of a reply. */

@@ -1,6 +1,6 @@
 // The cluster version that each command and query needs.
 
-import { CLUSTER_VERSION_3 } from "../service/internal.js";
+import { SINCE } from "../service/internal.js";
 import {
   ExpireAt,
   GrantAt,
@@ -22,13 +22,13 @@ const MAX_V1_TTL_MS = 2 ** 31 - 1;
 export function minClusterVersion(op: WriteOp | LeaderOp): number {
   switch (op[0]) {
     case OpKind.expire:
-      return op[ExpireAt.ifEmpty] === true ? CLUSTER_VERSION_3 : 2;
+      return op[ExpireAt.ifEmpty] === true ? SINCE.expireIfEmpty : 2;
     case OpKind.checkpoint:
       return 2;
     case OpKind.touch:
-      return CLUSTER_VERSION_3;
+      return SINCE.ttlCalls;
     case OpKind.increment:
-      return op[IncrementAt.ttlMs] === undefined ? 2 : CLUSTER_VERSION_3;
+      return op[IncrementAt.ttlMs] === undefined ? 2 : SINCE.ttlCalls;
     case OpKind.transaction: {
       const steps = [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]];
       return Math.max(op[TransactionAt.conditions].some(isRange) ? 2 : 1, ...steps.map(minVersionOfStep));
@@ -43,14 +43,14 @@ export function minClusterVersion(op: WriteOp | LeaderOp): number {
 }
 
 function minVersionOfStep(op: TransactionOp): number {
-  if (keepsLease(op)) return CLUSTER_VERSION_3;
+  if (keepsLease(op)) return SINCE.ttlCalls;
   return (op[0] === OpKind.put || op[0] === OpKind.putIf) && op.length > 4 ? 2 : 1;
 }
 
 /** Returns the cluster version that a client must confirm before it sends this query, or 0 if it need not ask. */
 export function minVersionOfQuery(query: Query): number {
   if (typeof query === "string") return 0;
-  return query[0] === QueryKind.list && query[ListQueryAt.flags] !== undefined ? CLUSTER_VERSION_3 : 0;
+  return query[0] === QueryKind.list && query[ListQueryAt.flags] !== undefined ? SINCE.listFlags : 0;
 }
 
 /** Lets a client hold back the calls that the cluster version does not allow yet. */

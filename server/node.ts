@@ -4,7 +4,7 @@ import { EventEmitter } from "node:events";
 
 import type { Clerk } from "../kvraft/internal.js";
 import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
-import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../service/internal.js";
+import { supports, VersionError, versionTooLow } from "../service/internal.js";
 import { Assembly } from "./assembly/assembly.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./assembly/node-options.js";
 import { nodeStatus } from "./assembly/node-status.js";
@@ -176,7 +176,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     // A replica that lags may show too low a version, with which a change would be refused or a removal not remembered.
     if (service.versions.cluster < versionOf(removal ?? given)) await this.#parts.access.untilCurrent();
     const { cluster } = service.versions;
-    const command = removal !== null && cluster >= CLUSTER_VERSION_3 ? removal : given;
+    const command = removal !== null && supports(cluster, "userDetails") ? removal : given;
     if (versionOf(command) > cluster) throw new VersionError(versionTooLow(versionOf(command), cluster, true));
     return this.rsm<UserCommand, boolean>(group).submit(command, ADMIN_DEADLINE);
   }

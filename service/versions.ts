@@ -7,17 +7,14 @@
 import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../consensus/index.js";
+import { supports } from "./features.js";
 import { OkReplyAt, Status, type Reply } from "./messages.js";
 import type { StateLimits } from "./state-machine.js";
 
 /** The cluster version of a log that has no version entry. */
 export const FIRST_CLUSTER_VERSION = 1;
-/** The cluster version that every log entry, snapshot field and message needs that release 0.2.0 does not know. */
-export const CLUSTER_VERSION_3 = 3;
-/** The cluster version that every log entry, snapshot field and message needs that release 0.3.0 does not know. */
-export const CLUSTER_VERSION_4 = 4;
-/** The newest cluster version that this release supports. docs/upgrades.md lists what each one adds. */
-export const CLUSTER_VERSION: number = CLUSTER_VERSION_4;
+/** The newest cluster version that this release supports. features.ts lists what each one adds. */
+export const CLUSTER_VERSION: number = 4;
 /** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
 export const FIRST_RULES = 1;
 
@@ -158,7 +155,7 @@ export class Upgrader {
 /** Returns the limits that a leader puts into force under this cluster version. */
 export function limitsUnder(clusterVersion: number, limits: StateLimits): StateLimits {
   const { heapBytes, ...others } = limits;
-  if (clusterVersion >= CLUSTER_VERSION_3 || heapBytes === undefined) return limits;
+  if (supports(clusterVersion, "memoryBudget") || heapBytes === undefined) return limits;
   return { ...others, stateBytes: Math.min(others.stateBytes, heapBytes) };
 }
 

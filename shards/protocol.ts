@@ -7,7 +7,7 @@
 import { isCount } from "../runtime/index.js";
 import { isQuery, isStreamQuery, isWriteOp, minClusterVersion, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
-import { CLUSTER_VERSION_3 } from "../service/internal.js";
+import { SINCE } from "../service/internal.js";
 import { MAX_SHARDS } from "./config.js";
 
 export const ShardKind = {
@@ -185,10 +185,10 @@ export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
 export function minVersionOfShardCommand(command: ShardCommand): number {
   if (command[0] === ShardKind.routed) {
     const version = minClusterVersion(command[RoutedAt.inner]);
-    return version >= CLUSTER_VERSION_3 ? version : 0;
+    return version > SINCE.shards ? version : 0;
   }
-  if (command[0] === ShardKind.install) return command[InstallAt.checksum] === undefined ? 0 : CLUSTER_VERSION_3;
-  return command[0] === ShardKind.activate || command[0] === ShardKind.resume ? CLUSTER_VERSION_3 : 0;
+  if (command[0] === ShardKind.install) return command[InstallAt.checksum] === undefined ? 0 : SINCE.transferChecksums;
+  return command[0] === ShardKind.activate || command[0] === ShardKind.resume ? SINCE.liveMoves : 0;
 }
 
 const MAX_TEXT_LENGTH = 4096;

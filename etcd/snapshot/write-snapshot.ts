@@ -5,6 +5,7 @@ import { createHash } from "node:crypto";
 
 import { etcdRowOf, fromByteString, SortedList, toByteString } from "../../kvraft/internal.js";
 import type { ByteString, KvStore } from "../../kvraft/internal.js";
+import { supports } from "../../service/internal.js";
 import { keyValueOf } from "../kv-responses.js";
 import type { KeyValue } from "../messages.js";
 import { encodeFrame, FRAME_HEADER_BYTES } from "../wire/protobuf-encode.js";
@@ -39,7 +40,9 @@ export class SnapshotWriter {
   constructor(store: KvStore, nowMs: number) {
     this.#keys = new FrozenKeys(store);
     this.#leases = leaseRows(store.leases, store.leases.list(), nowMs);
-    this.#bytesOfKey = store.view.clusterVersion < 2 ? (key) => toByteString(fromByteString(key)) : (key) => key;
+    this.#bytesOfKey = !supports(store.view.clusterVersion, "byteKeys")
+      ? (key) => toByteString(fromByteString(key))
+      : (key) => key;
     this.revision = this.#keys.revision;
     this.heapBytes = heapToWrite(store, this.#keys.changeCount);
   }

@@ -8,7 +8,7 @@
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then.
 
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, type WallClocks } from "../../service/internal.js";
+import { supports, type WallClocks } from "../../service/internal.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { setsTtl, withStamp, type Stamp } from "../stamps.js";
@@ -98,7 +98,7 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   get #countsDowntime(): boolean {
-    return this.#options.wallClocks !== undefined && this.#options.clusterVersion() >= CLUSTER_VERSION_3;
+    return this.#options.wallClocks !== undefined && supports(this.#options.clusterVersion(), "ttlDowntime");
   }
 
   /** A server may lead before it has restored the snapshot that it began with. The expiry begins only after that. */
@@ -126,7 +126,7 @@ export class LeaseExpiry implements LeaseListener {
   logRenewals(ids: readonly Int64[]): Promise<void> | null {
     const { clusterVersion, leases } = this.#options;
     const expiry = this.#expiry;
-    if (clusterVersion() < 2) return null;
+    if (!supports(clusterVersion(), "leaseClock")) return null;
     // A server that was deposed after its read barrier cannot log anything. The next barrier redirects the client.
     if (expiry === null) return this.#options.leadingTerm() === 0 ? Promise.resolve() : null;
     const unlogged = ids.flatMap((id) => {
@@ -150,7 +150,7 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   timeLeft(lease: Granted): number | undefined {
-    if (this.#options.clusterVersion() < CLUSTER_VERSION_3) return undefined;
+    if (!supports(this.#options.clusterVersion(), "ttlCalls")) return undefined;
     return Math.min(lease.ttlMs, Math.ceil(this.remainingMs(lease)));
   }
 
@@ -208,7 +208,12 @@ class Expiry {
     const { clock, clusterVersion, wallClocks, writers } = this.#options;
     if (this.#isClosed || this.#defers(() => this.#begin(hasPolled))) return;
     const leases = this.#options.leases();
-    if (!hasPolled && wallClocks !== undefined && leases.ttlClock.leases > 0 && clusterVersion() >= CLUSTER_VERSION_3)
+    if (
+      !hasPolled &&
+      wallClocks !== undefined &&
+      leases.ttlClock.leases > 0 &&
+      supports(clusterVersion(), "ttlDowntime")
+    )
       return void wallClocks.poll().then(() => this.#begin(true));
     if (writers !== undefined) {
       const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
@@ -310,7 +315,8 @@ class Expiry {
     if (this.#renewalWaiters.length > 0 || this.#renewals.size > 0) return nowMs;
     if (leases.size === 0) return Infinity;
     // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
-    if (this.#options.clusterVersion() < 2) return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
+    if (!supports(this.#options.clusterVersion(), "leaseClock"))
+      return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
     if (leases.term < this.term) return nowMs;
     if (!leases.needsClock) return Infinity;
     // A new leader writes checkpoints more often, so that TTLs also run out in a cluster that keeps restarting.
@@ -344,7 +350,7 @@ class Expiry {
 
   async #expire(nowMs: number): Promise<void> {
     const { clusterVersion, propose } = this.#options;
-    const isBatched = clusterVersion() >= 2;
+    const isBatched = supports(clusterVersion(), "leaseClock");
     const isOverdue = this.#hasOverdue;
     const ids: Int64[] = [];
     for (
@@ -393,7 +399,7 @@ class Expiry {
   async #checkpoint(nowMs: number): Promise<void> {
     const { clock, clusterVersion, leases, propose } = this.#options;
     this.#checkpointedAt = nowMs;
-    if (this.#start === null || clusterVersion() < 2) return;
+    if (this.#start === null || !supports(clusterVersion(), "leaseClock")) return;
     const renewed = [...this.#renewals].slice(0, Math.min(MAX_RENEWALS, this.#maxIds));
     for (const id of renewed) this.#renewals.delete(id);
     const waiters = this.#renewalWaiters;
@@ -402,7 +408,7 @@ class Expiry {
     const clockMs = this.#start.clockMs + Math.floor(nowMs - this.#start.atMs);
     const op: LeaderOp = [OpKind.checkpoint, this.term, clockMs, renewed];
     const isNeeded = leases().ttlClock.leases > 0 || (this.#catchingUp !== undefined && !this.#hasStamped);
-    const stamp = isNeeded && clusterVersion() >= CLUSTER_VERSION_3 ? this.stamp() : undefined;
+    const stamp = isNeeded && supports(clusterVersion(), "ttlDowntime") ? this.stamp() : undefined;
     await propose(stamp === undefined ? op : withStamp(op, stamp)).then(
       () => void (this.#hasStamped ||= stamp !== undefined),
       (error: unknown) => {

@@ -5,7 +5,7 @@
 // the store's leader, which also finds what an earlier leader has missed and what has arrived with a shard.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { supports } from "../../service/internal.js";
 import { OpKind, type LeaderOp } from "../commands.js";
 import type { Granted, Leases } from "../store/leases.js";
 
@@ -68,7 +68,9 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
     const ids = orphans.slice(at, at + maxIds).flatMap((lease) => (isEmpty(lease) ? lease.id : []));
     if (ids.length === 0) continue;
     // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted too.
-    await propose(clusterVersion() < CLUSTER_VERSION_3 ? [OpKind.expire, term, ids] : [OpKind.expire, term, ids, true]);
+    await propose(
+      !supports(clusterVersion(), "expireIfEmpty") ? [OpKind.expire, term, ids] : [OpKind.expire, term, ids, true],
+    );
   }
 }
 

@@ -1,7 +1,7 @@
 import { checkOptions } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { Method, NO_LIMITS, otherEnds, ReplicatedService, WallClocks } from "../../service/internal.js";
+import { Method, NO_LIMITS, otherEnds, ReplicatedService, supports, WallClocks } from "../../service/internal.js";
 import type { ServiceOptions, StateLimits } from "../../service/internal.js";
 import { isQuery, isWriteOp } from "../command-checks.js";
 import { OpKind, QueryKind } from "../commands.js";
@@ -218,7 +218,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
       const batch = ids.slice(at, at + LEASES_PER_ENTRY);
       const { propose, leadingTerm } = this.hostLog;
-      if (this.versions.cluster >= 2) await propose([OpKind.expire, leadingTerm(), batch]);
+      if (supports(this.versions.cluster, "leaseClock")) await propose([OpKind.expire, leadingTerm(), batch]);
       else await Promise.all(batch.map((id) => propose([OpKind.revoke, id as number])));
     }
   }
@@ -252,7 +252,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     caller: Caller | undefined,
   ): readonly (WriteOp | null)[] {
     const stamped = ops.some(setsTtl) ? ops.map((op) => this.#host.stamped(op)) : ops;
-    return caller && this.hasOwners && this.versions.cluster >= 2 ? withOwners(stamped, caller) : stamped;
+    return caller && this.hasOwners && supports(this.versions.cluster, "leaseOwners")
+      ? withOwners(stamped, caller)
+      : stamped;
   }
 
   protected override prepare(queries: readonly Query[]): Promise<unknown> | null {

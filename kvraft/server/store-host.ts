@@ -3,7 +3,7 @@
 
 import { SLICE_WORK, TimeSlicer, turnsOf, workDone, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { supports } from "../../service/internal.js";
 import {
   ChangesQueryAt,
   LeaseTtlQueryAt,
@@ -97,11 +97,11 @@ export class StoreHost {
     if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
     const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
     const version = this.#log.clusterVersion();
-    if (version < 2) return result;
+    if (!supports(version, "streams")) return result;
     if (query[0] === QueryKind.list)
       return withOrder(result as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
     if (!isProbe(query)) return result;
-    return [...(result as ChangesResult), HAS_STREAMS, ...(version >= CLUSTER_VERSION_3 ? [version] : [])] as never;
+    return [...(result as ChangesResult), HAS_STREAMS, ...(supports(version, "ttlCalls") ? [version] : [])] as never;
   }
 
   /**

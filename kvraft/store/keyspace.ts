@@ -7,7 +7,7 @@
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
 import { charge, KeySet, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, type ApplyContext } from "../../service/internal.js";
+import { SINCE, supports, type ApplyContext } from "../../service/internal.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -82,13 +82,13 @@ export class Keyspace {
 
   /** Returns the estimated memory that `limits.stateBytes` bounds, including deleted items that are not yet garbage-collected. */
   bytesIn(clusterVersion: number): number {
-    if (clusterVersion < 2) return this.#bytes;
+    if (!supports(clusterVersion, "surcharges")) return this.#bytes;
     return this.#bytes + this.#surcharge + this.leases.sharedCount * Surcharge.lease;
   }
 
   /** The part of the estimated memory that lies on V8's heap, which `limits.heapBytes` bounds. */
   get heapBytes(): number {
-    return this.bytesIn(CLUSTER_VERSION_3) - this.#offHeapBytes;
+    return this.bytesIn(SINCE.memoryBudget) - this.#offHeapBytes;
   }
 
   /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
@@ -182,7 +182,7 @@ export class Keyspace {
     yield* this.#noteDeleted(removed);
     for (const chunk of chunks) this.#garbage.push(chunk);
     // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on that.
-    for (const chunk of clusterVersion < 2 && this.leases.size > 0 ? chunks : []) {
+    for (const chunk of !supports(clusterVersion, "boundedWork") && this.leases.size > 0 ? chunks : []) {
       if (!this.hasGarbage) break;
       charge(chunk.length >>> 2);
       if (chunk.some(({ lease }) => lease !== 0)) yield* this.collectAll();
@@ -214,7 +214,7 @@ export class Keyspace {
     if (steps.some(isRemoval)) yield* this.collectAll();
     // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1 revives only
     // the leases that ended before the rollback. That loses the lease, but all version 1 replicas must behave alike.
-    const revivable = clusterVersion < 2 ? this.leases.ended() : null;
+    const revivable = !supports(clusterVersion, "leaseClock") ? this.leases.ended() : null;
     const restore = (item: Item): void => {
       if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
       this.add(item);
@@ -288,7 +288,7 @@ export function growthOf(
 ): number {
   const { value, bytes, lease } = next;
   const growth = item === undefined ? ITEM_BYTES + key.length + bytes : bytes - item.bytes;
-  if (clusterVersion < 2) return growth;
+  if (!supports(clusterVersion, "surcharges")) return growth;
   const other = item === undefined ? 0 : -valueSurcharge(item.value, item.bytes, item.lease);
   return growth + valueSurcharge(value, bytes, lease) + other;
 }

@@ -4,7 +4,7 @@
 // they enter, and their results as they leave.
 
 import { mustPause, runToEnd, type Steps } from "../../runtime/index.js";
-import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
+import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
 import { minClusterVersion } from "../command-versions.js";
 import {
   ChangesQueryAt,
@@ -154,7 +154,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Below cluster version 2 there is no Compact. */
   get #isHistoryLasting(): boolean {
-    return this.retention?.lastsUntilCompacted === true && this.#clusterVersion >= 2;
+    return this.retention?.lastsUntilCompacted === true && supports(this.#clusterVersion, "etcdApi");
   }
 
   /** Counts the revisions from `oldest` on that the history has lost although they were not compacted. */
@@ -181,18 +181,18 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   onRules(clusterVersion: number): void {
     this.#clusterVersion = clusterVersion;
-    if (clusterVersion >= 2 && !this.#keys.isUpgraded) runToEnd(this.prepareRules(clusterVersion));
+    if (supports(clusterVersion, "byteKeys") && !this.#keys.isUpgraded) runToEnd(this.prepareRules(clusterVersion));
   }
 
   /** @internal */
   *prepareRules(clusterVersion: number): Steps {
-    if (clusterVersion < 2 || this.#keys.isUpgraded) return;
+    if (!supports(clusterVersion, "byteKeys") || this.#keys.isUpgraded) return;
     yield* this.#keys.upgradeInSteps();
     yield* this.#history.upgrade();
   }
 
   get #unknown(): 0 | 1 {
-    return this.#clusterVersion >= 2 ? 1 : 0;
+    return supports(this.#clusterVersion, "etcdApi") ? 1 : 0;
   }
 
   // ---- queries ------------------------------------------------------------------------------------------------------------
@@ -318,7 +318,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
     const { oldest } = view.history;
     // The snapshots of cluster version 1 depend on when the history is compacted.
-    yield* record(changes, view, historyBytes, this.#clusterVersion >= 2 && this.onWork !== undefined);
+    yield* record(
+      changes,
+      view,
+      historyBytes,
+      supports(this.#clusterVersion, "boundedWork") && this.onWork !== undefined,
+    );
     this.#countEvictions(oldest);
     const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);
     if (this.listener !== undefined) yield* this.listener.onChanges(changes);

@@ -1,4 +1,5 @@
 import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
 import { KeyValueAt, ListFlag, ListQueryAt } from "../commands.js";
 import type { QueryResult, ChangesResult, Compacted, KeyValue, ListQuery, Span, TimedKeyValue } from "../commands.js";
 import { fromByteString } from "../keys.js";
@@ -63,7 +64,10 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
   if (revision < view.history.oldest - 1) return [view.history.oldest];
   const item = itemAt(view, key, view.items.get(key), revision);
   const row = item && rowOf(item, view.unknown);
-  const lease = item === null || item.lease === 0 || view.clusterVersion < 2 ? undefined : view.leases.get(item.lease);
+  const lease =
+    item === null || item.lease === 0 || !supports(view.clusterVersion, "leaseClock")
+      ? undefined
+      : view.leases.get(item.lease);
   if (lease === undefined) return [revision, row];
   const remainingMs = view.leases.listener?.timeLeft?.(lease);
   return [revision, remainingMs === undefined ? row : [...(row as KeyValue), remainingMs], ...termsOf(lease)];
@@ -139,7 +143,7 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
     const row = rowOf(item, view.unknown, keysOnly);
     const rowBytes = ITEM_BYTES + utf8Length(row[KeyValueAt.key]) + (keysOnly ? 0 : item.bytes);
     const isFull = isLate || bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
-    if (isFull && revision === view.revision && view.clusterVersion >= 2)
+    if (isFull && revision === view.revision && supports(view.clusterVersion, "streams"))
       return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
     rows.push(hasTtl ? withTtl(view, item, row) : row);

@@ -3,6 +3,7 @@
 // UTF-8, and otherwise as bytes.
 
 import { decode, encodeBriefly, InvariantError } from "../../runtime/index.js";
+import { SINCE, supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import { decodeUtf8, isAscii, toVersion1Key, utf8Of } from "../keys.js";
 import { History, pastOf, type Past } from "./history.js";
@@ -35,7 +36,7 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   const { compacted, deletedVersion, floor, leases } = keys;
   const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
   const timed = [...common, leases.clockMs, leases.term] as const;
-  if (clusterVersion < 2) return common;
+  if (!supports(clusterVersion, "byteKeys")) return common;
   if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, leases.ttlClock.ms, leases.ttlClock.wallMs];
   return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
 }
@@ -76,7 +77,7 @@ function cellOfKey(key: string): Value {
 
 function keyOfCell(cell: Value, clusterVersion: number): string {
   if (typeof cell !== "string") return Buffer.from(cell).toString("latin1");
-  return clusterVersion < 2 ? toVersion1Key(cell) : utf8Of(cell);
+  return supports(clusterVersion, "byteKeys") ? utf8Of(cell) : toVersion1Key(cell);
 }
 
 const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[] => [
@@ -171,8 +172,8 @@ export class RestoredState {
     readChunk(chunk, this.clusterVersion, {
       header: ([, revision, deletedVersion, historyRevisions, clockMs, ...later]) => {
         const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0] = later;
-        if (clockMs !== undefined) this.clusterVersion = 2;
-        if (this.clusterVersion >= 2) keyspace.upgrade();
+        if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
+        if (supports(this.clusterVersion, "byteKeys")) keyspace.upgrade();
         this.revision = revision;
         keyspace.deletedVersion = deletedVersion;
         keyspace.floor = floor;
@@ -205,7 +206,7 @@ export class RestoredState {
    */
   finish(): boolean {
     const { leases } = this.keyspace;
-    if (this.clusterVersion < 2) return false;
+    if (!supports(this.clusterVersion, "leaseClock")) return false;
     const unchecked = (this.#unchecked ??= leases.list());
     for (const lease of unchecked.splice(-SLICE_LEASES)) if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
     return unchecked.length > 0;

@@ -1,6 +1,7 @@
 // Applies a transaction: evaluates its conditions, runs one branch, and rolls that branch back if the store refuses a step.
 
 import { mustPause, someInSteps, type Steps } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
 import {
   GetAt,
   isRange,
@@ -39,7 +40,7 @@ export function* applyTransaction(
   const isTrue = yield* areMet(conditions, store);
   const ops = isTrue ? then : otherwise;
   if (yield* reusesLease(ops, store.keys)) return [Refused.lease, 0, 0];
-  const dryOps = context.rules < 2 ? null : yield* dryRunOf(ops, store.keys);
+  const dryOps = supports(context.rules, "boundedWork") ? yield* dryRunOf(ops, store.keys) : null;
   const dryResult = dryOps && (yield* run(store, dryOps, withoutStoreLimits(context), isTrue, true));
   return dryResult && typeof dryResult[0] === "number" ? dryResult : yield* run(store, ops, context, isTrue, false);
 }

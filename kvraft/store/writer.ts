@@ -7,6 +7,7 @@
 // A command runs in steps, between which the server may pause it. Only those that `isQuick` names skip that.
 
 import { chargeBytes, mustPause, runToEnd, utf8Length, type Steps } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
 import {
   AppendAt,
   CheckpointAt,
@@ -150,7 +151,7 @@ export class Writer {
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
         // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL may.
-        const isRenewed = queue !== undefined || context.rules < 2;
+        const isRenewed = queue !== undefined || !supports(context.rules, "leaseClock");
         yield* keys.makeRoom(maxGrowthOf(key, value), context);
         const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
         if (typeof result !== "number") return result;
@@ -245,7 +246,7 @@ export class Writer {
   #transact(op: TransactionWrite, context: WriteContext): Steps<WriteResult> {
     return applyTransaction(op, context, {
       keys: this.#keys,
-      unknown: context.rules >= 2 ? 1 : 0,
+      unknown: supports(context.rules, "etcdApi") ? 1 : 0,
       write: (step, stepContext) => this.#write(step, stepContext),
       revision: () => this.#revision,
       rollBack: this.#undo(context),
@@ -270,7 +271,8 @@ export class Writer {
     const { leases } = keys;
     // A lease without keys takes memory too, so it counts against the limit.
     const wanted = (): number =>
-      keys.bytesIn(context.rules) + (context.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
+      keys.bytesIn(context.rules) +
+      (!supports(context.rules, "surcharges") ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
     yield* keys.makeRoom(wanted() - keys.bytesIn(context.rules), context);
     if (!keys.hasCapacity(wanted, context.limits.stateBytes))
       return [Refused.stateBytes, wanted(), context.limits.stateBytes];
@@ -301,7 +303,7 @@ export class Writer {
   *#revoke(id: Int64, context: WriteContext): Steps<number> {
     const keyCount = this.#keys.leaseOf(id)?.keyCount;
     if (keyCount === undefined) return 0;
-    if (keyCount > LARGE_LEASE_KEYS && context.rules >= 2) {
+    if (keyCount > LARGE_LEASE_KEYS && supports(context.rules, "boundedWork")) {
       this.#deleteLazily(yield* this.#keys.hide(id));
       return 1;
     }
@@ -355,7 +357,7 @@ export class Writer {
     if (typeof result !== "number") leases.take(lease);
     if (typeof result !== "number") return result;
     // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
-    if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
+    if (supports(context.rules, "leaseClock")) keys.attach(keys.items.get(key) as Item);
     return result;
   }
 
@@ -378,7 +380,7 @@ export class Writer {
     const version = this.#keys.deletedVersion + 1;
     const modified = context.rules === 0 ? 0 : revision;
     // Snapshots of cluster version 1 cannot store the base.
-    const base = context.rules < 2 ? 0 : version - 1;
+    const base = supports(context.rules, "etcdApi") ? version - 1 : 0;
     this.#keys.add({ key, value: own, bytes, version, base, created: modified, modified, lease });
     return version;
   }
@@ -395,7 +397,7 @@ export class Writer {
     const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
     // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
-    const isBrief = context.rules >= 2 && !this.leases.isInTransaction;
+    const isBrief = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
     const revision = this.#next();
     this.#steps.push(
       isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),

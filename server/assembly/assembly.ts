@@ -10,6 +10,7 @@ import type { Runtime, Sockets } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
 import type { Logger, Memory, TransportLimits, TransportServer } from "../../transport/index.js";
+import { supports } from "../../service/internal.js";
 import { NodeBackups } from "../backup/node-backups.js";
 import { adviseSalvage } from "../backup/only-copy.js";
 import { addressText } from "../config/address-text.js";
@@ -23,7 +24,7 @@ import { clusterViewOf } from "../group/cluster-view.js";
 import { engineOptionsOf } from "../group/config.js";
 import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
-import { MEMBERS_VERSION, type Identity } from "../identity/identity.js";
+import { type Identity } from "../identity/identity.js";
 import { measureCapacity } from "../membership/capacity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
 import { Joining } from "../membership/joining.js";
@@ -298,7 +299,7 @@ export class Assembly implements NodeParts {
 
   /** Drops the calls of an unlisted group below the cluster version that has members, because a peer may lack the group. */
   #fromMembersVersion(end: ClientEnd): ClientEnd {
-    const isAwake = (): boolean => this.#clusterView.reachedVersion() >= MEMBERS_VERSION;
+    const isAwake = (): boolean => supports(this.#clusterView.reachedVersion(), "memberChanges");
     return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
   }
 

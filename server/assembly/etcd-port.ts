@@ -3,6 +3,7 @@
 import type { Front, HostMember } from "../../etcd/index.js";
 import type { KVServer } from "../../kvraft/internal.js";
 import { UnsafeBindError, type Memory } from "../../transport/index.js";
+import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { LOOPBACK, type ResolvedNode } from "../config/config.js";
 import { isWildcard, type ResolvedEtcd } from "../config/etcd-config.js";
@@ -53,7 +54,7 @@ export async function loadEtcdPort(
   const openFront = simulated ?? (await import("../../etcd/index.js")).openFront;
   return async (parts) => {
     const { runtime, logger, identity } = parts;
-    if (config.maxClusterVersion === 1) {
+    if (!supports(config.maxClusterVersion ?? Infinity, "etcdApi")) {
       const what = "etcdPort is set, but maxClusterVersion is 1: etcd's API refuses reads and writes";
       logger.warn({ node: parts.id }, `${what} until that setting is removed from all nodes`);
     }

@@ -1,9 +1,8 @@
-import { CLUSTER_VERSION } from "../../service/internal.js";
+import { CLUSTER_VERSION, supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { RELEASE } from "../config/release.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
-import { MEMBERS_VERSION } from "../identity/identity.js";
 import { addedAt, takesPart, type MemberState } from "../membership/member-state.js";
 import type { Sample } from "../monitoring/rates.js";
 import { hasItsPlace } from "../protocol/standing.js";
@@ -57,7 +56,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   });
   const clusterVersion = Math.min(...Array.from(parts.listed.values(), ({ service }) => service.versions.cluster));
   const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
-  const isUsed = unlisted !== undefined && (clusterVersion >= MEMBERS_VERSION || unlisted.failure !== null);
+  const isUsed = unlisted !== undefined && (supports(clusterVersion, "memberChanges") || unlisted.failure !== null);
   const state = currentState(parts);
   const changeWaitsFor = parts.system.obstacle();
   const previousSecret = parts.rotation.status();

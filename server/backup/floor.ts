@@ -1,7 +1,6 @@
+import { supports } from "../../service/internal.js";
 // A restored cluster begins its revisions at a floor above all that the old cluster gave out. A fixed step above the backup's revision
 // would repeat numbers at the second restore from one file. So the floor follows the time of day, faster than any cluster writes.
-
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 
 /** This leaves 10^15 revisions before numbers stop being exact. */
 export const MAX_FLOOR = 8e15;
@@ -36,5 +35,5 @@ export function floorAt(nowMs: number, known: number, clusterVersion: number): n
 /** Returns the floor that the time of day alone gives, on the scale of such a backup. */
 export function lowestFloorAt(nowMs: number, known: number, clusterVersion: number): number {
   // Release 0.2.0 may have restored a backup of a lower version before, on its own scale.
-  return revisionOfClock(nowMs, clusterVersion >= CLUSTER_VERSION_3 ? known : Infinity);
+  return revisionOfClock(nowMs, supports(clusterVersion, "scaledRestoreFloor") ? known : Infinity);
 }

@@ -4,8 +4,8 @@
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
 import { concatBytes, decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
-import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
-import { CLUSTER_VERSION_3, clusterTag, FIRST_RULES } from "../../service/internal.js";
+import { EntryKind, joinChunks, Sessions, SINCE, SnapshotChunks, splitSessions } from "../../service/internal.js";
+import { clusterTag, FIRST_RULES } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
 import { GroupStore } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -158,7 +158,7 @@ export async function replaySystem(group: BackupGroup): Promise<{ state: FirstSt
 
 /** Returns a group whose log only puts cluster version 3 into force, as the first leader of a new cluster does. */
 function newGroup(name: string, kind: GroupKind): BackupGroup {
-  const versions = encode([EntryKind.rules, ...clusterTag(CLUSTER_VERSION_3), FIRST_RULES]);
+  const versions = encode([EntryKind.rules, ...clusterTag(SINCE.clusterIdentity), FIRST_RULES]);
   return { name, kind, index: 0, term: 0, snapshot: null, entries: [[FIRST_TERM, EntryType.command, versions]] };
 }
 

@@ -16,7 +16,7 @@ import {
   timeOfDay,
 } from "../../runtime/index.js";
 import { withDeadline, type CallOptions, type Disk, type Runtime } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, randomToken } from "../../service/internal.js";
+import { randomToken, SINCE } from "../../service/internal.js";
 import type { NewStore } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { addressText } from "../config/address-text.js";
@@ -204,7 +204,7 @@ async function writeEtcd(file: EtcdFile, chosen: ResolvedOptions, context: Write
   const { runtime } = context;
   const header = etcdHeader(contents, group);
   const nowMs = timeOfDay(runtime);
-  const floor = floorAt(nowMs, Math.max(above, database.highestNumber), CLUSTER_VERSION_3);
+  const floor = floorAt(nowMs, Math.max(above, database.highestNumber), SINCE.scaledRestoreFloor);
   const rebase = keepRevisions ? null : { floor, dropped: progressKeysOf(skipMissedJobs ? jobs : []) };
   const revision = rebase?.floor ?? database.revision;
   const ids = idsOf(nodes);

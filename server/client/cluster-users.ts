@@ -1,5 +1,5 @@
 import { checkOptions, integer, InvalidArgumentError, KvraftError, poll, type Runtime } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../../service/internal.js";
+import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { parseUserSecret, randomUserSecret, type Secret } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { AdminReply, UsersOverview } from "../protocol/admin.js";
@@ -181,7 +181,7 @@ export class ClusterUsers {
 
   /** Returns the command in a form that the cluster's version allows. @throws VersionError if there is none. */
   async #fitted(command: UserCommand, timeoutMs: number): Promise<UserCommand> {
-    if (versionOf(command) < CLUSTER_VERSION_3) return command;
+    if (!supports(versionOf(command), "userDetails")) return command;
     const { status } = await this.#cluster.ask("Status", [], timeoutMs);
     const fitted = hasDetails(status) ? command : withoutDetails(command);
     if (fitted === null) throw tooLow(status);
@@ -207,9 +207,9 @@ export class ClusterUsers {
 }
 
 const versionIn = ({ groups }: NodeStatus): number => groups[USERS_GROUP]?.clusterVersion ?? 1;
-const hasDetails = (status: NodeStatus): boolean => versionIn(status) >= CLUSTER_VERSION_3;
+const hasDetails = (status: NodeStatus): boolean => supports(versionIn(status), "userDetails");
 const tooLow = (status: NodeStatus): VersionError =>
-  new VersionError(versionTooLow(CLUSTER_VERSION_3, versionIn(status), true));
+  new VersionError(versionTooLow(SINCE.userDetails, versionIn(status), true));
 
 const withoutOverlap = ({ previous: _previous, ...user }: UserRecord): UserRecord => user;
 

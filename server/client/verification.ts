@@ -3,7 +3,7 @@
 
 import { checkOptions, CALL_OPTIONS, InvalidArgumentError, poll, withDeadline } from "../../runtime/index.js";
 import type { CallOptions, Clock } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, VersionError, versionTooLow } from "../../service/internal.js";
+import { SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import type { Sample } from "../monitoring/rates.js";
 import type { Verdict } from "../protocol/comparison.js";
 import { allGroups, type GroupStatus } from "../protocol/status.js";
@@ -101,9 +101,9 @@ async function checkVersion(route: VerifyRoute, signal: AbortSignal): Promise<vo
   let versions: number[] = [];
   const isReached = await poll(route.clock, { intervalMs: POLL_MS, timeoutMs: VERSION_WAIT_MS, signal }, async () => {
     versions = (await route.statuses()).flatMap(({ status }) => (status ? (status.clusterVersion ?? 1) : []));
-    return versions.length === 0 || Math.max(...versions) >= CLUSTER_VERSION_3;
+    return versions.length === 0 || supports(Math.max(...versions), "replicaComparison");
   });
-  if (!isReached) throw new VersionError(versionTooLow(CLUSTER_VERSION_3, Math.max(...versions), true));
+  if (!isReached) throw new VersionError(versionTooLow(SINCE.replicaComparison, Math.max(...versions), true));
 }
 
 /** Follows one replica through the comparison at `index`, or a later one that has superseded it. */

@@ -7,7 +7,7 @@ import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError, withDeadline } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, type ReplicatedService } from "../../service/internal.js";
+import { supports, type ReplicatedService } from "../../service/internal.js";
 import type { Logger } from "../../transport/index.js";
 import { majorityDigest, REPLICA_SERVICE, verdictOn, type ComparisonStatus } from "../protocol/comparison.js";
 import { digestOf } from "./digest.js";
@@ -156,7 +156,7 @@ export class Comparer {
   /** Resolves to null if this node does not lead, or if a node of an older release might not know the entry. */
   async #propose(isUrgent: boolean): Promise<number | null> {
     const { replica } = this.#options;
-    if (!this.#log.getState().isLeader || replica.versions.cluster < CLUSTER_VERSION_3) return null;
+    if (!this.#log.getState().isLeader || !supports(replica.versions.cluster, "replicaComparison")) return null;
     try {
       return await replica.compare(isUrgent);
     } catch (error) {

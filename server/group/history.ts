@@ -2,8 +2,8 @@
 
 import type { KVServer, Retention } from "../../kvraft/internal.js";
 import type { Clock } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { Logger } from "../../transport/index.js";
+import { supports } from "../../service/internal.js";
 import type { ResolvedNode } from "../config/config.js";
 import { historyBudgetOf } from "../config/state-limits.js";
 import type { GroupOptions, GroupSpaceGate } from "./options.js";
@@ -40,7 +40,7 @@ export function savedHistoryBytes(server: KVServer, space: GroupSpaceGate): numb
   const { historyBytes, limits } = server.status();
   const isLasting = server.store.retention?.lastsUntilCompacted === true;
   // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory.
-  const maySaveAll = !isLasting || server.versions.cluster >= CLUSTER_VERSION_3;
+  const maySaveAll = !isLasting || supports(server.versions.cluster, "memoryBudget");
   if (maySaveAll && space.hasRoomForHistory(historyBytes)) return Infinity;
   const limited = limits.historyBytes ?? 0;
   return isLasting && space.hasRoomForHistory(Math.min(historyBytes, limited)) ? limited : 0;

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 
 import { randomBytes, type Disk, type Runtime } from "../../runtime/index.js";
-import { CLUSTER_VERSION, CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { CLUSTER_VERSION, supports } from "../../service/internal.js";
 import type { LogWitness } from "../../storage/index.js";
 import { ANY_INSTANCE } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -22,8 +22,6 @@ import type { Content, KnownPeer } from "./identity-file.js";
 export { engineOf, WrongDirectoryError, type KnownPeer } from "./identity-file.js";
 
 const INCARNATION_BYTES = 12;
-/** From this cluster version on the members can change, so `nodes` may change too, and `replaceLostData` may stay set. */
-export const MEMBERS_VERSION = 2;
 
 /** The cluster metadata that a node persists when it becomes a member. */
 interface Learned {
@@ -92,7 +90,7 @@ export class Identity {
       // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where to ask.
       const isBlank = found.blank === true && found.admitted === false;
       const isFree = isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
-      const mayDiffer = isFree || (!isBlank && (found.clusterVersion ?? 1) >= MEMBERS_VERSION);
+      const mayDiffer = isFree || (!isBlank && supports(found.clusterVersion ?? 1, "memberChanges"));
       check(directory, found, { clusterId, myid, nodes: mayDiffer ? found.nodes : ids, engine });
       const isRelisted = isFree && String(found.nodes) !== String(ids);
       // Restrict the permissions, because earlier versions left the directory readable by other users.
@@ -123,7 +121,7 @@ export class Identity {
     const admitted = ids.length === 1 || !isPersistent;
     const clusterVersion = Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
     // A sole founder serves at once. If it has lost its disk, the clients of its former cluster must see that from the start.
-    const isNamed = admitted && isPersistent && !config.replaceLostData && clusterVersion >= CLUSTER_VERSION_3;
+    const isNamed = admitted && isPersistent && !config.replaceLostData && supports(clusterVersion, "clusterIdentity");
     const content: Content = {
       format: 1,
       clusterId,
@@ -283,7 +281,7 @@ export class Identity {
     const lost = begun.filter((_, i) => !present[i]);
     if (lost.length === 0) {
       // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
-      if (!takesPart(this.#state) || this.clusterVersion >= MEMBERS_VERSION) return null;
+      if (!takesPart(this.#state) || supports(this.clusterVersion, "memberChanges")) return null;
       const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
     }

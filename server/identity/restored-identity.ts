@@ -1,6 +1,6 @@
 import type { Disk } from "../../runtime/index.js";
+import { SINCE } from "../../service/internal.js";
 import { makeDirectory, oldestLogs, write, type KnownPeer } from "./identity-file.js";
-import { MEMBERS_VERSION } from "./identity.js";
 
 /** One node of a cluster that a restore creates. */
 export interface RestoredNode {
@@ -30,6 +30,6 @@ export async function writeRestoredIdentity(directory: string, node: RestoredNod
   const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
   await makeDirectory(directory, disk);
   const groups = await oldestLogs(directory, disk);
-  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MEMBERS_VERSION };
+  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: SINCE.memberChanges };
   await write(directory, { format: 2, ...cluster, ...own }, disk);
 }

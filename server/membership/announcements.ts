@@ -12,8 +12,8 @@
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
+import { supports } from "../../service/internal.js";
 import type { NodeParts } from "../assembly/node-parts.js";
 import { addressText } from "../config/address-text.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -141,8 +141,8 @@ export class Announcements {
     return this.#parts.groups.get(USERS_GROUP);
   }
 
-  get #isVersion3(): boolean {
-    return (this.#system?.service.versions.cluster ?? 0) >= CLUSTER_VERSION_3;
+  get #hasAnnouncements(): boolean {
+    return supports(this.#system?.service.versions.cluster ?? 0, "addressAnnouncements");
   }
 
   async #ask({ addresses, mapTimeoutMs, removes }: Question, inquiry: Inquiry): Promise<void> {
@@ -154,7 +154,7 @@ export class Announcements {
     );
     inquiry.isAsking = false;
     // A node of release 0.2.0 never answers. Any other may have clients.
-    const silent: Unaware = { map: false, clients: this.#isVersion3 };
+    const silent: Unaware = { map: false, clients: this.#hasAnnouncements };
     const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];
     const nowMs = runtime.clock.now();
     const waitedMs = nowMs - inquiry.beganAtMs;
@@ -193,7 +193,7 @@ export class Announcements {
     const { clients, groups } = this.#parts;
     const system = this.#system;
     const store = groups.get(receipt.group)?.kv?.group.enrollment?.member[ShardMemberAt.store];
-    if (system === undefined || !this.#isVersion3 || store !== receipt.store) return false;
+    if (system === undefined || !this.#hasAnnouncements || store !== receipt.store) return false;
     await clients.clientOf(system).submit(setReceipt(receipt), LOG_DEADLINE);
     return true;
   }

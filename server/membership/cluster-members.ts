@@ -9,9 +9,8 @@ import {
   type CallOptions,
   type Clock,
 } from "../../runtime/index.js";
-import { NotPermittedError, VersionError, versionTooLow } from "../../service/internal.js";
+import { NotPermittedError, SINCE, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { nodeSettings, USERS_GROUP, type NodeAddress } from "../config/settings.js";
-import { MEMBERS_VERSION } from "../identity/identity.js";
 import type { Sample } from "../monitoring/rates.js";
 import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js";
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
@@ -238,14 +237,14 @@ interface Goal {
 const NO_LEADER =
   'no leader is known; a majority of the voters must run. If it is lost for good, stop a surviving node, run "kvraft backup FILE ' +
   '--from-dir DIR" and restore that file';
-const TOO_OLD = versionTooLow(MEMBERS_VERSION, MEMBERS_VERSION - 1, true);
+const TOO_OLD = versionTooLow(SINCE.memberChanges, SINCE.memberChanges - 1, true);
 
 /** Returns whether the cluster version is too low for now. @throws VersionError if a node keeps it from rising. */
 function checkVersion(samples: readonly Sample[]): boolean {
   const statuses = samples.flatMap(({ status }) => status ?? []);
-  if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => clusterVersion >= MEMBERS_VERSION))
+  if (statuses.length === 0 || statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "memberChanges")))
     return false;
-  if (statuses.some(({ maxClusterVersion = 1 }) => maxClusterVersion < MEMBERS_VERSION))
+  if (statuses.some(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "memberChanges")))
     throw new VersionError(TOO_OLD);
   // A node that has just started reports version 1 until it has a leader.
   return statuses.some(({ groups }) => Object.values(groups).every(({ isSettled }) => isSettled));

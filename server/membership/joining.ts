@@ -5,12 +5,12 @@
 import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, shell } from "../../runtime/index.js";
+import { SINCE, supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import { DataLostError, diskFullGuard, introduce, LACKS_MAJORITY, NotAMemberError } from "../identity/admission.js";
 import { seekAdmission, type AdmissionOptions } from "../identity/admission.js";
 import type { AdmissionPeer, Meeting } from "../identity/admission.js";
-import { MEMBERS_VERSION } from "../identity/identity.js";
 import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, type Self, type Standing } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
@@ -138,7 +138,7 @@ export class Joining {
     if (typeof standing === "string") {
       // A peer of release 0.1.0 has no standing, and its members never change. Any other is asked again in the next round.
       const reply = await peers.callAt<AdminReply>(peer, `${NODE_SERVICE}.Status`, []);
-      return reply?.ok !== true || (reply.status.maxClusterVersion ?? 1) >= MEMBERS_VERSION;
+      return reply?.ok !== true || supports(reply.status.maxClusterVersion ?? 1, "memberChanges");
     }
     const isSameDisk = (identity.incarnationOf(peer.id) ?? standing.incarnation) === standing.incarnation;
     if (!isSameDisk && (standing.clusterIdentity ?? null) !== identity.clusterIdentity) return true;
@@ -172,7 +172,7 @@ export class Joining {
       if (!this.#hasMajority(view) || !(await tryPersist(() => identity.beginRepair()))) return null;
       this.#hasFoundCluster = true;
     }
-    const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
+    const canChange = isChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
     const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
     const needsChange = canChange && hasLost && !this.#isHalfConfirmed(view);
     if (state.name === "replacing" && mayBeListed && !needsChange) return this.#roundOf(view, founders);
@@ -227,7 +227,7 @@ export class Joining {
       if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
     }
     const { generation } = newest;
-    const clusterVersion = Math.max(identity.clusterVersion, MEMBERS_VERSION);
+    const clusterVersion = Math.max(identity.clusterVersion, SINCE.memberChanges);
     const learned = { instanceId: source.instanceId, clusterIdentity: this.#expected, clusterVersion };
     const isAdded = await tryPersist(() => identity.advance({ type: "listed", generation }, learned));
     if (isAdded) logger.info({ generation }, "this node was added to the cluster");

@@ -3,9 +3,9 @@
 
 import type { MemberList } from "../../consensus/index.js";
 import type { Clock } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { displace, RemovedError } from "../identity/admission.js";
-import { MEMBERS_VERSION } from "../identity/identity.js";
 import { mayBe, namesExactly, newestOf, provesRemoval, type Self, type Standing } from "../protocol/standing.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
 import { addedAt } from "./member-state.js";
@@ -46,7 +46,7 @@ export class Staying {
       if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
       const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
       // One group may drop this node while it still leads or follows another.
-      const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
+      const isLeftOut = supports(version, "memberChanges") && cluster.logs.some((log) => log.leaderHint() === null);
       const unmet = this.#unmet();
       await this.#checkStrangers();
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);

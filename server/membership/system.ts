@@ -3,13 +3,12 @@
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
 import { KvraftError, poll, withDeadline } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, StoppedError, VersionError, versionTooLow } from "../../service/internal.js";
+import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
 import { memoryCapacityOf } from "../config/state-limits.js";
 import type { Group } from "../group/group.js";
-import { MEMBERS_VERSION } from "../identity/identity.js";
 import { nameCluster } from "../identity/naming.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
 import { newClusterIdentity } from "../protocol/instance.js";
@@ -127,7 +126,7 @@ export class System {
     await nameCluster({
       identity,
       committed: () => this.#state.clusterIdentity,
-      mayPropose: () => group.raft.getState().isLeader && group.service.versions.cluster >= CLUSTER_VERSION_3,
+      mayPropose: () => group.raft.getState().isLeader && supports(group.service.versions.cluster, "clusterIdentity"),
       propose: (drawn) => clients.clientOf(group).submit(setIdentity(drawn), { ...LOG_DEADLINE, signal }),
       draw: () => newClusterIdentity(runtime),
       clock: runtime.clock,
@@ -145,7 +144,7 @@ export class System {
     const group = groups.get(USERS_GROUP);
     if (group === undefined || identity.restoredNodes.length === 0) return;
     const attempt = async (): Promise<boolean> => {
-      const mayLog = group.raft.getState().isLeader && group.service.versions.cluster >= MEMBERS_VERSION;
+      const mayLog = group.raft.getState().isLeader && supports(group.service.versions.cluster, "memberChanges");
       if (this.desired() === null && mayLog) await this.#logFounders(group, signal);
       return this.desired() !== null;
     };
@@ -196,7 +195,8 @@ export class System {
     for (;;) {
       const stored = await client.read(() => this.desired(), LOG_DEADLINE);
       const { cluster } = group.service.versions;
-      if (cluster < MEMBERS_VERSION) throw new VersionError(versionTooLow(MEMBERS_VERSION, cluster, true));
+      if (!supports(cluster, "memberChanges"))
+        throw new VersionError(versionTooLow(SINCE.memberChanges, cluster, true));
       const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
       const before: Target = { generation: 0, removed: [], ...stored, members };
       const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);

@@ -3,7 +3,7 @@
 // Each step can be repeated, and a refused group is left unchanged.
 
 import { InvalidArgumentError, KvraftError, poll, type Clock } from "../../runtime/index.js";
-import { VersionError } from "../../service/internal.js";
+import { SINCE, supports, VersionError } from "../../service/internal.js";
 import {
   GroupInUseError,
   groupsOf,
@@ -45,7 +45,6 @@ export interface Users {
 
 const NO_USERS: Users = { own: { users: [], removed: [] }, theirs: { users: [], removed: [] } };
 
-const SHARDS_VERSION = 2;
 /** The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its version. */
 const STEP_MS = 4000;
 const POLL_MS = 100;
@@ -100,7 +99,7 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
   const { group: name = DEFAULT_GROUP } = given;
   await client.ready({ timeoutMs: STEP_MS });
   const tooOld = (advice: string): Error =>
-    new VersionError(`${nameOf(given)} has cluster version 1, and shards need ${SHARDS_VERSION}; ${advice}`);
+    new VersionError(`${nameOf(given)} has cluster version 1, and shards need ${SINCE.shards}; ${advice}`);
   let hasLeader = false;
   const isReady = await poll(clock, { intervalMs: POLL_MS, timeoutMs: STEP_MS }, async () => {
     const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
@@ -114,8 +113,8 @@ async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Pr
       const what = `the cluster at ${given.servers.join(",")} has no key/value group ${JSON.stringify(name)}`;
       throw new InvalidArgumentError(`${what}; it has ${known.join(", ") || "none"}`);
     }
-    if (groups.some(({ clusterVersion = 1 }) => clusterVersion >= SHARDS_VERSION)) return true;
-    const old = statuses.find(({ maxClusterVersion = 1 }) => maxClusterVersion < SHARDS_VERSION);
+    if (groups.some(({ clusterVersion = 1 }) => supports(clusterVersion, "shards"))) return true;
+    const old = statuses.find(({ maxClusterVersion = 1 }) => !supports(maxClusterVersion, "shards"));
     if (old !== undefined) throw tooOld(`upgrade node ${old.id} and all others, and remove their maxClusterVersion`);
     hasLeader = groups.some(({ role }) => role === "leader");
     return false;

@@ -1,5 +1,5 @@
 import { withDeadline } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, StoppedError } from "../../service/internal.js";
+import { StoppedError, supports } from "../../service/internal.js";
 import { ifLost, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
 import { Discovery } from "../client/discovery.js";
@@ -71,7 +71,7 @@ export class GroupConnection {
   async lastingIdentity(timeoutMs: number): Promise<string | undefined> {
     const reply = await this.#call<AdminReply>(`${NODE_SERVICE}.Status`, [], timeoutMs);
     const { clusterIdentity, clusterVersion = 1 } = reply?.ok ? reply.status : {};
-    return clusterVersion >= CLUSTER_VERSION_3 ? (clusterIdentity ?? undefined) : undefined;
+    return supports(clusterVersion, "clusterIdentity") ? (clusterIdentity ?? undefined) : undefined;
   }
 
   /**

@@ -1,13 +1,13 @@
 // Records in the shard map which cluster each group is. From then on movers, keepers and clients connect to that identity alone.
 
 import type { CallOptions } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { GroupReport, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { supports } from "../../service/internal.js";
 import type { Group } from "../group/group.js";
 
 /** Whether the map in this group may record identities. A node of release 0.2.0 would admit a group, and keep its namesake's record. */
 export function keepsIdentities({ service }: Group): boolean {
-  return service.versions.cluster >= CLUSTER_VERSION_3;
+  return supports(service.versions.cluster, "clusterIdentity");
 }
 
 /** Returns a shard that the map gives to the group with this name, and that the reporting group lacks. */

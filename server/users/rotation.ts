@@ -2,8 +2,8 @@
 // group (see transport/signing-keys.ts), and ends the overlap of a user's two secrets.
 
 import { KvraftError, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import type { Keyring, Logger, SigningKeys } from "../../transport/index.js";
+import { supports } from "../../service/internal.js";
 import type { OwnClients } from "../assembly/own-clients.js";
 import type { CredentialSettings } from "../config/credential-files.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -133,7 +133,7 @@ export class Rotation {
     const group = groups.get(USERS_GROUP);
     const record = this.#missingRecord();
     if (record === null || group === undefined) return true;
-    if (!group.service.isCurrent || group.service.versions.cluster < CLUSTER_VERSION_3) return false;
+    if (!group.service.isCurrent || !supports(group.service.versions.cluster, "userDetails")) return false;
     try {
       await clients.clientOf(group).submit(retireKeys(record), { timeoutMs: SUBMIT_TIMEOUT_MS, signal });
     } catch (error) {

@@ -1,5 +1,5 @@
 import { decode, encode, formatTimeOfDay, InvariantError } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, type StateMachine } from "../../service/internal.js";
+import { SINCE, type StateMachine } from "../../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../../transport/index.js";
 
 /** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
@@ -76,8 +76,8 @@ export function rememberedRemoval(command: UserCommand): UserCommand | null {
 
 /** Returns the cluster version that a command needs. */
 export function versionOf(command: UserCommand): number {
-  if (command[0] === OpKind.set) return command.length > UserCommandAt.details ? CLUSTER_VERSION_3 : 1;
-  return command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined ? 1 : CLUSTER_VERSION_3;
+  if (command[0] === OpKind.set) return command.length > UserCommandAt.details ? SINCE.userDetails : 1;
+  return command[0] === OpKind.remove && command[UserCommandAt.isRemembered] === undefined ? 1 : SINCE.userDetails;
 }
 
 /** Returns a command for a cluster below version 3 with the same effect on logins, or null if there is none. */

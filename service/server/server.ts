@@ -25,8 +25,9 @@ import { Rsm } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
 import { NO_LIMITS } from "../state-machine.js";
 import type { StateLimits, StateMachine } from "../state-machine.js";
-import { CLUSTER_VERSION, CLUSTER_VERSION_3, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
 import type { Versions } from "../versions.js";
+import { supports } from "../features.js";
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
 /** A healthy server answers a version poll within this time, or within an election timeout if that is longer. */
@@ -76,7 +77,7 @@ export class ReplicatedService<C, R, Q, A> {
     this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(old && { old }) });
     // §8: the no-op at the start of a term lets a new leader answer reads, and commit what it inherits, at once.
     const config = { ...options.config, noopOnElection: true };
-    const sendsChecksums = (): boolean => this.#state.clusterVersion >= CLUSTER_VERSION_3;
+    const sendsChecksums = (): boolean => supports(this.#state.clusterVersion, "transferChecksums");
     this.#rsm = new Rsm(watch?.(this.#state) ?? this.#state, { ...options, config, sendsChecksums });
     this.raft = this.#rsm.log;
     const { electionTimeoutMaxMs } = resolveReplicaConfig(config);

@@ -34,7 +34,8 @@ import type {
   WrittenLimits,
 } from "../state-machine.js";
 import type { SnapshotChunks } from "../snapshot-chunks.js";
-import { CLUSTER_VERSION, CLUSTER_VERSION_3, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
+import { supports } from "../features.js";
 
 /**
  * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because the
@@ -244,7 +245,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   *#applyBatches(batches: readonly Batch<C>[], context: ApplyContext): Steps<Results[]> {
     const machine = this.#machine;
     const all: Results[] = [];
-    const isBounded = this.#clusterVersion >= CLUSTER_VERSION_3;
+    const isBounded = supports(this.#clusterVersion, "boundedResults");
     let bytes = 0;
     for (let at = 0; at < batches.length; at++) {
       const batch = batches[at] as Batch<C>;

@@ -5,7 +5,7 @@
 // under a higher epoch, which also stops an earlier caller that is still alive. Copies that were never placed are the keeper's.
 
 import { KvraftError, type CallOptions } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3, randomToken } from "../../service/internal.js";
+import { randomToken, supports } from "../../service/internal.js";
 import { rebasedSnapshot, type KvStore } from "../../kvraft/internal.js";
 import type { ShardGroup } from "../config.js";
 import { MoveBlockedError } from "../errors.js";
@@ -146,7 +146,7 @@ export class Abandoner {
     const install = (offset: number, [source, bytes, isLast, checksums]: ExportPart): Promise<InstallResult> => {
       const plain = [ShardKind.install, member, shard, epoch, attempt, source, offset, bytes, isLast] as const;
       const [, checksum] = checksums ?? [];
-      const isChecked = checksum !== undefined && clusterVersion >= CLUSTER_VERSION_3;
+      const isChecked = checksum !== undefined && supports(clusterVersion, "transferChecksums");
       return this.#groups.submit(to, isChecked ? [...plain, checksum, false] : plain, this.#request);
     };
     const copy = new Copy({ shard, to: to.name, partBytes, read: async (offset) => read(offset, partBytes), install });

@@ -5,7 +5,7 @@
 // the target. Any other move freezes first and only goes forward, so everything that could make it fail is checked before its record.
 
 import { KvraftError, type CallOptions, type Clock } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
+import { supports } from "../../service/internal.js";
 import type { ShardGroup } from "../config.js";
 import { ifLost, MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMap, ShardMapState } from "../map.js";
@@ -69,7 +69,7 @@ export function isUnwanted({ config }: ShardMapState, { shard, to, phase }: Plac
   return phase === "copying" && config.shards[shard] !== to?.name;
 }
 
-const hasVersion3 = ({ clusterVersion = 0 }: GroupReport): boolean => clusterVersion >= CLUSTER_VERSION_3;
+const hasLiveMoves = ({ clusterVersion = 0 }: GroupReport): boolean => supports(clusterVersion, "liveMoves");
 
 export class Move {
   /** The requests to groups that have no reply yet. */
@@ -115,8 +115,8 @@ export class Move {
     if (size !== null) this.#reserve(size, target);
     const isLive =
       source !== null &&
-      [source, target].every(hasVersion3) &&
-      (await map.clusterVersion(options)) >= CLUSTER_VERSION_3;
+      [source, target].every(hasLiveMoves) &&
+      supports(await map.clusterVersion(options), "liveMoves");
     if (!(await map.begin(this.#state, this.#placement, this.#to, options, isLive))) return;
     this.emit("recorded");
     return isLive ? this.#runLive(source, target) : this.#runFrozen(target);
@@ -322,7 +322,7 @@ export class Move {
         bytes,
         isLast,
       ] as const;
-      const command = checksum !== undefined && hasVersion3(target) ? ([...plain, checksum, isLive] as const) : plain;
+      const command = checksum !== undefined && hasLiveMoves(target) ? ([...plain, checksum, isLive] as const) : plain;
       const send = (limits: CallOptions): Promise<InstallResult> => this.#context.groups.submit(to, command, limits);
       return isLive ? this.#atTarget(send) : this.#at(to, send(this.#options));
     };

@@ -5,9 +5,9 @@
 // in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
 
 import { type Steps } from "../../runtime/index.js";
-import { CLUSTER_VERSION_3 } from "../../service/internal.js";
 import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite, prefixEnd } from "../../kvraft/internal.js";
 import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
+import { supports } from "../../service/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
 import {
@@ -221,7 +221,7 @@ export class GroupStore extends KvStore {
       return Outcome.damaged;
     }
     // A replica of release 0.2.0 drops the TTL clock, so all replicas of a group that may have one must.
-    if (context.rules < CLUSTER_VERSION_3) restored.keyspace.leases.ttlClock.set(0, 0);
+    if (!supports(context.rules, "ttlDowntime")) restored.keyspace.leases.ttlClock.set(0, 0);
     this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;
@@ -249,7 +249,7 @@ export class GroupStore extends KvStore {
     const slot = this.#slots.get(shard);
     if (slot !== undefined && slot.epoch > epoch) return Outcome.done;
     if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
-    if (rules < CLUSTER_VERSION_3) {
+    if (!supports(rules, "liveMoves")) {
       if (slot === undefined || slot.state === "gone") return Outcome.done;
       if (slot.epoch < epoch || slot.state !== "frozen") return Outcome.conflict;
     }

@@ -5,13 +5,14 @@
 // so the groups of either store also refuse the other's placements. The map is written anew, without any old address.
 
 import { highestNumberOf, KvStore, OpKind, rebasedSnapshot } from "../../kvraft/internal.js";
+import { SINCE } from "../../service/internal.js";
 import { checkConfig, leaveGroups, withoutIdentity, type ShardConfig, type ShardGroup } from "../config.js";
 import { CONFIG_KEY, CONFIGS, CURRENT_KEY, IDENTITIES, PLACEMENTS, STATE, stateOf, STORE_KEY } from "../map.js";
 import type { ShardMapState, StoreIdentity } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, ShardMemberAt } from "../protocol.js";
 import { groupSnapshot, type SavedSlot } from "./group-snapshot.js";
 import { MAP_LIMITS, type GroupStore } from "./group-store.js";
-import { emptySnapshot, SHARDS_VERSION } from "./transfer.js";
+import { emptySnapshot } from "./transfer.js";
 
 /** The identity of the new store, and the new addresses and the identity of every group in the backup. */
 export interface NewStore extends StoreIdentity {
@@ -141,7 +142,7 @@ export class SavedStore {
     const old = this.mapGroup.slots.get(MAP_SHARD)?.store as KvStore;
     const map = new KvStore();
     void map.restore(emptySnapshot(floor));
-    const context = { rules: SHARDS_VERSION, limits: MAP_LIMITS };
+    const context = { rules: SINCE.shards, limits: MAP_LIMITS };
     const put = (key: string, value: unknown): unknown => map.apply([OpKind.put, key, JSON.stringify(value)], context);
     for (const { key, value, lease } of old.entries()) {
       if (!key.startsWith(STATE) && !key.startsWith(CONFIGS) && !lease) map.apply([OpKind.put, key, value], context);

@@ -3,7 +3,7 @@
 
 import { checkOptions, KvraftError, SLICE_WORK, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { CLUSTER_VERSION_3, limitsUnder, NO_LIMITS, type Denial } from "../../service/internal.js";
+import { limitsUnder, NO_LIMITS, SINCE, supports, type Denial } from "../../service/internal.js";
 import {
   KV_SERVER_OPTIONS,
   KVServerBase,
@@ -34,7 +34,6 @@ import { Exports } from "./exports.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
 import type { Slot } from "./slot.js";
-import { SHARDS_VERSION } from "./transfer.js";
 
 /** The options of `startShardServer`. */
 export type ShardServerOptions = KVServerOptions & {
@@ -341,7 +340,7 @@ export class ShardServer extends KVServerBase {
 
   #export(shard: number, epoch: number, offset: number, maxBytes: number): ExportPart | Outcome {
     const slot = this.group.slots.get(shard);
-    const isLive = slot?.state === "serving" && this.versions.cluster >= CLUSTER_VERSION_3;
+    const isLive = slot?.state === "serving" && supports(this.versions.cluster, "liveMoves");
     if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return Outcome.moved;
     return this.#exports.read({ ...slot, store: slot.store as KvStore }, offset, maxBytes);
   }
@@ -377,6 +376,6 @@ export function startShardServer(options: ShardServerOptions): ShardServer {
   checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
   // Every release with this function supports shards, so the group need not wait until all its servers have confirmed that
   // version. A later version needs their confirmation, because one of them may run an older release.
-  const reached = Math.min(options.maxClusterVersion ?? SHARDS_VERSION, SHARDS_VERSION);
+  const reached = Math.min(options.maxClusterVersion ?? SINCE.shards, SINCE.shards);
   return new ShardServer({ clusterView: { isNew: () => true, reachedVersion: () => reached }, ...options });
 }

@@ -13,15 +13,13 @@ import {
   runToEnd,
   type Steps,
 } from "../../runtime/index.js";
-import { extendChecksum, NO_LIMITS } from "../../service/internal.js";
+import { extendChecksum, NO_LIMITS, SINCE, supports } from "../../service/internal.js";
 import { KvStore, rebasedSnapshot, RestoredState, type WriteContext, type WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
 
 /** The target replays a chunk of writes of this size in a few milliseconds. */
 const CHANGES_BYTES = 32 << 10;
 const LENGTH_BYTES = 4;
-/** Shards exist from this cluster version on. */
-export const SHARDS_VERSION = 2;
 
 /** A chunk of writes, with the context in which to apply them, and the store's revision and number of keys after them. */
 type Changes = readonly [revision: number, keys: number, rules: number, historyBytes: number, ops: WriteOp[]];
@@ -29,7 +27,7 @@ type Changes = readonly [revision: number, keys: number, rules: number, historyB
 /** Returns the snapshot of an empty store whose revisions and versions begin above `floor`. */
 export function emptySnapshot(floor: number): Iterable<Uint8Array> {
   const store = new KvStore();
-  store.onRules(SHARDS_VERSION);
+  store.onRules(SINCE.shards);
   return rebasedSnapshot(store, floor, new Set());
 }
 
@@ -179,7 +177,7 @@ export class Arrival {
   /** Returns the state after the last part, or null if the stream is truncated or no snapshot of a shard. */
   *finish(): Steps<RestoredState | null> {
     const restored = this.#restored;
-    if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || restored.clusterVersion < SHARDS_VERSION) return null;
+    if (this.#unreadBytes > 0 || this.#chunkBytes >= 0 || !supports(restored.clusterVersion, "shards")) return null;
     if (this.#replica === undefined) yield* this.#finishSnapshot();
     // The terms of the old group mean nothing here. With term 0, the move is a change of leader to the leases: each one that its
     // owner renews gets its whole TTL again, and the others keep what the lease clock has left them.

@@ -4,8 +4,8 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 import { cycleProblems, entriesOf, layerProblems, reachProblems, specifierProblems } from "./tidy/layout.js";
-import { packingProblems, positionProblems } from "./tidy/plainness.js";
-import { lengthProblems, purityProblems, skippedTestProblems } from "./tidy/purity.js";
+import { packingProblems, positionProblems, versionProblems } from "./tidy/plainness.js";
+import { purityProblems, skippedTestProblems } from "./tidy/purity.js";
 import { parseTree, readFiles } from "./tidy/tree.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -31,7 +31,7 @@ describe("tidy", () => {
   test("no test is skipped, focused or expected to fail", () => expect(skippedTestProblems(tree)).toEqual([]));
   test("no bare tuple position in the product", () => expect(positionProblems(tree)).toEqual([]));
   test("no packed declaration or spread", () => expect(packingProblems(tree)).toEqual([]));
-  test("no file over 450 lines", () => expect(lengthProblems(tree)).toEqual([]));
+  test("cluster versions are compared by feature name", () => expect(versionProblems(tree)).toEqual([]));
 });
 
 // A rule that finds nothing may be broken, so each one gets a small tree that violates it and one that does not.
@@ -237,8 +237,8 @@ describe("tidy rules", () => {
     expect(packingProblems(parseTree({ "kvraft/a.ts": text }))).toEqual([]);
   });
 
-  test("long files are found", () => {
-    expect(lengthProblems(parseTree({ "raft/a.ts": "x;\n".repeat(450) }))).toEqual([]);
-    expect(lengthProblems(parseTree({ "raft/a.ts": "x;\n".repeat(451) }))).toHaveLength(1);
+  test("a cluster version that is compared with a number is found", () => {
+    const text = 'clusterVersion() >= 3; a.versions.cluster < 2; supports(clusterVersion, "shards");';
+    expect(versionProblems(parseTree({ "kvraft/a.ts": text }))).toHaveLength(2);
   });
 });

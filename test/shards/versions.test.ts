@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 
-import { CLUSTER_VERSION } from "../../service/internal.js";
-import { SHARDS_VERSION } from "../../shards/server/transfer.js";
+import { CLUSTER_VERSION, SINCE } from "../../service/internal.js";
 import { shardStory } from "../harness/sim/shard-story.js";
 
 test(
@@ -16,8 +15,8 @@ test(
       expect(await clerk.get("key")).toBe("bab");
       await scene.runtime.clock.sleep(2000);
       expect((await scene.leaderOf("a")).versions.cluster).toBe(CLUSTER_VERSION);
-      expect((await scene.leaderOf("b")).versions.cluster).toBe(SHARDS_VERSION);
+      expect((await scene.leaderOf("b")).versions.cluster).toBe(SINCE.shards);
     },
-    (group, me) => (group === "b" && me === 2 ? { maxClusterVersion: SHARDS_VERSION } : {}),
+    (group, me) => (group === "b" && me === 2 ? { maxClusterVersion: SINCE.shards } : {}),
   ),
 );

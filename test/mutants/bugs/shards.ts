@@ -52,7 +52,7 @@ export const shardMutants: readonly Mutant[] = [
   {
     name: "shard-live-below-version-3",
     bug: "a move is live although a mover of release 0.2.0 may lead the map next",
-    edits: [["shards/mover/move.ts", "(await map.clusterVersion(options)) >= CLUSTER_VERSION_3", "true"]],
+    edits: [["shards/mover/move.ts", 'supports(await map.clusterVersion(options), "liveMoves")', "true"]],
     scenario: "shards",
     sweep: 300,
     scripts: ["test/shards/live-moves.test.ts"],

@@ -70,3 +70,11 @@ function isSwap({ left, right }: ts.BinaryExpression): boolean {
   };
   return sorted(left) === sorted(right);
 }
+
+/** Reports comparisons such as `clusterVersion >= 3`, which do not say what they are about. */
+export function versionProblems(tree: Tree): string[] {
+  const comparison = /(?:[cC]lusterVersion(?:\(\))?|versions\.cluster|context\.rules) (?:[<>]=?|[!=]==) [1-9]/g;
+  return [...tree.values()]
+    .filter(({ path }) => !NOT_PRODUCT.test(path))
+    .flatMap(({ path, text }) => (text.match(comparison) ?? []).map((found) => `${path}: ${found}; use supports()`));
+}

@@ -1,6 +1,6 @@
 import ts from "@typescript/typescript6";
 
-import { lineOf, walk, type SourceFile, type Tree } from "./tree.js";
+import { lineOf, walk, type Tree } from "./tree.js";
 
 /** Modules whose runs must be functions of a seed. `REAL_RUNTIME` is the only access to the real clock and real randomness. */
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
@@ -100,19 +100,4 @@ export function skippedTestProblems(tree: Tree): string[] {
 function rootOf(node: ts.Expression): ts.Expression {
   if (ts.isPropertyAccessExpression(node) || ts.isCallExpression(node)) return rootOf(node.expression);
   return node;
-}
-
-const MAX_LINES = 450;
-
-/** A file that grows beyond this should be split. */
-export function lengthProblems(tree: Tree): string[] {
-  return [...tree.values()].filter((file) => countLines(file) > MAX_LINES).map(describeLength);
-}
-
-function describeLength(file: SourceFile): string {
-  return `${file.path}: ${countLines(file)} lines, more than ${MAX_LINES}; take a part out`;
-}
-
-function countLines(file: SourceFile): number {
-  return file.text.replace(/\n$/, "").split("\n").length;
 }

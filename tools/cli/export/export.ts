@@ -11,6 +11,7 @@ import {
   timeOfDay,
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
+import { supports } from "../../../service/internal.js";
 import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
 import { addCommand, readFlags, warn } from "../command.js";
 import { interruptible } from "../interruption.js";
@@ -140,7 +141,7 @@ class Exporter {
       if (!isUnknownRequest(error) && (error as KvraftError).code !== "VERSION_TOO_LOW") throw error;
     }
     const statuses = (await client.status(limits)).flatMap(({ status }) => status ?? []);
-    if (statuses.some(({ clusterVersion = 1 }) => clusterVersion >= 2)) return false;
+    if (statuses.some(({ clusterVersion = 1 }) => supports(clusterVersion, "streams"))) return false;
     throw new KvraftError(
       "VERSION_TOO_LOW",
       "export: cluster version 1 does not tell which keys expire; finish the upgrade",

@@ -1,9 +1,9 @@
 // Follows the records of moves in the committed shard map, and checks that the groups act on a live move only as the map has decided.
 
 import { OpKind, TransactionAt, type WriteOp } from "../../../kvraft/internal.js";
-import { CLUSTER_VERSION_3 } from "../../../service/internal.js";
 import { MAP_SHARD, PLACEMENTS, RoutedAt, ShardKind } from "../../../shards/internal.js";
 import type { GroupStore, Placement, ShardCommand } from "../../../shards/internal.js";
+import { supports } from "../../../service/internal.js";
 
 type MoveRecord = Pick<Placement, "epoch" | "to" | "phase">;
 
@@ -47,7 +47,7 @@ export class Decisions {
     const move = `shard ${shard}: the move from epoch ${epoch}`;
     if (known !== undefined && known.phase !== "copying" && known.phase !== phase)
       this.#fail(`${move} is ${phase}, after it was ${known.phase}`);
-    if (phase !== undefined && clusterVersion < CLUSTER_VERSION_3)
+    if (phase !== undefined && !supports(clusterVersion, "liveMoves"))
       this.#fail(`${move} is live, although the map has cluster version ${clusterVersion}`);
     this.#records.set(`${shard} ${epoch}`, record);
   }

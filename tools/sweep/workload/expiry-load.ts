@@ -4,7 +4,7 @@
 // when the time for which each leader serves is known.
 
 import { ExpireAt, OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
-import { CLUSTER_VERSION_3, EntryKind, PlainEntryAt } from "../../../service/internal.js";
+import { EntryKind, PlainEntryAt, supports } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
@@ -77,7 +77,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   async finish(): Promise<void> {
     await this.#awaitExpiry();
     const { downtime } = this.#plan;
-    if (downtime === undefined || this.#all.model.store.rules < CLUSTER_VERSION_3) return;
+    if (downtime === undefined || !supports(this.#all.model.store.rules, "ttlDowntime")) return;
     const failed = (error: unknown): void => this.#all.failBy("a call around an outage", error);
     await checkOutage(this.#all, this.#sim, this.#process.clerk, downtime).catch(failed);
   }
@@ -110,7 +110,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     const isHealed = leader !== null && plan.core.servers.some((server) => cluster.machine(server) === leader);
     const isServing = (): boolean => {
       const kv = leader?.kv;
-      if (!isHealed || !kv || kv.isRestoring || kv.versions.cluster < 2) return false;
+      if (!isHealed || !kv || kv.isRestoring || !supports(kv.versions.cluster, "leaseClock")) return false;
       const { isLeader, term: now } = kv.raft.getState();
       return isLeader && now === term && kv.raft.status().isSettled;
     };

@@ -6,6 +6,7 @@
 import { KvraftError, SeededRandom, type Random } from "../../../../runtime/index.js";
 import { EtcdError, Status } from "../../../../etcd/errors.js";
 import type { EtcdOp } from "../../../../kvraft/internal.js";
+import { supports } from "../../../../service/internal.js";
 import type { ClusterEventOf, ClusterObserver } from "../../cluster/observer.js";
 import type { SimulatedCluster } from "../../cluster/simulated-cluster.js";
 import { chance, pick } from "../../plan/random.js";
@@ -53,7 +54,7 @@ export class EtcdLoad implements ScaleLoad, ClusterObserver {
 
   /** Whether the cluster version allows etcd's commands. It stays at 1 if a server has failed for good before its upgrade. */
   get #isUpgraded(): boolean {
-    return this.#all.model.store.rules >= 2;
+    return supports(this.#all.model.store.rules, "etcdApi");
   }
 
   crashed({ server }: ClusterEventOf<"crashed">): void {

@@ -1,0 +1,48 @@
+/** The cluster version with which each feature takes effect. Code asks for a feature by name, and never compares a number. */
+export const SINCE = {
+  memberChanges: 2,
+  shards: 2,
+  /** etcd's commands, and the fields that they need in items, results and snapshots. */
+  etcdApi: 2,
+  /** Keys are ordered by their UTF-8 bytes, and snapshots have the longer header. */
+  byteKeys: 2,
+  /** The log records the time and the renewals of leases, and one entry expires many. */
+  leaseClock: 2,
+  leaseOwners: 2,
+  /** Large deletes, transactions and the history are applied in bounded steps. */
+  boundedWork: 2,
+  /** Leases and the overhead of values count against the size limit. */
+  surcharges: 2,
+  /** Watches are streams, and lists say their order and count. */
+  streams: 2,
+  rangeConditions: 2,
+  /** TTLs above 24 days, and TTLs on conditional puts and in transactions. */
+  generalTtls: 2,
+  increment: 2,
+
+  clusterIdentity: 3,
+  addressAnnouncements: 3,
+  /** A shard is copied while it serves, and its move can be cancelled. */
+  liveMoves: 3,
+  /** Snapshots and shards are verified where they arrive. */
+  transferChecksums: 3,
+  replicaComparison: 3,
+  /** Long values and the history count against the machine's memory instead of the heap. */
+  memoryBudget: 3,
+  boundedResults: 3,
+  /** Users' secrets overlap and outlive the nodes' secret, and removed users are remembered. */
+  userDetails: 3,
+  ttlDowntime: 3,
+  /** `touch`, `keepTtl`, `increment` with a TTL, and `remainingMs`. */
+  ttlCalls: 3,
+  listFlags: 3,
+  expireIfEmpty: 3,
+  /** A restore derives its revisions from the clock on a scale that depends on the store's own. */
+  scaledRestoreFloor: 3,
+} as const;
+
+export type Feature = keyof typeof SINCE;
+
+export function supports(clusterVersion: number, feature: Feature): boolean {
+  return clusterVersion >= SINCE[feature];
+}
