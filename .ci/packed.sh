@@ -5,7 +5,7 @@ in_app() { (cd "$scratch/app" && "$@"); }
 install_packed() {
   local use=docs/use-in-node.md
   npm pack --silent --pack-destination "$scratch" || return
-  mkdir -p "$scratch/app" && cp "$top"/.ci/smoke/* "$scratch/app/" || return
+  mkdir -p "$scratch/app" && cp "$top"/test/package/smoke/* "$scratch/app/" || return
   node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
   node .ci/readme-block.mjs "Test your code under partitions" js >"$scratch/app/readme-test.mjs" || return
   node .ci/readme-block.mjs "A first test" js docs/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
@@ -33,14 +33,14 @@ install_examples() {
 in_adapters() { (cd "$scratch/adapters" && "$@"); }
 
 install_adapters() {
-  cp -R "$top/.ci/adapters" "$scratch/" || return
+  cp -R "$top/test/package/adapters" "$scratch/" || return
   in_adapters npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
 
 in_libraries() { (cd "$scratch/libraries" && "$@"); }
 
 install_libraries() {
-  cp -R "$top/.ci/libraries" "$scratch/" || return
+  cp -R "$top/test/package/libraries" "$scratch/" || return
   in_libraries npm install --loglevel=error --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
 
@@ -48,7 +48,7 @@ in_runners() { (cd "$scratch/runners" && "$@"); }
 
 # This project has no "type" and no configuration, as a new CommonJS application has none.
 install_runners() {
-  cp -R "$top/.ci/runners" "$scratch/" && echo '{ "private": true }' >"$scratch/runners/package.json" || return
+  cp -R "$top/test/package/runners" "$scratch/" && echo '{ "private": true }' >"$scratch/runners/package.json" || return
   in_runners npm install --loglevel=error --ignore-scripts --no-audit --no-fund jest@30.5.2 vitest@4.1.12 "$scratch"/kvraft-*.tgz
 }
 
@@ -96,7 +96,7 @@ in_git_app() { (cd "$scratch/git-app" && "$@"); }
 
 # Installs the last commit, and copies the programs that install_packed has prepared.
 install_from_git() {
-  mkdir -p "$scratch/git-app" && cp "$top"/.ci/smoke/* "$scratch"/app/{cluster,commands}.sh "$scratch/git-app/" || return
+  mkdir -p "$scratch/git-app" && cp "$top"/test/package/smoke/* "$scratch"/app/{cluster,commands}.sh "$scratch/git-app/" || return
   echo '{ "private": true, "type": "module" }' >"$scratch/git-app/package.json"
   in_git_app npm install --no-audit --no-fund "git+file://$top#$(git rev-parse HEAD)" 2>&1 | tee "$scratch/git.log" &&
     lacks scripts "$scratch/git.log"
@@ -121,7 +121,7 @@ unpack_promtool() {
   dpkg -x prom*.deb prometheus && ln -s "$PWD/prometheus/usr/bin/promtool" bin/
 }
 
-deployed() { node .ci/deploy/check.mjs "$1" "$scratch/deployment"; }
+deployed() { node test/deploy/check.mjs "$1" "$scratch/deployment"; }
 
 # Each example checks its own result.
 run_examples() {

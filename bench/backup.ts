@@ -12,13 +12,13 @@ import { parseArgs, promisify } from "node:util";
 import { readParts } from "../server/backup/format.js";
 import type { KvClient } from "../server/index.js";
 import { freePorts } from "../tools/launcher/index.js";
-import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./goals.js";
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { residentOf, takePeakOf } from "./resident.js";
-import { fillState, runSteadyLoad } from "./steady-load.js";
+import { ask, countElections, finding, findingsTable, MB, megabytes, type Finding } from "./lib/goals.js";
+import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { residentOf, takePeakOf } from "./lib/resident.js";
+import { fillState, runSteadyLoad } from "./lib/steady-load.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
-const PROBE = new URL("./probe.js", import.meta.url).href;
+const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const VALUE_BYTES = 4000;
 const PUTS_PER_SECOND = 200;
 const MAX_GROWTH_BYTES = 200 * MB;

@@ -2,13 +2,13 @@
 import { loadavg, totalmem } from "node:os";
 import { parseArgs } from "node:util";
 
-import { measureEtcd, measureKvraft, type Capacity } from "./capacity/one-node.js";
-import type { Data } from "./capacity/puts.js";
-import { MAX_PEAK, measureCluster } from "./capacity/three-nodes.js";
-import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
-import { grouped, markdownTable } from "./figures.js";
-import { finding, findingsTable, type Finding } from "./goals.js";
-import { watchHost } from "./sides.js";
+import { measureEtcd, measureKvraft, type Capacity } from "./lib/capacity/one-node.js";
+import type { Data } from "./lib/capacity/puts.js";
+import { MAX_PEAK, measureCluster } from "./lib/capacity/three-nodes.js";
+import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
+import { grouped, markdownTable } from "./lib/figures.js";
+import { finding, findingsTable, type Finding } from "./lib/goals.js";
+import { watchHost } from "./lib/sides.js";
 
 const GB = 1e9;
 const MAX_MEMORY = 1.5;

@@ -4,8 +4,8 @@
  */
 import { SeededRandom } from "../runtime/index.js";
 import { checkLinearizable, type HistoryEvent } from "../sim/index.js";
-import { timed } from "./figures.js";
-import { makeHistory, spoil, type Workload } from "./histories.js";
+import { timed } from "./lib/figures.js";
+import { makeHistory, spoil, type Workload } from "../test/harness/histories.js";
 
 const RUNS = 5;
 

@@ -12,9 +12,9 @@ import { realRuntime } from "../runtime/index.js";
 import type { KvClient, NodeConfig, NodeStatus } from "../server/index.js";
 import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } from "../tools/cli/cluster/load.js";
 import { table } from "../tools/cli/table.js";
-import { measureFailover } from "./failover.js";
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { measureRestart } from "./restart.js";
+import { measureFailover } from "./lib/failover.js";
+import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { measureRestart } from "./lib/restart.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;

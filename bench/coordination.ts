@@ -7,13 +7,13 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import type { Clerk } from "../kvraft/index.js";
-import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
-import { percentile } from "./figures.js";
-import { finding, findingsTable, type Finding } from "./goals.js";
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { loadPackage, ROOT } from "./package.js";
-import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn } from "./sides.js";
-import { measureWatches } from "./watches.js";
+import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
+import { percentile } from "./lib/figures.js";
+import { finding, findingsTable, type Finding } from "./lib/goals.js";
+import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { loadPackage, ROOT } from "./lib/package.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn } from "./lib/sides.js";
+import { measureWatches } from "./lib/watches.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;

@@ -17,8 +17,8 @@ import {
   type RequestMessage,
 } from "../consensus/index.js";
 import { SnapshotBlob, SeededRandom } from "../runtime/index.js";
-import { compileGo, hasEtcd, PACKAGES } from "./etcd/cluster.js";
-import { percentile } from "./figures.js";
+import { compileGo, hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
+import { percentile } from "./lib/figures.js";
 
 interface Mail {
   readonly from: number;
@@ -180,5 +180,5 @@ for (const [name, makeCore] of ENGINES) {
   }
 }
 
-if (await hasEtcd()) compareWithEtcd(await compileGo("bench/etcd/core.go", FOLDER));
+if (await hasEtcd()) compareWithEtcd(await compileGo("bench/lib/etcd/core.go", FOLDER));
 else console.log(`install ${PACKAGES} to compare the core with etcd's`);

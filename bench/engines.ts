@@ -3,14 +3,13 @@
  * and measures the clients' latencies, for the table in docs/paxos/comparison.md. Time is virtual, so every machine gets the
  * same result.
  */
-import { pathToFileURL } from "node:url";
 
 import type { Clerk, MakeLog } from "../kvraft/index.js";
 import { makePaxos } from "../paxos/index.js";
 import { makeRaft } from "../raft/index.js";
 import { simulate, type SimRuntime } from "../sim/index.js";
-import { EngineCluster } from "./engine-cluster.js";
-import { percentile } from "./figures.js";
+import { EngineCluster } from "./lib/engine-cluster.js";
+import { percentile } from "./lib/figures.js";
 
 const SERVERS = 3;
 const SEEDS = 40;
@@ -140,11 +139,11 @@ const ROWS: Readonly<Record<string, (engine: MakeLog) => Promise<string>>> = {
 };
 
 /** Measures all rows, and returns the table as Markdown. */
-export async function engineTable(): Promise<string> {
+async function engineTable(): Promise<string> {
   const lines = ["| | Raft | Paxos |", "| --- | --- | --- |"];
   for (const [what, measure] of Object.entries(ROWS))
     lines.push(`| ${what} | ${await measure(makeRaft)} | ${await measure(makePaxos)} |`);
   return lines.join("\n");
 }
 
-if (import.meta.url === pathToFileURL(process.argv[1] ?? "").href) console.log(await engineTable());
+console.log(await engineTable());

@@ -6,12 +6,12 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { parseArgs } from "node:util";
 
-import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
-import type { Expiry } from "./expiry.js";
-import { grouped, markdownTable, percentile } from "./figures.js";
-import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT } from "./package.js";
-import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./sides.js";
-import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
+import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
+import type { Expiry } from "./lib/expiry.js";
+import { grouped, markdownTable, percentile } from "./lib/figures.js";
+import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT } from "./lib/package.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./lib/sides.js";
+import type { Side, SideFigures, SideLoad, Turn } from "./lib/sides.js";
 
 const WATCHERS = 1000;
 const WAITERS = 500;

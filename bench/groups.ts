@@ -10,8 +10,8 @@ import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES, type EngineName } from "../server/config/settings.js";
 import { PaxosClient, startPaxosNode, type PaxosConfig } from "../server/index.js";
-import { percentile } from "./figures.js";
-import { Nodes } from "./nodes.js";
+import { percentile } from "./lib/figures.js";
+import { Nodes } from "./lib/nodes.js";
 
 const GROUP = 1;
 const IDS = [1, 2, 3];

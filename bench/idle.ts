@@ -3,9 +3,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
 import type { KvClient } from "../server/index.js";
-import { markdownTable } from "./figures.js";
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT, type Package } from "./package.js";
+import { markdownTable } from "./lib/figures.js";
+import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { loadPackage, loadRival, RIVAL_VERSIONS, ROOT, type Package } from "./lib/package.js";
 
 /** After this time the clients' spare connections are dormant, and V8 has compiled what remains. */
 const SETTLE_MS = 15_000;

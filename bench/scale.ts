@@ -7,15 +7,15 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES } from "../server/config/settings.js";
-import { grouped, markdownTable } from "./figures.js";
-import { ask } from "./goals.js";
-import { Meter, type Cost } from "./meter.js";
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { SCALE_LOADS, type LoadContext, type ScaleLoad } from "./scale-loads.js";
-import { watchHost } from "./sides.js";
+import { grouped, markdownTable } from "./lib/figures.js";
+import { ask } from "./lib/goals.js";
+import { Meter, type Cost } from "./lib/meter.js";
+import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { SCALE_LOADS, type LoadContext, type ScaleLoad } from "./lib/scale-loads.js";
+import { watchHost } from "./lib/sides.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
-const PROBE = new URL("./probe.js", import.meta.url).href;
+const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const NODES = 3;
 const CLERKS = 64;
 const GROWTH = 10;

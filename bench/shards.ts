@@ -4,9 +4,9 @@
 import { writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 
-import { measurePause } from "./shards/pause.js";
-import { measureRouting } from "./shards/routing.js";
-import { measureScaling } from "./shards/scaling.js";
+import { measurePause } from "./lib/shards/pause.js";
+import { measureRouting } from "./lib/shards/routing.js";
+import { measureScaling } from "./lib/shards/scaling.js";
 
 const HELP = `npm run bench -- shards [options]
 

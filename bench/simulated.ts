@@ -7,7 +7,7 @@ import { makeClerk, startKVServer } from "../kvraft/index.js";
 import { Network, Server, type ClientEnd, type Service } from "../labrpc/index.js";
 import { makeRaft, Persister } from "../raft/index.js";
 import { simulate, type SimRuntime } from "../sim/index.js";
-import { timed } from "./figures.js";
+import { timed } from "./lib/figures.js";
 
 const SERVERS = Array.from({ length: 5 }, (_, i) => i);
 

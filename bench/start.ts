@@ -8,10 +8,10 @@ import { join, resolve } from "node:path";
 
 import type { StoreOptions } from "../server/index.js";
 import { Child, until } from "../tools/launcher/index.js";
-import { percentile } from "./figures.js";
-import { finding, findingsTable, MB, megabytes } from "./goals.js";
-import { isLeader, Nodes, serving } from "./nodes.js";
-import { ROOT } from "./package.js";
+import { percentile } from "./lib/figures.js";
+import { finding, findingsTable, MB, megabytes } from "./lib/goals.js";
+import { isLeader, Nodes, serving } from "./lib/nodes.js";
+import { ROOT } from "./lib/package.js";
 
 const ROUNDS = 40;
 /** The idle time after which V8 has returned unused memory to the system. */

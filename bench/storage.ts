@@ -10,7 +10,7 @@ import { join } from "node:path";
 
 import { EntryType, makeEntry } from "../consensus/index.js";
 import { NO_CHANGE, openStorage } from "../storage/index.js";
-import { rateOf } from "./figures.js";
+import { rateOf } from "./lib/figures.js";
 
 const SECONDS = 2;
 const DATA = Buffer.alloc(256, 7);

@@ -10,16 +10,16 @@ import { parseArgs } from "node:util";
 
 import { SeededRandom } from "../runtime/index.js";
 import type { NodeConfig } from "../server/index.js";
-import { measureCatchUp } from "./catch-up.js";
-import { measureFairness } from "./fairness.js";
-import { findingsTable, type Finding } from "./goals.js";
-import { measureMemory } from "./memory.js";
-import { Nodes, serving } from "./nodes.js";
-import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./slow-link.js";
-import { measureSnapshots } from "./snapshots.js";
+import { measureCatchUp } from "./lib/catch-up.js";
+import { measureFairness } from "./lib/fairness.js";
+import { findingsTable, type Finding } from "./lib/goals.js";
+import { measureMemory } from "./lib/memory.js";
+import { Nodes, serving } from "./lib/nodes.js";
+import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./lib/slow-link.js";
+import { measureSnapshots } from "./lib/snapshots.js";
 
 const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
-const PROBE = new URL("./probe.js", import.meta.url).href;
+const PROBE = new URL("./lib/probe.js", import.meta.url).href;
 const NODES = 3;
 const CATCH_UP_LIMIT_SECONDS = 90;
 

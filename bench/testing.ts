@@ -5,8 +5,8 @@
 import type { Clerk } from "../kvraft/index.js";
 import { integer, readText } from "../runtime/index.js";
 import { simulateStore } from "../testing/index.js";
-import { ownCpuMicros } from "./figures.js";
-import { finding, findingsTable, MB, megabytes } from "./goals.js";
+import { ownCpuMicros } from "./lib/figures.js";
+import { finding, findingsTable, MB, megabytes } from "./lib/goals.js";
 
 const GOAL_MS = 150;
 const JOB_MS = 100;

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { makeService, Server } from "../labrpc/index.js";
 import { realRuntime } from "../runtime/index.js";
 import { connectTo, listen } from "../transport/index.js";
-import { rateOf, type Rate } from "./figures.js";
+import { rateOf, type Rate } from "./lib/figures.js";
 
 const CLUSTER = "bench";
 const ROUNDS = 5;

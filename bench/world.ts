@@ -6,7 +6,7 @@ import { makeService, Network, Server } from "../labrpc/index.js";
 import { decode, encode } from "../runtime/index.js";
 import { EventHeap } from "../sim/heap.js";
 import { simulate, type SimRuntime } from "../sim/index.js";
-import { timed } from "./figures.js";
+import { timed } from "./lib/figures.js";
 
 const ROUNDS = 5;
 

@@ -1,6 +1,7 @@
-import { supports } from "../../service/internal.js";
 // A restored cluster begins its revisions at a floor above all that the old cluster gave out. A fixed step above the backup's revision
 // would repeat numbers at the second restore from one file. So the floor follows the time of day, faster than any cluster writes.
+
+import { supports } from "../../service/internal.js";
 
 /** This leaves 10^15 revisions before numbers stop being exact. */
 export const MAX_FLOOR = 8e15;

@@ -1,4 +1,4 @@
-// The adapters against simulated stores. CI also runs them under their real libraries; see .ci/adapters/.
+// The adapters against simulated stores. CI also runs them under their real libraries; see test/package/adapters/.
 
 import { EventEmitter } from "node:events";
 import { promisify } from "node:util";

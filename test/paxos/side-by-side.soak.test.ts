@@ -1,8 +1,10 @@
+import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
 
 import { expect, test } from "vitest";
 
-import { engineTable } from "../../bench/engines.js";
+import { ROOT } from "../harness/documents.js";
 
 const DOCUMENT = new URL("../../docs/paxos/comparison.md", import.meta.url);
 
@@ -17,5 +19,8 @@ const cells = (table: string): string[][] =>
 test("the table of both engines is what the simulator measures", async () => {
   const document = readFileSync(DOCUMENT, "utf8");
   const printed = /<!-- engines -->(.*)<!-- \/engines -->/s.exec(document)?.[1] ?? "";
-  expect(cells(printed)).toEqual(cells(await engineTable()));
+  const node = (...args: string[]) => promisify(execFile)(process.execPath, args, { cwd: ROOT });
+  await node("scripts/build.mjs", "build", "bench/engines.ts");
+  const { stdout } = await node("build/bench/engines.js");
+  expect(cells(printed)).toEqual(cells(stdout));
 });

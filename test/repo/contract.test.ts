@@ -1,4 +1,4 @@
-// External harnesses depend on these names. This file calls each one through the public entry points, and .ci/smoke/contract.ts checks
+// External harnesses depend on these names. This file calls each one through the public entry points, and test/package/smoke/contract.ts checks
 // their types.
 import { expect, test } from "vitest";
 

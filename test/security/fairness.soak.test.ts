@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 
-import { percentile } from "../../bench/figures.js";
 import type { Clerk } from "../../kvraft/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/sim/node-story.js";
@@ -27,7 +26,7 @@ async function lightP99(cluster: NodeCluster, clerks: readonly Clerk[]): Promise
     }
   };
   await Promise.all(clerks.map(client));
-  return percentile(waits, 0.99);
+  return waits.toSorted((a, b) => a - b)[Math.floor(waits.length * 0.99)];
 }
 
 describe("one heavy client cannot starve others: their p99 stays below five times its normal value", () => {

@@ -5,7 +5,7 @@ import { afterEach, test, vi } from "vitest";
 
 import * as server from "../../server/index.js";
 
-const register = createRequire(import.meta.url)("../../.ci/runners/scenarios.cjs");
+const register = createRequire(import.meta.url)("../package/runners/scenarios.cjs");
 
 afterEach(() => void vi.useRealTimers());
 

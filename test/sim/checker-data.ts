@@ -1,4 +1,4 @@
-import { makeHistory, perform, type State } from "../../bench/histories.js";
+import { makeHistory, perform, type State } from "../harness/histories.js";
 import type { Random } from "../../runtime/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../../sim/history.js";
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { makeHistory, spoil } from "../../bench/histories.js";
+import { makeHistory, spoil } from "../harness/histories.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { checkLinearizable } from "../../sim/index.js";
 import type { CheckResult, HistoryEvent } from "../../sim/index.js";

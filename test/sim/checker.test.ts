@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { makeHistory } from "../../bench/histories.js";
+import { makeHistory } from "../harness/histories.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { checkLinearizable, simulate } from "../../sim/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../../sim/index.js";

@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { Links } from "../../bench/links.js";
+import { Links } from "../harness/process/links.js";
 import { SeededRandom } from "../../runtime/index.js";
 import type { Orders, Use } from "../harness/process/holder.js";
 import { addresses } from "../harness/process/nodes.js";

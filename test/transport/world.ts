@@ -1,7 +1,7 @@
 import { createServer, connect } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 
-import { TcpProxy } from "../../bench/tcp-proxy.js";
+import { TcpProxy } from "../harness/process/tcp-proxy.js";
 import { makeService, Server } from "../../labrpc/index.js";
 import type { Handler } from "../../labrpc/index.js";
 import { FrameDecoder } from "../../transport/frames.js";

@@ -3,7 +3,7 @@ import { join, relative } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { Links } from "../../../bench/links.js";
+import { Links } from "./links.js";
 import { forkRandom, type Random, SeededRandom } from "../../../runtime/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
 import type { NodeConfig } from "../../../server/index.js";

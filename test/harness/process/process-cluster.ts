@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import { onTestFinished } from "vitest";
 
-import type { Links } from "../../../bench/links.js";
+import type { Links } from "./links.js";
 import { concatBytes } from "../../../runtime/index.js";
 import { connect, type GroupStatus, type KvClient, type NodeConfig } from "../../../server/index.js";
 import { Directory } from "../../../storage/files.js";

@@ -93,6 +93,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "runtime",
     "labrpc",
     "transport",
+    "service",
     "kvraft",
     "shards",
     "storage",
@@ -109,10 +110,10 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   /** The package's main entry point: index.ts at the top. */
   "": ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim"],
   get bench() {
-    return Object.keys(LAYERS).filter((module) => module !== "test" && module !== "bench");
+    return Object.keys(LAYERS).filter((module) => module !== "bench");
   },
   get test() {
-    return Object.keys(LAYERS).filter((module) => module !== "test");
+    return Object.keys(LAYERS).filter((module) => module !== "test" && module !== "bench");
   },
 };
 
@@ -161,6 +162,7 @@ function entryPointOf(module: string, importer: string): string {
 }
 
 function mayBypassEntryPoint(importer: string, module: string, target: string): boolean {
+  if (importer === "bench" && module === "test") return target.startsWith("test/harness/");
   if (importer === "test" || importer === "bench") return true;
   // The sweep runs etcd's services without their sockets, which the entry point would load.
   if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);

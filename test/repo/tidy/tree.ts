@@ -27,6 +27,8 @@ export interface SourceFile {
 export type Tree = ReadonlyMap<string, SourceFile>;
 
 const SKIPPED_FOLDERS = new Set(["node_modules", "build", "dist"]);
+/** These programs import the installed package, and are compiled against that. */
+const OUTSIDE_PROGRAMS = "test/package";
 
 /** Reads every TypeScript file under `root`, except in generated folders. */
 export function readFiles(root: string): Files {
@@ -35,7 +37,7 @@ export function readFiles(root: string): Files {
     for (const entry of readdirSync(join(root, folder), { withFileTypes: true })) {
       const path = posix.join(folder, entry.name);
       if (entry.isDirectory()) {
-        if (!entry.name.startsWith(".") && !SKIPPED_FOLDERS.has(entry.name)) visit(path);
+        if (!entry.name.startsWith(".") && !SKIPPED_FOLDERS.has(entry.name) && path !== OUTSIDE_PROGRAMS) visit(path);
       } else if (entry.name.endsWith(".ts")) {
         files[path] = readFileSync(join(root, path), "utf8");
       }

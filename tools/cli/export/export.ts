@@ -11,7 +11,7 @@ import {
   timeOfDay,
 } from "../../../runtime/index.js";
 import { bytes, count } from "../../../server/monitoring/figures.js";
-import { supports } from "../../../service/internal.js";
+import { supports } from "../../../service/features.js";
 import { counted, writeBackupFile, writeBackupOut } from "../backup/files.js";
 import { addCommand, readFlags, warn } from "../command.js";
 import { interruptible } from "../interruption.js";

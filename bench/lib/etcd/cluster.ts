@@ -1,0 +1,163 @@
+import { execFile, spawn, type ChildProcessByStdio } from "node:child_process";
+import { copyFile, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { basename, delimiter, join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import type { Readable, Writable } from "node:stream";
+import { promisify } from "node:util";
+
+import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
+import { cpuMsOf } from "../nodes.js";
+import { authorityIn, type TlsFiles } from "./certificates.js";
+
+const run = promisify(execFile);
+const NODES = 3;
+
+export const PACKAGES = "etcd 3.5 and Go (see .ci/install-judges)";
+
+/** Whether etcd 3.5 and Go are installed. */
+export async function hasEtcd(): Promise<boolean> {
+  const [etcd, go] = await Promise.allSettled([run("etcd", ["--version"]), run("go", ["version"])]);
+  return go.status === "fulfilled" && etcd.status === "fulfilled" && etcd.value.stdout.includes("Version: 3.5.");
+}
+
+/** Debian's Go libraries are in the same tree as its etcd, whether the packages are installed or only unpacked. */
+async function debianGopath(): Promise<string> {
+  const { stdout } = await run("sh", ["-c", "command -v etcd"]);
+  return resolve(await realpath(stdout.trim()), "../../share/gocode");
+}
+
+/**
+ * Compiles a Go program that imports parts of etcd, and returns the path of its binary in `folder`. `more` are its other
+ * source files.
+ */
+export async function compileGo(source: string, folder: string, more: readonly string[] = []): Promise<string> {
+  const program = resolve(folder, `etcd-${basename(source, ".go")}`);
+  // Without modules, Go resolves import paths with a major version only for code that is in a GOPATH and has a go.mod.
+  const gopath = await mkdtemp(join(tmpdir(), "kvraft-go-"));
+  try {
+    const cwd = join(gopath, "src/bench");
+    await mkdir(cwd, { recursive: true });
+    await writeFile(join(cwd, "go.mod"), "module bench\n");
+    for (const file of [source, ...more]) await copyFile(file, join(cwd, basename(file)));
+    const GOPATH = [gopath, await debianGopath()].join(delimiter);
+    const env = { ...process.env, GO111MODULE: "off", CGO_ENABLED: "0", GOPATH };
+    await run("go", ["build", "-o", program], { cwd, env });
+  } finally {
+    await rm(gopath, { recursive: true });
+  }
+  return program;
+}
+
+/** A request to load.go, which describes the fields. */
+export interface EtcdLoad {
+  readonly part: string;
+  readonly clients: number;
+  readonly connections: number;
+  readonly spread?: boolean;
+  readonly seconds?: number;
+  readonly keys?: number;
+  readonly keysPerLease?: number;
+}
+
+export interface EtcdFigures {
+  readonly perSecond: number;
+  readonly p99Ms: number;
+  readonly maxMs: number;
+  /** The CPU time per operation, for all nodes and the load program together. */
+  readonly cpuMicros: number;
+  /** The part of `cpuMicros` that the nodes take. */
+  readonly nodeCpuMicros: number;
+  readonly elections: number;
+}
+
+/** Three processes that serve etcd's API on loopback, and the Go program that generates their load. */
+export class EtcdCluster {
+  /** It owns the directory. If etcd is measured, none of its own nodes is started. */
+  readonly #cluster: LocalCluster;
+  readonly #servers: readonly Child[];
+  readonly #load: ChildProcessByStdio<Writable, Readable, null>;
+  readonly #lines: AsyncIterator<string>;
+
+  private constructor(cluster: LocalCluster, servers: readonly Child[], load: string, args: readonly string[]) {
+    this.#cluster = cluster;
+    this.#servers = servers;
+    // The program ends when its input does, and thus with this process.
+    this.#load = spawn(load, args, { stdio: ["pipe", "pipe", "inherit"] });
+    // If the program has ended, #nextLine reports that.
+    this.#load.stdin.on("error", () => {});
+    this.#lines = createInterface({ input: this.#load.stdout })[Symbol.asyncIterator]();
+  }
+
+  /** Starts etcd, or kvraft if `script` is the script of its command. With `hasTls`, all connections use mutual TLS. */
+  static async start(folder: string, load: string, script?: string, hasTls = false): Promise<EtcdCluster> {
+    const cluster = new LocalCluster({ script: script ?? "", folder, nodes: await addresses(NODES) });
+    const ports = await freePorts(NODES);
+    const issue = hasTls ? authorityIn(cluster.directory) : undefined;
+    const urls = ports.map((port) => `${hasTls ? "https" : "http"}://${LOOPBACK}:${port}`);
+    const servers = await Promise.all(
+      cluster.ids.map(async (id, i) => {
+        const tls = issue?.(String(id));
+        if (script === undefined) return startEtcd(cluster, id, urls[i] as string, tls);
+        cluster.configure(id, { etcdPort: ports[i] as number, ...(tls && { tls }) });
+        return cluster.start(id);
+      }),
+    );
+    const own = issue?.("load");
+    const files = own === undefined ? [] : [own.caFile, own.certFile, own.keyFile];
+    return new EtcdCluster(cluster, servers, load, [urls.join(), ...files]);
+  }
+
+  /** Runs one load. Its setup and cleanup do not count towards the CPU time. */
+  async measure(load: EtcdLoad): Promise<EtcdFigures> {
+    const cpuMs = (): number[] => [this.#load, ...this.#servers].map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
+    this.#load.stdin.write(`${JSON.stringify(load)}\n`);
+    await this.#nextLine();
+    const before = cpuMs();
+    await this.#nextLine();
+    const [loadMs = NaN, ...ofNodes] = cpuMs().map((ms, i) => ms - (before[i] as number));
+    const nodesMs = ofNodes.reduce((sum, ms) => sum + ms);
+    type Reply = Omit<EtcdFigures, "cpuMicros" | "nodeCpuMicros"> & { readonly operations: number };
+    const { operations, ...figures } = JSON.parse(await this.#nextLine()) as Reply;
+    return {
+      ...figures,
+      cpuMicros: ((loadMs + nodesMs) * 1000) / operations,
+      nodeCpuMicros: (nodesMs * 1000) / operations,
+    };
+  }
+
+  async #nextLine(): Promise<string> {
+    const line = await this.#lines.next();
+    if (line.done === true) throw new Error("etcd's load program has ended; its message is above");
+    return line.value;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#load.kill("SIGKILL");
+    await Promise.all(this.#servers.map((server) => server.kill()));
+    await this.#cluster.close();
+  }
+}
+
+/** Starts a member of etcd with the address and the data directory of the cluster's node `id`. */
+function startEtcd(cluster: LocalCluster, id: number, clientUrl: string, tls?: TlsFiles): Child {
+  const peerUrlOf = (member: number): string => `${tls ? "https" : "http"}://${cluster.addressOf(member)}`;
+  return new Child("etcd", [
+    `--name=n${id}`,
+    `--data-dir=${cluster.dataOf(id)}`,
+    `--listen-client-urls=${clientUrl}`,
+    `--advertise-client-urls=${clientUrl}`,
+    `--listen-peer-urls=${peerUrlOf(id)}`,
+    `--initial-advertise-peer-urls=${peerUrlOf(id)}`,
+    `--initial-cluster=${cluster.ids.map((member) => `n${member}=${peerUrlOf(member)}`).join()}`,
+    "--initial-cluster-state=new",
+    "--logger=zap",
+    "--log-level=error",
+    ...(tls === undefined ? [] : [...tlsFlags("--", tls), ...tlsFlags("--peer-", tls)]),
+  ]);
+}
+
+function tlsFlags(prefix: string, { caFile, certFile, keyFile }: TlsFiles): string[] {
+  const flags = [`trusted-ca-file=${caFile}`, `cert-file=${certFile}`, `key-file=${keyFile}`, "client-cert-auth"];
+  return flags.map((flag) => prefix + flag);
+}

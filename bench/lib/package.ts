@@ -1,0 +1,47 @@
+// A built kvraft package, reached only through `bin` and `exports` of its package.json, because only those are the same in every
+// release.
+
+import { existsSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+
+import type * as Server from "../../server/index.js";
+import { buildRelease, COMPATIBLE_RELEASES } from "../../tools/launcher/index.js";
+
+/** The clone. The benchmarks run from its folder build/bench. */
+export const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+export const RIVAL_VERSIONS = COMPATIBLE_RELEASES.map(({ version }) => version).join(", ");
+
+export interface Package {
+  readonly name: string;
+  /** The script of the `kvraft` command. */
+  readonly script: string;
+  readonly connect: typeof Server.connect;
+}
+
+interface Manifest {
+  readonly bin: { readonly kvraft: string };
+  readonly exports: { readonly "./server": { readonly default: string } };
+}
+
+export async function loadPackage(name: string, directory: string): Promise<Package> {
+  const { bin, exports } = JSON.parse(readFileSync(join(directory, "package.json"), "utf8")) as Manifest;
+  const entry = resolve(directory, exports["./server"].default);
+  if (!existsSync(entry)) throw new Error(`${directory} is not built; run \`npm ci && npm run build\` there`);
+  const { connect } = (await import(pathToFileURL(entry).href)) as typeof Server;
+  return { name, script: resolve(directory, bin.kvraft), connect };
+}
+
+/** Loads a release by its version or name, which builds it on first use, or else the package in a folder. */
+export async function loadRival(rival: string): Promise<Package> {
+  const release = COMPATIBLE_RELEASES.find(({ name, version }) => rival === name || rival === version);
+  if (release !== undefined) return loadPackage(release.name, await buildRelease(ROOT, release));
+  // The folder build/ of a clone stands for the clone.
+  const folders = existsSync(rival) ? [rival, join(rival, "..")] : [];
+  const directory = folders.find((folder) => existsSync(join(folder, "kvraft.cjs")));
+  if (directory !== undefined) return loadPackage(rival, directory);
+  throw new Error(
+    `--rival ${rival} is unknown; name etcd, a release (${RIVAL_VERSIONS}) or the folder of a kvraft package`,
+  );
+}

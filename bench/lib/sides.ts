@@ -1,0 +1,196 @@
+import { readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
+
+import type { Clerk } from "../../kvraft/index.js";
+import { realRuntime } from "../../runtime/index.js";
+import type { KvClient } from "../../server/index.js";
+import { fillKeys, keyOf, runLoad } from "../../tools/cli/cluster/load.js";
+import { compileGo, EtcdCluster } from "./etcd/cluster.js";
+import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
+import { ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
+import { countElections } from "./goals.js";
+import { isLeader, Nodes, serving } from "./nodes.js";
+import type { Package } from "./package.js";
+import { LockQueue, Watchers, type Latencies } from "./waiters.js";
+
+export interface SideLoad {
+  /** A "range" reads all keys. Only the Go client has it. */
+  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "fan-out" | "lock-queue";
+  /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
+  readonly clients: number;
+  /** The clients share this many connections to the leader. */
+  readonly connections: number;
+  /** Whether the connections go to all nodes in turn instead. Only the Go client supports this. */
+  readonly spread?: boolean;
+}
+
+export interface SideFigures {
+  readonly perSecond: number;
+  readonly p99Ms: number;
+  /** The CPU time per operation in microseconds, for all nodes and the load generator together. */
+  readonly cpuMicros: number;
+  /** The part of `cpuMicros` that the nodes take. Only the Go client's loads report it. */
+  readonly nodeCpuMicros?: number;
+}
+
+/** A cluster that is compared with another one. */
+export interface Side extends AsyncDisposable {
+  readonly name: string;
+  measure(load: SideLoad, seconds: number): Promise<SideFigures>;
+  /** Measures keys that expire together. Only etcd uses `keysPerLease`, because in kvraft each key has its own TTL. */
+  expire(keys: number, keysPerLease: number): Promise<Expiry>;
+}
+
+const NODES = 3;
+const PLAN = { keys: 10_000, valueBytes: 256, timeoutMs: 10_000 };
+/** The warm-up before each measurement, as a fraction of its length. It opens the connections and sessions. */
+const WARM_UP = 1 / 4;
+
+const VALUE = "v".repeat(PLAN.valueBytes);
+const anyKey = (): string => keyOf(Math.floor(Math.random() * PLAN.keys));
+
+/** The operations that client i repeats. etcd/load.go has the same ones. */
+const RECIPES = {
+  async lock(clerk: Clerk, i: number): Promise<void> {
+    await (await clerk.lock(`lock${i}`)).release();
+  },
+  transaction(clerk: Clerk): Promise<void> {
+    const keys = [anyKey(), anyKey(), anyKey()];
+    return clerk.transaction(async (tx) => {
+      for (const key of keys) await tx.get(key);
+      for (const key of keys) tx.put(key, VALUE);
+    });
+  },
+};
+
+async function runRecipe(clerks: readonly Clerk[], name: keyof typeof RECIPES, seconds: number): Promise<Rate> {
+  const run = (ms: number): Promise<Rate> => rateOf(clerks.length, ms, (i) => RECIPES[name](clerks[i] as Clerk, i));
+  await run(seconds * WARM_UP * 1000);
+  return run(seconds * 1000);
+}
+
+export type Turn = readonly [own: SideFigures, other: SideFigures];
+
+/** Gives each side one turn with a load. They alternate in going first from round to round. */
+export async function takeTurn(
+  [own, other]: readonly [Side, Side],
+  load: SideLoad,
+  seconds: number,
+  round: number,
+): Promise<Turn> {
+  const first = round % 2 === 0 ? await own.measure(load, seconds) : undefined;
+  const ofOther = await other.measure(load, seconds);
+  return [first ?? (await own.measure(load, seconds)), ofOther];
+}
+
+/**
+ * Warms up V8, which optimizes a path after a few thousand messages. A single client sends the most, because its calls are not
+ * batched.
+ */
+export async function warmUp(side: Side, seconds: number): Promise<void> {
+  if (seconds === 0) return;
+  await side.measure({ mix: "get", clients: 1, connections: 1 }, seconds * 0.2);
+  await side.measure({ mix: "put", clients: 1, connections: 1 }, seconds * 0.8);
+}
+
+export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.perSecond;
+
+/** Runs the nodes and the client of one package, under this version's load generator. `delayMs` is added between the nodes. */
+export async function kvraftSide({ name, script, connect }: Package, folder: string, delayMs = 0): Promise<Side> {
+  const nodes = await Nodes.prepare(script, folder, NODES, serving());
+  if (delayMs > 0) (await nodes.link(realRuntime().random)).changeAll({ delayMs });
+  await nodes.startAll();
+  const first = connect({ nodes: nodes.nodes });
+  await nodes.until(first, isLeader);
+  const plan = { ...PLAN, mix: "put" as const, seconds: 1, warmUpSeconds: 0 };
+  const firstClerks = Array.from({ length: 64 }, () => first.makeClerk());
+  await fillKeys(firstClerks, plan);
+  /** The sets of connections, by their size. They stay open, so that each load finds them warm. */
+  const connected = new Map<number, readonly KvClient[]>([[1, [first]]]);
+  const cpuMicrosSoFar = (): number => (nodes.cpuMs()?.reduce((sum, ms) => sum + ms) ?? NaN) * 1000 + ownCpuMicros();
+  const afterWarmUp = async (run: (ms: number) => Promise<Latencies>, seconds: number): Promise<SideFigures> => {
+    await run(seconds * WARM_UP * 1000);
+    const before = cpuMicrosSoFar();
+    const { waits, ms } = await run(seconds * 1000);
+    const cpuMicros = (cpuMicrosSoFar() - before) / waits.length;
+    return { perSecond: (waits.length * 1000) / ms, p99Ms: percentile(waits, 0.99), cpuMicros };
+  };
+  return {
+    name,
+    async expire(keys) {
+      const dueAt = await putDueTogether(firstClerks, keys);
+      const { result, elections } = await countElections(nodes, first, () => awaitExpiry(first.clerk, keys, dueAt));
+      return { ...result, elections };
+    },
+    async measure({ mix, clients, connections: count }, seconds) {
+      if (mix === "range") throw new Error("only the part port measures ranges");
+      if (mix === "fan-out") {
+        await using watchers = await Watchers.open(first.clerk, clients, () => "fan-out");
+        return await afterWarmUp((ms) => watchers.putFor(ms, ["fan-out"], 1, VALUE), seconds);
+      }
+      if (mix === "lock-queue") {
+        await using queue = await LockQueue.open(first, clients);
+        return await afterWarmUp((ms) => queue.handOverFor(ms), seconds);
+      }
+      const connections = connected.get(count) ?? Array.from({ length: count }, () => connect({ nodes: nodes.nodes }));
+      connected.set(count, connections);
+      const clerks = Array.from({ length: clients }, (_, i) => (connections[i % count] as KvClient).makeClerk());
+      const before = cpuMicrosSoFar();
+      const warmUpSeconds = seconds * WARM_UP;
+      const { perSecond, p99Ms } =
+        mix === "put" || mix === "get"
+          ? await runLoad(clerks, { ...plan, mix, seconds, warmUpSeconds }, realRuntime())
+          : await runRecipe(clerks, mix, seconds);
+      const cpuMicros = (cpuMicrosSoFar() - before) / (perSecond * (seconds + warmUpSeconds));
+      await Promise.all(clerks.map((clerk) => clerk.close()));
+      return { perSecond, p99Ms, cpuMicros };
+    },
+    async [Symbol.asyncDispose]() {
+      await Promise.all([...connected.values()].flat().map((client) => client.close()));
+      await nodes[Symbol.asyncDispose]();
+    },
+  };
+}
+
+/** Three nodes under the Go client of etcd/load.go: etcd itself, or the etcd ports of `kvraft`. */
+export async function etcdSide(folder: string, kvraft?: Package, hasTls = false): Promise<Side> {
+  const program = await compileGo("bench/lib/etcd/load.go", folder, ["bench/lib/etcd/coordination.go"]);
+  const etcd = await EtcdCluster.start(folder, program, kvraft?.script, hasTls);
+  const shared = { clients: 256, connections: 1 };
+  // Put random keys until nearly all of them exist.
+  for (let puts = 0; puts < 4 * PLAN.keys;)
+    puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
+  return {
+    name: kvraft === undefined ? "etcd" : `etcd port of ${kvraft.name}`,
+    measure: ({ mix, ...load }, seconds) => etcd.measure({ part: mix, ...load, seconds }),
+    expire: (keys, keysPerLease) => etcd.measure({ ...shared, part: "expiry", keys, keysPerLease }),
+    [Symbol.asyncDispose]: () => etcd[Symbol.asyncDispose](),
+  };
+}
+
+/**
+ * Returns the total time of all CPUs so far and its steal time, which the hypervisor gave to others. Returns null without
+ * /proc.
+ */
+function processorTime(): { readonly all: number; readonly taken: number } | null {
+  try {
+    const [, ...times] = (/^cpu .*/.exec(readFileSync("/proc/stat", "utf8"))?.[0] ?? "").split(/\s+/).map(Number);
+    // Steal time is the eighth field. The later ones are already included in the first two.
+    return { all: times.slice(0, 8).reduce((sum, time) => sum + time, 0), taken: times[7] as number };
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * Starts tracking steal time. The returned function describes the machine, and the share of its CPU time that was stolen
+ * since.
+ */
+export function watchHost(): () => string {
+  const before = processorTime();
+  return () => {
+    const after = processorTime();
+    const taken = before && after ? ((after.taken - before.taken) / (after.all - before.all)) * 100 : NaN;
+    return `${availableParallelism()} cores, of whose time the host took ${taken.toFixed(1)} %; node ${process.version}`;
+  };
+}
