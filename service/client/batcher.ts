@@ -184,13 +184,13 @@ export abstract class Batcher implements CallQueue {
     this.#detours = 0;
     this.#attemptTimeoutMs = Math.max(this.#attemptTimeoutMs, this.options.servers.sharedTimeoutMs);
     if (this.options.onWaiting !== undefined) this.#watch();
-    Promise.resolve(this.#isDone(request)).then(this.#onAttempt, this.#onError);
+    Promise.resolve(this.#attemptUnlessEnded(request)).then(this.#onAttempt, this.#onError);
   };
 
   /** Starts the retry loop only after a failed attempt, because most requests succeed at once. */
   readonly #onAttempt = (isDone: boolean): void => {
     if (isDone) this.#onDone();
-    else this.#retry(this.#request as Request).then(this.#onDone, this.#onError);
+    else this.#retryLoop(this.#request as Request).then(this.#onDone, this.#onError);
   };
 
   readonly #onError = (error: Error): void => {
@@ -258,30 +258,33 @@ export abstract class Batcher implements CallQueue {
     return { calls: calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls, firstSeq: 0 };
   }
 
-  #isDone(request: Request): Promise<boolean> | true {
+  #attemptUnlessEnded(request: Request): Promise<boolean> | true {
     return hasEnded(request) || this.attempt(request);
   }
 
-  async #retry(request: Request): Promise<void> {
-    const attempt = async (): Promise<void> => {
-      await this.#prepareRetry(request);
-      if (!(await this.#isDone(request))) throw NO_REPLY;
+  /**
+   * Sends a request to one server after another, until a leader replies or all of its calls are cancelled. Each copy has the same
+   * sequence numbers, so `dedup` on the servers applies its commands once.
+   */
+  async #retryLoop(request: Request): Promise<void> {
+    const retry = async (): Promise<void> => {
+      // A cancelled long poll is not a server failure, so stay on this server.
+      if (this.isLongPoll && hasEnded(request)) return;
+      const hasTriedAll = this.tryNextServer(request);
+      await this.#backOff(hasTriedAll && !hasEnded(request));
+      if (!(await this.#attemptUnlessEnded(request))) throw NO_REPLY;
     };
     // Disable p-retry's own delay, which would use a real timer instead of the runtime's clock.
-    await pRetry(attempt, { retries: Infinity, minTimeout: 0, shouldRetry: ({ error }) => error === NO_REPLY });
+    await pRetry(retry, { retries: Infinity, minTimeout: 0, shouldRetry: ({ error }) => error === NO_REPLY });
   }
 
-  /** Moves on to the next server, and backs off after a full round of them. */
-  async #prepareRetry(request: Request): Promise<void> {
-    const { clock } = this.options;
-    // A cancelled long poll is not a server failure, so stay on this server.
-    if (this.isLongPoll && hasEnded(request)) return;
-    const mustBackOff = this.tryNextServer(request);
+  /** Waits after a full round of servers. A long poll may have to wait sooner: see retry-pacer.ts. */
+  async #backOff(isRoundOver: boolean): Promise<void> {
     const admitted = this.isLongPoll ? this.options.pollRetries.admit() : null;
     if (admitted !== null) return this.#backOffUntil(admitted);
-    if (!mustBackOff || hasEnded(request)) return;
+    if (!isRoundOver) return;
     this.#detours = 0;
-    await this.#backOffUntil(clock.sleep(this.#backoff.next()));
+    await this.#backOffUntil(this.options.clock.sleep(this.#backoff.next()));
   }
 
   /** Backs off until the promise `end` resolves, or until all calls of the request have been cancelled. */

@@ -106,7 +106,7 @@ export class Rsm<E, R> {
     // The service itself also works with an engine that cannot change its members.
     this.log = engine({ ...options, peers, isFull }) as ReplicatedLog;
     this.#stopListening = this.log.onStateChange(() => this.#onStateChange());
-    void this.#consume();
+    void this.#applyLoop();
   }
 
   /** The index of the last applied entry. */
@@ -242,44 +242,37 @@ export class Rsm<E, R> {
     this.log.kill();
   }
 
-  /** The apply loop. It alone changes the state machine, and handles each message once and in order. */
-  async #consume(): Promise<void> {
+  /** Feeds applyCh into the state machine: each message once and in order, until the log stops or the state machine fails. */
+  async #applyLoop(): Promise<void> {
     try {
       if (this.#restoring !== null) await this.#restoring;
       this.#restoring = null;
       const { applyCh } = this.log;
       for await (const first of applyCh) {
+        // Messages that are ready form one run, because an `await` for each would be costly.
         for (let message: ApplyMsg | undefined = first; message !== undefined; message = applyCh.poll?.()) {
-          if (this.#slices.isSpent) {
-            this.onApplied?.();
-            await this.#slices.pause();
-          }
-          if (this.#rebuild !== null && (await this.#rebuild.covers(message.index))) continue;
+          if (this.#slices.isSpent) await this.#pause();
+          const { index } = message;
+          if (this.#rebuild !== null && (await this.#rebuild.covers(index))) continue;
           assert(
-            message.index > this.#lastApplied,
-            () => `entry ${message?.index} was delivered out of order, after entry ${this.#lastApplied}`,
+            index > this.#lastApplied,
+            () => `entry ${index} was delivered out of order, after entry ${this.#lastApplied}`,
           );
-          const unfinished =
-            message.type === "command"
-              ? this.#apply(message)
-              : this.#install({ index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) });
+          const unfinished = message.type === "command" ? this.#apply(message) : this.#install(copyIn(message));
           if (unfinished !== undefined) await unfinished;
         }
-        this.#slices.onRunEnded(this.#lastApplied);
-        this.#compaction.snapshotIfCaughtUp();
-        this.onApplied?.();
+        this.#onRunEnded();
       }
       this.#rejectAll(new StoppedError("this server was stopped"));
     } catch (error) {
-      if (error instanceof StoppedError) this.#rejectAll(error);
-      else this.#fail(error as Error);
+      this.#fail(error as Error);
     } finally {
       this.#slices.stop();
       this.#stopListening();
     }
   }
 
-  /** Returns a promise only if the entry has paused. */
+  /** Applies an entry, and hands the result to its waiter. Returns a promise only if the entry has paused. */
   #apply(message: ApplyMsg & { type: "command" }): Promise<void> | undefined {
     return this.#slices.run(this.#stepsOf(message), (result) => {
       this.#lastApplied = message.index;
@@ -296,6 +289,17 @@ export class Rsm<E, R> {
     } catch (cause) {
       throw failed(`apply entry ${message.index}`, cause);
     }
+  }
+
+  #pause(): Promise<void> {
+    this.onApplied?.();
+    return this.#slices.pause();
+  }
+
+  #onRunEnded(): void {
+    this.#slices.onRunEnded(this.#lastApplied);
+    this.#compaction.snapshotIfCaughtUp();
+    this.onApplied?.();
   }
 
   async #install({ index: last, data }: StateCopy): Promise<void> {
@@ -417,6 +421,10 @@ export class Rsm<E, R> {
     if (this.#onFailure === undefined) throw error;
     this.#onFailure(error);
   }
+}
+
+function copyIn(message: ApplyMsg & { type: "snapshot" }): StateCopy {
+  return { index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) };
 }
 
 function failed(what: string, cause: unknown): StateMachineError {

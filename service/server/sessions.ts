@@ -1,12 +1,12 @@
 // Client sessions, which make commands exactly-once (Raft dissertation §6.3).
 //
-// `Sessions` wraps the service's state machine and interprets every log entry. Each session records its last sequence number
-// and caches the results of its last request, so a retry gets the cached results instead of being applied again. Idle sessions
-// are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
+// `Sessions` wraps the service's state machine and interprets every log entry. Each command passes `dedup` (dedup.ts) before it
+// is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
 
 import { charge, decode, encode, InvariantError, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { bytesOf, MAX_REPLY_BYTES, toCachedResult, type Result } from "../results.js";
-import { LruMap, Linked } from "./lru-map.js";
+import { dedup, Session } from "./dedup.js";
+import { LruMap } from "./lru-map.js";
 import { allChunks, chunksOf } from "./session-chunks.js";
 import { restoreInto, snapshotOf } from "../deprecated-machine.js";
 import {
@@ -42,30 +42,6 @@ import { supports } from "../features.js";
  * session does not exist or the session limit is reached. For a bundle, the result of each request.
  */
 export type Results = readonly (Result | Results)[] | null;
-
-/** One client's deduplication record in the replicated state (dissertation §6.3). */
-class Session extends Linked {
-  readonly id: number;
-  /** A random secret chosen by the client, so that no other client can write in its session. */
-  readonly token: string;
-  /** The sequence number of the session's last applied command. */
-  last: number;
-  /** The log time at which the session was last used. */
-  usedAtMs: number;
-  /**
-   * The cached results of the last request that applied a command, ending at sequence number `last`. A client has one request
-   * in flight and its sequence numbers increase, so it never needs an older result.
-   */
-  results: readonly Result[] = [];
-
-  constructor(id: number, token: string, last: number, usedAtMs: number) {
-    super();
-    this.id = id;
-    this.token = token;
-    this.last = last;
-    this.usedAtMs = usedAtMs;
-  }
-}
 
 /** A client session as a snapshot stores it, with its last sequence number and the cached results that deduplicate retries. */
 export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...results: Result[]];
@@ -236,8 +212,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * Applies the commands of requests. A command whose sequence number its session has seen is not applied again, and gets its
-   * cached result. If copies of a request differ in which commands are cancelled (null), the first copy in the log decides.
+   * Applies the new commands of requests. If copies of a request differ in which commands are cancelled (null), the first copy in
+   * the log decides.
    *
    * A small command can have a large result. So from cluster version 3 on, a request ends early once its results fill a reply, and
    * the client sends the rest again. A request of a bundle may get no results at all, and is then proposed again.
@@ -256,7 +232,6 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         all.push(null);
         continue;
       }
-      const { last, results: cached } = session;
       const results = new Array<Result>(slots.length);
       const maxBytes = isBounded ? Math.min(bytes + MAX_REPLY_BYTES, MAX_ENTRY_RESULT_BYTES) : Infinity;
       for (let i = 0; i < slots.length; i++) {
@@ -265,8 +240,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
           break;
         }
         const command = slots[i] as C | null;
-        const seq = firstSeq + i;
-        if (seq <= last) results[i] = cached[seq - 1 - last + cached.length] ?? null;
+        const cached = dedup(session, firstSeq + i);
+        if (cached !== undefined) results[i] = cached;
         else if (command === null) results[i] = null;
         else {
           if (mustPause() && machine.stepsOf !== undefined) yield;

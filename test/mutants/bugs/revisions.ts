@@ -22,11 +22,8 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("reply-names-the-newest-revision", "a retried write returns the newest revision instead of its own", 400, [
     SESSIONS,
-    "results[i] = cached[seq - 1 - last + cached.length] ?? null;",
-    "{\n" +
-      "        const own = cached[seq - 1 - last + cached.length] ?? null;\n" +
-      "        results[i] = typeof own === 'number' ? (machine as never as { revision: number }).revision : own;\n" +
-      "      }",
+    "results[i] = cached;",
+    "results[i] = typeof cached === 'number' ? (machine as never as { revision: number }).revision : cached;",
   ]),
   told("read-names-the-last-change", "a read names the revision that last changed its key, not the one it saw", 40, [
     CLERK,

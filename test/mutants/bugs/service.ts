@@ -137,7 +137,7 @@ const limitMutants: readonly Mutant[] = [
     bug: "a server that starts from a snapshot takes writes that the others refuse",
     edits: [
       [
-        "service/server/sessions.ts",
+        SESSIONS,
         "      this.#timeMs = timeMs;\n      this.#limits = limitsIn(limits);\n",
         "      this.#timeMs = timeMs;\n",
       ],
@@ -152,7 +152,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "no-dedup",
     bug: "a retried write is applied again",
-    edits: [[SESSIONS, "if (seq <= last) results[i] = cached", "if (seq < 0) results[i] = cached"]],
+    edits: [["service/server/dedup.ts", "if (seq > last)", "if (seq > 0)"]],
     scripts: [...store, ...clerks],
     sweep: 200,
   },

@@ -1,0 +1,39 @@
+// Deduplication, as in §8 of the Raft paper. A leader can commit a command and fail before it replies, so the client's retry puts
+// the command into the log a second time. Each client therefore numbers its commands, and the replicated state keeps each client's
+// last number with the result. Unlike in the paper, a request has several commands, so all results of the last request are kept.
+
+import type { Result } from "../results.js";
+import { Linked } from "./lru-map.js";
+
+/**
+ * Returns undefined if the command numbered `seq` is new, and must be applied. A duplicate must not be applied: it gets the result
+ * of its first copy, or null if that is no longer cached.
+ */
+export function dedup({ last, results }: Session, seq: number): Result | undefined {
+  if (seq > last) return undefined;
+  return results[results.length - 1 - (last - seq)] ?? null;
+}
+
+/** One client's deduplication record in the replicated state (dissertation §6.3). */
+export class Session extends Linked {
+  readonly id: number;
+  /** A random secret chosen by the client, so that no other client can write in its session. */
+  readonly token: string;
+  /** The sequence number of the session's last applied command. */
+  last: number;
+  /** The log time at which the session was last used. */
+  usedAtMs: number;
+  /**
+   * The cached results of the last request that applied a command, ending at sequence number `last`. A client has one request
+   * in flight and its sequence numbers increase, so it never needs an older result.
+   */
+  results: readonly Result[] = [];
+
+  constructor(id: number, token: string, last: number, usedAtMs: number) {
+    super();
+    this.id = id;
+    this.token = token;
+    this.last = last;
+    this.usedAtMs = usedAtMs;
+  }
+}
