@@ -5,6 +5,7 @@ import {
   encodeBriefly,
   EncodeError,
   forkRandom,
+  Internal,
   KvraftError,
   type CallOptions,
   type SnapshotBlob,
@@ -99,7 +100,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       config: resolveReplicaConfig(options.config),
       random: forkRandom(runtime.random, `${engine.name.toLowerCase()} ${me}`),
       stored: this.#storage.load(),
-      memoryBytes: this.#storage.paging?.memoryBytes,
+      memoryBytes: this.#storage[Internal.paging]?.memoryBytes,
       maxLogEntries: options.maxLogEntries,
       now: runtime.clock.now(),
     };
@@ -111,7 +112,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
-    const reader = this.#storage.paging && new EntryReader(this.#storage.paging, runtime.clock);
+    const paging = this.#storage[Internal.paging];
+    const reader = paging && new EntryReader(paging, runtime.clock);
     this.#channel.paged = reader && {
       read: (run) => reader.read(run),
       onFailed: (error) => this.#onStorageFailed(error),
@@ -214,7 +216,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#core.compact(this.#now(), index, data)) this.#loop.run();
     data.release();
     // A small snapshot is cheap to send, so it is not worth the disk space to keep the entries that it covers.
-    const { paging } = this.#storage;
+    const paging = this.#storage[Internal.paging];
     paging?.retainAfter(data.length > paging.memoryBytes ? this.#core.state.log.lastIncludedIndex : Infinity);
   }
 
@@ -229,7 +231,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
-  withholdSnapshots(index: number): void {
+  [Internal.withholdSnapshots](index: number): void {
     this.#core.withholdSnapshots?.(index);
   }
 
@@ -328,7 +330,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#messenger.reply(effect.request, effect.message, effect.slice);
         break;
       case "restore":
-        this.#storage.paging?.retainAfter(Infinity);
+        this.#storage[Internal.paging]?.retainAfter(Infinity);
         this.#channel.restore(effect.snapshot);
         break;
     }

@@ -1,4 +1,4 @@
-import type { SnapshotBlob, CallOptions } from "../runtime/index.js";
+import { Internal, type SnapshotBlob, type CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
 import type { MemberList, MembersView, ServerStatus } from "./core/index.js";
 
@@ -57,7 +57,7 @@ export interface ReplicatedLog {
    * @internal Sends no snapshot up to `index` to another server any more, because the service has found its state wrong. A server
    * that needs one waits for a later snapshot, or gets one elsewhere.
    */
-  withholdSnapshots?(index: number): void;
+  [Internal.withholdSnapshots]?(index: number): void;
   /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
   readonly service: Service;
   kill(): void;

@@ -1,3 +1,4 @@
+import * as Internal from "./internal-keys.js";
 import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "./errors.js";
 import type { CallOptions, Clock } from "./types.js";
 
@@ -60,9 +61,9 @@ export function refusal(what: string, options: CallOptions): Error | undefined {
 
 /** If the clock follows fake timers, makes their runner stop in `ms`. Returns a function that removes the alarm. */
 export function alarmIn(clock: Clock, ms: number): (() => void) | undefined {
-  if (clock.fake === undefined) return undefined;
+  if (clock[Internal.fake] === undefined) return undefined;
   const at = clock.now() + ms;
-  return clock.fake.addAlarm(() => at);
+  return clock[Internal.fake].addAlarm(() => at);
 }
 
 /**

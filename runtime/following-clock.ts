@@ -8,6 +8,7 @@
 
 import { callbackify } from "node:util";
 
+import * as Internal from "./internal-keys.js";
 import { fakeTimers, MAX_TIMEOUT_MS, type FakeTimers } from "./fake-timers.js";
 import { realImmediate, realRuntime, realTimeOfDay, sleepOn } from "./real.js";
 import type { Clock, FakeTime, Runtime, TimerHandle } from "./types.js";
@@ -27,7 +28,7 @@ interface Timer {
 }
 
 class FollowingClock implements Clock, FakeTime {
-  readonly fake: FakeTime = this;
+  readonly [Internal.fake]: FakeTime = this;
   readonly realClock: Clock;
   readonly #atRealTurnEnd: (fn: () => void) => void;
   readonly #timers = new Set<Timer>();

@@ -86,3 +86,4 @@ export {
 } from "./settings.js";
 export { shell, shellWord } from "./shell.js";
 export { isFakeTimer, MAX_TIMEOUT_MS, REAL_FUNCTION, realFunction } from "./fake-timers.js";
+export * as Internal from "./internal-keys.js";

@@ -5,6 +5,7 @@ import { performance } from "node:perf_hooks";
 import { scheduler } from "node:timers/promises";
 import { getHeapStatistics } from "node:v8";
 
+import * as Internal from "./internal-keys.js";
 import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
 import { oldGenerationBytes } from "./heap.js";
 import { SeededRandom } from "./random.js";
@@ -194,7 +195,7 @@ export const PLATFORM: string = (globalThis as { process?: { platform?: string }
 
 /** Returns the clock for detecting failures. A skip of fake timers must not look like a peer that has been silent. */
 export function realClockOf(clock: Clock): Clock {
-  return clock.fake?.realClock ?? clock;
+  return clock[Internal.fake]?.realClock ?? clock;
 }
 
 /** Returns a runtime's wall-clock time, in whole milliseconds since 1970. */

@@ -1,3 +1,5 @@
+import * as Internal from "./internal-keys.js";
+
 /** A pending timer. Opaque: hand it back to the clock that made it. */
 export type TimerHandle = object;
 
@@ -12,7 +14,7 @@ export interface Clock {
   /** Cancels a timer. Does nothing if it has already fired or been cancelled. */
   clearTimeout(handle: TimerHandle): void;
   /** @internal Only the clock of a store in memory has this. */
-  readonly fake?: FakeTime;
+  readonly [Internal.fake]?: FakeTime;
 }
 
 /** @internal The part of a clock that follows a test runner's fake timers. Such a clock stands still, and then skips ahead. */
@@ -89,7 +91,7 @@ export interface Runtime {
   /** Optional. The name of this machine. With it, the key of each lock names the host and the process that hold it. */
   readonly hostname?: string;
   /** @internal How many jobs of each name this process runs in the store, to warn of a second one. */
-  readonly runningJobs?: Map<string, number>;
+  readonly [Internal.runningJobs]?: Map<string, number>;
   /** Optional. The id of this process. */
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */
@@ -102,7 +104,7 @@ export interface Runtime {
    */
   describeWaiting?(reporter: () => string[]): () => void;
   /** @internal Simulation only. The work after which the apply loop pauses, and for how long, so that small entries pause too. */
-  readonly applySlice?: { readonly work: number; readonly pauseMs: number } | undefined;
+  readonly [Internal.applySlice]?: { readonly work: number; readonly pauseMs: number } | undefined;
   /** Simulation only. Mixes a number into the run hash, so that two runs can be compared. */
   note?(value: number): void;
 }

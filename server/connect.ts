@@ -4,6 +4,7 @@ import {
   checkIsOptions,
   checkOptions,
   checkSettingNames,
+  Internal,
   KvraftError,
   number,
   poll,
@@ -101,7 +102,10 @@ export class KvClient implements AsyncDisposable {
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
-    const jobRuntime = options.runtime ?? { ...runtime, runningJobs: runningJobsIn(seeds.map(addressText), group) };
+    const jobRuntime = options.runtime ?? {
+      ...runtime,
+      [Internal.runningJobs]: runningJobsIn(seeds.map(addressText), group),
+    };
     this.#clerks = new Clerks(servers(), { runtime: jobRuntime, onWaiting: this.#onWaiting }, () =>
       routes.router((isLost) => {
         logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");

@@ -3,7 +3,14 @@
 import { closeOptionsOf, facadeOf, KVClerk, makeClerk, StoppedError } from "../kvraft/internal.js";
 import type { Clerk, KVServer } from "../kvraft/internal.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { checkOptions, followingRuntime, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
+import {
+  checkOptions,
+  followingRuntime,
+  Internal,
+  realRuntime,
+  type CallOptions,
+  type Runtime,
+} from "../runtime/index.js";
 import { resolveLimits } from "../transport/index.js";
 import type { NodeOptions } from "./assembly/node-options.js";
 import type { BackupOptions } from "./backup/options.js";
@@ -80,7 +87,7 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   // A fake time must not reach a disk, where it would outlast the test.
   const runtime = options.runtime ?? {
     ...(dataDir === undefined ? followingRuntime() : realRuntime()),
-    runningJobs: new Map(),
+    [Internal.runningJobs]: new Map(),
   };
   const given = Object.fromEntries(NODE_OPTIONS.map((name) => [name, options[name]]));
   given["maxMemoryBytes"] ??= partOfMemory(runtime, MEMORY_PARTS);
@@ -97,7 +104,7 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   await node.start({ hasPort: false });
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
-  const clerk = facadeOf(owningClerk(node, runtime), timeoutMs, runtime.clock.fake);
+  const clerk = facadeOf(owningClerk(node, runtime), timeoutMs, runtime.clock[Internal.fake]);
   return Object.assign(clerk, { backup: node.backup.bind(node) });
 }
 

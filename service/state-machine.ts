@@ -1,4 +1,4 @@
-import type { Steps } from "../runtime/index.js";
+import { Internal, type Steps } from "../runtime/index.js";
 import type { SnapshotChunks } from "./snapshot-chunks.js";
 
 /** The position of an entry in the log, which is the same on every server. */
@@ -78,9 +78,9 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * @internal Returns `apply` as steps, or undefined if `apply` is quick for this command. The entries of a state machine with this
    * method may pause between commands too. It is not queried, and takes no snapshot, until the entry is applied.
    */
-  stepsOf?(command: C, context: ApplyContext): Steps<R> | undefined;
+  [Internal.stepsOf]?(command: C, context: ApplyContext): Steps<R> | undefined;
   /** @internal Does the work of the following `onRules` in steps. */
-  prepareRules?(rules: number): Steps;
+  [Internal.prepareRules]?(rules: number): Steps;
   /**
    * Answers a query without changing the state. Returns plain data, or a promise of it if the query must wait for later
    * commands (a long poll). A waiting query blocks no other call.
@@ -124,14 +124,14 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    */
   restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
   /** @internal Whether `restore` uses `for await` if the chunks `areMany`, so that they can be streamed from disk. */
-  readonly streamsRestore?: boolean;
+  readonly [Internal.streamsRestore]?: boolean;
 }
 
 /** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */
 export interface Replicated<E, R> {
   apply(entry: E, position: LogPosition): R;
   /** @internal If present, a server calls this instead of `apply`, and may pause between the steps. */
-  applyInSteps?(entry: E, position: LogPosition): Steps<R>;
+  [Internal.applyInSteps]?(entry: E, position: LogPosition): Steps<R>;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
   /** Point-in-time snapshots (`hasStableSnapshots`) are written in buffers of at least this many bytes. Default: 256 KB. */
@@ -139,10 +139,12 @@ export interface Replicated<E, R> {
   /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(chunks: SnapshotChunks, index: number): void | Promise<void>;
   /** @internal Whether `restore` also takes chunks that are not buffered. */
-  readonly streamsRestore?: boolean;
+  readonly [Internal.streamsRestore]?: boolean;
 }
 
 /** Applies an entry in steps, or in one if the state cannot pause. */
 export function* stepsOfEntry<E, R>(state: Replicated<E, R>, entry: E, position: LogPosition): Steps<R> {
-  return state.applyInSteps === undefined ? state.apply(entry, position) : yield* state.applyInSteps(entry, position);
+  return state[Internal.applyInSteps] === undefined
+    ? state.apply(entry, position)
+    : yield* state[Internal.applyInSteps](entry, position);
 }

@@ -1,4 +1,4 @@
-import { checkOptions, mustBe, number, type Runtime } from "../runtime/index.js";
+import { checkOptions, Internal, mustBe, number, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import type { ClerkOptions } from "../kvraft/internal.js";
 import type { ShardGroup } from "./config.js";
@@ -9,9 +9,9 @@ import type { MapClerk } from "./map.js";
 export type GroupEnds = readonly ClientEnd[] & {
   close?(): Promise<void>;
   /** @internal Registers a function to call after the group was restored from a backup, and so has lost its sessions. */
-  onRestored?(listener: () => void): void;
+  [Internal.onRestored]?(listener: () => void): void;
   /** @internal Registers a function to call when the last connection to the group is lost. */
-  onDisconnected?(listener: () => void): void;
+  [Internal.onDisconnected]?(listener: () => void): void;
 };
 
 /** The options of `makeShardClerk` and `ShardController`. */

@@ -1,4 +1,4 @@
-import { assert, SnapshotBlob, type DiskLock } from "../runtime/index.js";
+import { assert, Internal, SnapshotBlob, type DiskLock } from "../runtime/index.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { StorageClosedError, type CorruptLogError } from "./errors.js";
 import { EMPTY, type Paging, type PagingOptions, type StorageWrite, type StoredState } from "./types.js";
@@ -26,7 +26,7 @@ const NOTHING: StorageStats = {
  */
 export class DeferredStorage implements DurableStorage {
   readonly recovery: RecoveryReport = { cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false };
-  readonly paging: Paging | undefined;
+  readonly [Internal.paging]: Paging | undefined;
   onDamage?: (error: CorruptLogError) => void;
   readonly #dir: string;
   #lock: DiskLock | null;
@@ -37,10 +37,10 @@ export class DeferredStorage implements DurableStorage {
 
   /** `paging` must be the option with which `open` will open the log. */
   constructor(dir: string, lock: DiskLock, paging?: PagingOptions) {
-    this.paging = paging && {
+    this[Internal.paging] = paging && {
       memoryBytes: paging.memoryBytes,
-      read: async (from, to) => (await this.#inner?.paging?.read(from, to)) ?? [],
-      retainAfter: (index) => this.#inner?.paging?.retainAfter(index),
+      read: async (from, to) => (await this.#inner?.[Internal.paging]?.read(from, to)) ?? [],
+      retainAfter: (index) => this.#inner?.[Internal.paging]?.retainAfter(index),
     };
     this.#dir = dir;
     this.#lock = lock;

@@ -1,4 +1,4 @@
-import { assert, concatBytes, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
+import { assert, concatBytes, Internal, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogError } from "./errors.js";
@@ -34,7 +34,7 @@ const MIN_SHRINK_BYTES = 4096;
 
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
-  readonly paging: Paging | undefined;
+  readonly [Internal.paging]: Paging | undefined;
   onDamage?: (error: CorruptLogError) => void;
   readonly #directory: Directory;
   readonly #lock: DiskLock;
@@ -77,7 +77,7 @@ export class WalStorage implements DurableStorage {
   ) {
     const { state } = recovered;
     this.recovery = recovered.recovery;
-    this.paging = recovered.paging;
+    this[Internal.paging] = recovered.paging;
     this.#directory = recovered.directory;
     this.#lock = recovered.lock;
     this.#wal = recovered.wal;

@@ -1,4 +1,4 @@
-import type { SnapshotBlob } from "../runtime/index.js";
+import { Internal, type SnapshotBlob } from "../runtime/index.js";
 
 /** A stored entry, hard state or snapshot metadata: a tuple of plain data (see `encode`) that is opaque to storage. */
 export type Row = readonly Field[];
@@ -86,7 +86,7 @@ export interface Storage {
    */
   take?(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
   /** @internal Present if the storage was opened with this option. See paging.ts. */
-  readonly paging?: Paging | undefined;
+  readonly [Internal.paging]?: Paging | undefined;
 }
 
 /** @internal */
@@ -115,7 +115,7 @@ export function withWrite(inner: Storage, write: Storage["write"]): Storage {
     load: () => inner.load(),
     stateSize: () => inner.stateSize(),
     write,
-    ...(inner.paging && { paging: inner.paging }),
+    [Internal.paging]: inner[Internal.paging],
     // Forward the optional `take`, which streams snapshots to disk. Without it, whole snapshots would be held in memory.
     ...(inner.take && { take: inner.take.bind(inner) }),
   };

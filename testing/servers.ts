@@ -1,6 +1,6 @@
 import { DEFAULT_HISTORY_BYTES, startKVServer, type KVServer } from "../kvraft/internal.js";
 import { Persister } from "../raft/internal.js";
-import { charge, concatBytes, runToEnd, workDone, type Steps } from "../runtime/index.js";
+import { charge, concatBytes, Internal, runToEnd, workDone, type Steps } from "../runtime/index.js";
 import { joinChunks, NO_LIMITS, stepsOfEntry, type LogPosition, type Replicated } from "../service/internal.js";
 import { startCluster, type Cluster, type NetObserver, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 import type { MachineMember } from "./machines.js";
@@ -78,7 +78,7 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
   }
   return {
     apply: (entry, position) => runToEnd(applyInSteps(entry, position)),
-    applyInSteps,
+    [Internal.applyInSteps]: applyInSteps,
     snapshot: () => state.snapshot(),
     get hasStableSnapshots() {
       return state.hasStableSnapshots ?? false;
@@ -92,7 +92,7 @@ function recorded<E, R>(state: Replicated<E, R>, server: number, recorder: RunRe
       else record();
       return restoring;
     },
-    streamsRestore: state.streamsRestore ?? false,
+    [Internal.streamsRestore]: state[Internal.streamsRestore] ?? false,
   };
 }
 

@@ -1,5 +1,6 @@
 import type { X509Certificate } from "node:crypto";
 
+import { Internal } from "../runtime/index.js";
 import type { Caller } from "../labrpc/internal.js";
 import { alternativeNamesIn, commonNamesIn, namesAnyNode, namesNode, NODE_ID } from "./certificates.js";
 import {
@@ -35,9 +36,9 @@ export interface Users {
    * @internal Whether `isCurrent` has been true since the start. The server then accepts callers by the stale users too, and the
    * services must check `isCurrent` themselves. Default: false.
    */
-  wasCurrent?(): boolean;
+  [Internal.wasCurrent]?(): boolean;
   /** @internal The sealed signing keys of the nodes' earlier secrets; see signing-keys.ts. A change replaces the array. */
-  readonly retiredKeys?: readonly Uint8Array[];
+  readonly [Internal.retiredKeys]?: readonly Uint8Array[];
 }
 
 /** The user name of callers that authenticate to the cluster without a name. */
@@ -99,7 +100,7 @@ export function authMethodsFor(
     if (!mayAccept(authPolicy.users)) throw notCurrent();
     const user = authPolicy.users?.find(name);
     if (user?.verifier) {
-      const keys = keyring.signingKeys(authPolicy.users?.retiredKeys);
+      const keys = keyring.signingKeys(authPolicy.users?.[Internal.retiredKeys]);
       return verifiersOf(user, authPolicy.timeOfDay()).map((verifier) => ({
         credential: credentialForUser(() => keys.privateKeyFor(hello.nodesKey), verifier),
         caller: { role: user.role, name },
@@ -186,7 +187,7 @@ function confirm({ role, name, verifier }: ClaimedCaller, { users = DEFAULT_USER
 }
 
 function mayAccept(users: Users | undefined): boolean {
-  return users?.wasCurrent?.() === true || users?.isCurrent?.() !== false;
+  return users?.[Internal.wasCurrent]?.() === true || users?.isCurrent?.() !== false;
 }
 
 /** Returns the error for a caller that `users` refuse. If they may be stale, the caller should try again. */

@@ -1,4 +1,4 @@
-import { realClockOf, type Clock, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import { Internal, realClockOf, type Clock, type Runtime, type TimerHandle } from "../../runtime/index.js";
 
 /** No timer fires when a system resumes, so a clerk with leases checks for a suspend at this interval. */
 const SUSPEND_POLL_MS = 100;
@@ -43,7 +43,7 @@ export class RenewedLeases {
   add(lease: RenewedLease): void {
     this.#leases.add(lease);
     this.#live.add(lease);
-    this.#ignoreSkips ??= this.#runtime.clock.fake?.onSkip(() => this.#live.forEach((each) => each.onSkip()));
+    this.#ignoreSkips ??= this.#runtime.clock[Internal.fake]?.onSkip(() => this.#live.forEach((each) => each.onSkip()));
     if (this.#timer === undefined && this.#runtime.suspendedMs !== undefined) this.#poll();
   }
 

@@ -7,7 +7,7 @@
 // From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then.
 
-import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { Internal, KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { supports, type WallClocks } from "../../service/internal.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -199,7 +199,7 @@ class Expiry {
     this.#createdAt = options.clock.now();
     // A test's fake timers need not stop for a lease that is being renewed, because it will not expire.
     const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
-    this.#removeAlarm = options.clock.fake?.addAlarm(() => this.deadlines.nextOf(willExpire));
+    this.#removeAlarm = options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
     // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in the log.
     options.readBarrier().then(() => this.#begin(), rethrowBugs);
   }
@@ -221,7 +221,7 @@ class Expiry {
     }
     const ttlClockMs = leases.ttlClock.readAt(hasPolled ? (wallClocks as WallClocks).earliestMs() : 0);
     // A test may have advanced its fake timers between the first grant and the end of the read barrier.
-    const atMs = clock.fake?.isInUse === true ? this.#createdAt : clock.now();
+    const atMs = clock[Internal.fake]?.isInUse === true ? this.#createdAt : clock.now();
     const start = (this.#start = { atMs, clockMs: leases.clockMs, ttlClockMs });
     const all = leases.list();
     const schedule = (from: number): void => {
@@ -366,7 +366,7 @@ class Expiry {
     this.#batches++;
     if (isOverdue) this.#overdueBatches++;
     // Fake time would never reach the end of a pause.
-    this.#nextBatchAt = nowMs + (this.#options.clock.fake?.isInUse === true ? 0 : BATCH_PAUSE_MS);
+    this.#nextBatchAt = nowMs + (this.#options.clock[Internal.fake]?.isInUse === true ? 0 : BATCH_PAUSE_MS);
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);

@@ -3,7 +3,7 @@
 // cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as
 // they enter, and their results as they leave.
 
-import { mustPause, runToEnd, type Steps } from "../../runtime/index.js";
+import { Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
 import { minClusterVersion } from "../command-versions.js";
 import {
@@ -50,7 +50,7 @@ const SLICE_KEYS = 2048;
 export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
   readonly hasStableSnapshots = true;
   /** @internal A subclass that overrides `restore` may read its chunks synchronously. */
-  readonly streamsRestore: boolean = this.restore === KvStore.prototype.restore;
+  readonly [Internal.streamsRestore]: boolean = this.restore === KvStore.prototype.restore;
   readonly followsClusterVersion = true;
   /** @internal */
   readonly fanout: Fanout;
@@ -181,11 +181,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   onRules(clusterVersion: number): void {
     this.#clusterVersion = clusterVersion;
-    if (supports(clusterVersion, "byteKeys") && !this.#keys.isUpgraded) runToEnd(this.prepareRules(clusterVersion));
+    if (supports(clusterVersion, "byteKeys") && !this.#keys.isUpgraded)
+      runToEnd(this[Internal.prepareRules](clusterVersion));
   }
 
   /** @internal */
-  *prepareRules(clusterVersion: number): Steps {
+  *[Internal.prepareRules](clusterVersion: number): Steps {
     if (!supports(clusterVersion, "byteKeys") || this.#keys.isUpgraded) return;
     yield* this.#keys.upgradeInSteps();
     yield* this.#history.upgrade();
@@ -257,7 +258,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Applies one write or `LeaderOp`. See `WriteResult` for the meaning of the result. */
   apply(op: WriteOp, context: WriteContext): WriteResult {
-    if (!this.isQuick(op)) return runToEnd(this.applyInSteps(op, context));
+    if (!this[Internal.isQuick](op)) return runToEnd(this[Internal.applyInSteps](op, context));
     this.onRules(context.rules);
     const result = this.#writer.applyQuickly(op as QuickWrite, context);
     this.#revision = this.#writer.revision;
@@ -265,17 +266,19 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   /** @internal A subclass that overrides `apply` must see every command, so its commands do not pause. */
-  stepsOf(op: WriteOp, context: WriteContext): Steps<WriteResult> | undefined {
-    return this.isQuick(op) || this.apply !== KvStore.prototype.apply ? undefined : this.applyInSteps(op, context);
+  [Internal.stepsOf](op: WriteOp, context: WriteContext): Steps<WriteResult> | undefined {
+    return this[Internal.isQuick](op) || this.apply !== KvStore.prototype.apply
+      ? undefined
+      : this[Internal.applyInSteps](op, context);
   }
 
   /** @internal */
-  isQuick(op: WriteOp): boolean {
+  [Internal.isQuick](op: WriteOp): boolean {
     return this.#writer.isQuick(op);
   }
 
   /** @internal Nothing else may read or change the store until the steps have ended. */
-  *applyInSteps(op: WriteOp, context: WriteContext): Steps<WriteResult> {
+  *[Internal.applyInSteps](op: WriteOp, context: WriteContext): Steps<WriteResult> {
     this.onRules(context.rules);
     const result = yield* this.#writer.apply(op, context);
     this.#revision = this.#writer.revision;
@@ -360,12 +363,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   restore(chunks: Iterable<Uint8Array>): void | Promise<void> {
-    const restored = this.beginRestore();
+    const restored = this[Internal.beginRestore]();
     restored.retention = this.retention;
     if (chunks instanceof SnapshotChunks && chunks.areMany) return this.#restoreInSlices(chunks, restored);
     for (const chunk of chunks) restored.add(chunk);
     while (restored.finish());
-    this.adopt(restored);
+    this[Internal.adopt](restored);
   }
 
   async #restoreInSlices(chunks: SnapshotChunks, restored: RestoredState): Promise<void> {
@@ -377,16 +380,16 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.leases.listener = listener;
     for await (const chunk of chunks) restored.add(chunk);
     while (restored.finish()) await chunks.pauseIfLong();
-    this.adopt(restored);
+    this[Internal.adopt](restored);
   }
 
   /** @internal Returns the reader of a snapshot. A subclass whose snapshots have further chunks returns its own. */
-  protected beginRestore(): RestoredState {
+  protected [Internal.beginRestore](): RestoredState {
     return new RestoredState();
   }
 
   /** @internal Replaces the state with one that has been read completely. */
-  adopt(restored: RestoredState): void {
+  [Internal.adopt](restored: RestoredState): void {
     const { listener } = this.leases;
     this.#keys = restored.keyspace;
     this.#history = restored.history;

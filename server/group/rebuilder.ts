@@ -4,7 +4,7 @@
 // from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of that copy is durable,
 // because a restart would otherwise serve the wrong state again.
 
-import { KvraftError, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
+import { Internal, KvraftError, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
 import type { CopyStore, ReplicatedService, StateCopy } from "../../service/internal.js";
 import type { Directory, DurableStorage } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -130,7 +130,7 @@ export class Rebuilder {
   /** A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot removes that. */
   readonly #store: CopyStore = async (index, bytes) => {
     const { durable } = this.#options;
-    if (durable?.take && durable.stats().snapshotBytes > (durable.paging?.memoryBytes ?? Infinity))
+    if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity))
       return (await durable.take(index, bytes)).pin();
     const parts: Uint8Array[] = [];
     for await (const part of bytes) parts.push(part);

@@ -1,5 +1,5 @@
 import type { KVServer } from "../../kvraft/internal.js";
-import { runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
+import { Internal, runToEnd, type Clock, type Disk, type DiskFile, type Steps } from "../../runtime/index.js";
 import { stepsOfEntry, type LogPosition, type MakeLog, type Replicated } from "../../service/internal.js";
 import { fieldsOf, withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage, StorageWrite } from "../../storage/index.js";
@@ -99,12 +99,12 @@ export class GroupWatch implements GroupWatcher {
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R> {
     return {
       apply: (entry, position) => runToEnd(this.#timedApply(inner, entry, position)),
-      applyInSteps: (entry, position) => this.#timedApply(inner, entry, position),
+      [Internal.applyInSteps]: (entry, position) => this.#timedApply(inner, entry, position),
       snapshot: () => this.#timed(inner.snapshot()),
       get hasStableSnapshots() {
         return inner.hasStableSnapshots ?? false;
       },
-      streamsRestore: inner.streamsRestore ?? false,
+      [Internal.streamsRestore]: inner[Internal.streamsRestore] ?? false,
       restore: (chunks, index) => {
         this.#batches = [];
         return inner.restore(chunks, index);

@@ -1,4 +1,4 @@
-import { withDeadline } from "../../runtime/index.js";
+import { Internal, withDeadline } from "../../runtime/index.js";
 import { StoppedError, supports } from "../../service/internal.js";
 import { ifLost, type GroupEnds, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { RefusedError } from "../../transport/index.js";
@@ -64,7 +64,11 @@ export class GroupConnection {
         wasConnected = isConnected;
       });
     };
-    return Object.assign(servers, { onRestored, onDisconnected, close: () => this.close() });
+    return Object.assign(servers, {
+      [Internal.onRestored]: onRestored,
+      [Internal.onDisconnected]: onDisconnected,
+      close: () => this.close(),
+    });
   }
 
   /** Returns the identity of the cluster that this connection has met, unless a release that shows none could still run it. */

@@ -1,5 +1,5 @@
 import type { Clerk } from "../../kvraft/internal.js";
-import { closeWithin, type CallOptions } from "../../runtime/index.js";
+import { closeWithin, Internal, type CallOptions } from "../../runtime/index.js";
 import { ClosedError, type CallRouter } from "../../service/internal.js";
 import {
   Abandoner,
@@ -89,7 +89,7 @@ export class StoreRoutes {
     const { link, servers, ...given } = this.#options;
     const settings = { ...given, runtime: link.runtime };
     const onRestored = (listener: () => void): void => void this.#mapRestoreListeners.push(listener);
-    this.#map ??= makeMapClerk(Object.assign(servers(), { onRestored }), settings);
+    this.#map ??= makeMapClerk(Object.assign(servers(), { [Internal.onRestored]: onRestored }), settings);
     return { ...settings, map: this.#map, endsOf: (group) => this.open(group).ends() };
   }
 }

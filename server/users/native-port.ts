@@ -4,7 +4,7 @@
 // members. Everything else needs current users: `Access` checks that for stores and operator commands, and this file for custom groups.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
-import { poll, type Clock, type Runtime } from "../../runtime/index.js";
+import { Internal, poll, type Clock, type Runtime } from "../../runtime/index.js";
 import { Status } from "../../service/internal.js";
 import type { TransportServer, Users } from "../../transport/index.js";
 import { GROUP_SERVICE } from "../group/group.js";
@@ -25,10 +25,10 @@ export function usersOfPort(
   return {
     find: (name) => users.find(name),
     isRemoved: (name) => users.isRemoved(name),
-    get retiredKeys() {
+    get [Internal.retiredKeys]() {
       return users.retiredKeys;
     },
-    wasCurrent: () => wasCurrent,
+    [Internal.wasCurrent]: () => wasCurrent,
     isCurrent: () => {
       if (users.isCurrent()) return true;
       followers.onTurnedAway();

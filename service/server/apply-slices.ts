@@ -3,7 +3,15 @@
 // An entry that outlasts its slice pauses, so that heartbeats, votes and disk writes go on. The state is then half changed, and its
 // readers wait for `applying`. They get the turn after that entry, so a series of large entries cannot starve them.
 
-import { runSlice, SLICE_WORK, TimeSlicer, type Clock, type Runtime, type Steps } from "../../runtime/index.js";
+import {
+  Internal,
+  runSlice,
+  SLICE_WORK,
+  TimeSlicer,
+  type Clock,
+  type Runtime,
+  type Steps,
+} from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { StoppedError } from "../errors.js";
 
@@ -19,7 +27,8 @@ export class ApplySlices {
   /** The time of the first pause since the loop last had nothing to apply. */
   #busySinceMs = Infinity;
 
-  constructor({ clock, applySlice = { work: SLICE_WORK, pauseMs: 0 } }: Runtime, status: ReplicatedLog["status"]) {
+  constructor(runtime: Runtime, status: ReplicatedLog["status"]) {
+    const { clock, [Internal.applySlice]: applySlice = { work: SLICE_WORK, pauseMs: 0 } } = runtime;
     this.#status = status;
     this.#clock = clock;
     this.#slicer = new TimeSlicer(applySlice.work, (run) => {

@@ -8,6 +8,7 @@ import {
   assert,
   CALL_OPTIONS,
   checkOptions,
+  Internal,
   InvalidArgumentError,
   Queue,
   RingMap,
@@ -222,7 +223,7 @@ export class Rsm<E, R> {
   }
 
   async #replaceState(source: RebuildSource): Promise<number> {
-    const withhold = (): void => this.log.withholdSnapshots?.(this.#lastApplied);
+    const withhold = (): void => this.log[Internal.withholdSnapshots]?.(this.#lastApplied);
     try {
       withhold();
       // A restore or an entry in progress must end first, and the apply loop must have seen that.
@@ -284,8 +285,8 @@ export class Rsm<E, R> {
   *#stepsOf(message: ApplyMsg & { type: "command" }): Steps<R> {
     const machine = this.#machine;
     try {
-      if (machine.applyInSteps === undefined) return machine.apply(message.command as E, message);
-      return yield* machine.applyInSteps(message.command as E, message);
+      if (machine[Internal.applyInSteps] === undefined) return machine.apply(message.command as E, message);
+      return yield* machine[Internal.applyInSteps](message.command as E, message);
     } catch (cause) {
       throw failed(`apply entry ${message.index}`, cause);
     }
@@ -319,7 +320,7 @@ export class Rsm<E, R> {
     this.#compaction.onRestore(index, data.length);
     const restore = (chunks: SnapshotChunks): void | Promise<void> => this.#machine.restore(chunks, index);
     if (!data.isInMemory) {
-      const opened = openChunks(data, this.#runtime, this.#machine.streamsRestore === true);
+      const opened = openChunks(data, this.#runtime, this.#machine[Internal.streamsRestore] === true);
       // A server that stops closes the file.
       const onError = (cause: unknown): Promise<never> =>
         this.log.status().killed ? Promise.reject(new StoppedError("this server was stopped")) : fail(cause);

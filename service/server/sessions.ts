@@ -3,7 +3,16 @@
 // `Sessions` wraps the service's state machine and interprets every log entry. Each command passes `dedup` (dedup.ts) before it
 // is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
 
-import { charge, decode, encode, InvariantError, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
+import {
+  charge,
+  decode,
+  encode,
+  Internal,
+  InvariantError,
+  mustPause,
+  runToEnd,
+  type Steps,
+} from "../../runtime/index.js";
 import { bytesOf, MAX_REPLY_BYTES, toCachedResult, type Result } from "../results.js";
 import { dedup, Session } from "./dedup.js";
 import { LruMap } from "./lru-map.js";
@@ -146,11 +155,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   apply(written: Entry<C>, position: LogPosition): Results {
-    return runToEnd(this.applyInSteps(written, position));
+    return runToEnd(this[Internal.applyInSteps](written, position));
   }
 
   /** @internal */
-  *applyInSteps(written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
+  *[Internal.applyInSteps](written: Entry<C>, { index, term }: LogPosition): Steps<Results> {
     const isOld = this.#machineVersion === 0 && !isVersionEntry(written);
     const entry = isOld ? this.#old.entry(written) : written;
     const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
@@ -172,7 +181,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         this.onCompare?.(index, entry[CompareEntryAt.isUrgent]);
         return [index];
       case EntryKind.plain: {
-        const steps = this.#machine.stepsOf?.(entry[PlainEntryAt.command], context);
+        const steps = this.#machine[Internal.stepsOf]?.(entry[PlainEntryAt.command], context);
         if (steps === undefined) this.#machine.apply(entry[PlainEntryAt.command], context);
         else yield* steps;
         return [];
@@ -187,7 +196,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         const [cluster, [rules]] = splitClusterTag(entry.slice(1)) as [number, [number]];
         this.#checkVersions({ cluster, rules }, `entry ${index}`);
         const next = { cluster: Math.max(this.#clusterVersion, cluster), rules: Math.max(this.#machineVersion, rules) };
-        yield* this.#machine.prepareRules?.(this.#machineVersionOf(next)) ?? [];
+        yield* this.#machine[Internal.prepareRules]?.(this.#machineVersionOf(next)) ?? [];
         this.#setVersions(next);
         return [];
       }
@@ -244,9 +253,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         if (cached !== undefined) results[i] = cached;
         else if (command === null) results[i] = null;
         else {
-          if (mustPause() && machine.stepsOf !== undefined) yield;
+          if (mustPause() && machine[Internal.stepsOf] !== undefined) yield;
           charge(COMMAND_WORK);
-          const steps = machine.stepsOf?.(command, context);
+          const steps = machine[Internal.stepsOf]?.(command, context);
           results[i] = toCachedResult(steps === undefined ? machine.apply(command, context) : yield* steps);
         }
         const result = results[i];
@@ -329,7 +338,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /** @internal */
-  readonly streamsRestore = true;
+  readonly [Internal.streamsRestore] = true;
 
   restore(chunks: SnapshotChunks): void | Promise<void> {
     return chunks.isBuffered ? this.#restore(chunks, () => chunks.take()) : this.#restoreFromDisk(chunks);
@@ -337,7 +346,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   async #restoreFromDisk(chunks: SnapshotChunks): Promise<void> {
     const own = await takeSessionChunks(chunks);
-    if (this.#machine.streamsRestore !== true) await chunks.prefetch(true);
+    if (this.#machine[Internal.streamsRestore] !== true) await chunks.prefetch(true);
     return this.#restore(chunks, () => own.shift() as Uint8Array);
   }
 

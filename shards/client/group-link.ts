@@ -1,4 +1,4 @@
-import { KvraftError } from "../../runtime/index.js";
+import { Internal, KvraftError } from "../../runtime/index.js";
 import { BatcherPool, Client, type ChangingServers, type ClientOptions } from "../../service/internal.js";
 import { KV_SERVICE, minVersionOfQuery, sizeOf, type Query, type WriteOp } from "../../kvraft/internal.js";
 import type { ShardGroup } from "../config.js";
@@ -74,12 +74,12 @@ export class GroupLink {
     (ends as Partial<ChangingServers>).onChange?.((changed) => {
       if (this.#ends === ends) this.pool.servers = changed;
     });
-    ends.onDisconnected?.(() => {
+    ends[Internal.onDisconnected]?.(() => {
       // A write that first needs a session is not sent until the group replies. So it is not in doubt if the group never returns.
       this.pool.retireSessions();
       this.onDisconnected?.();
     });
-    ends.onRestored?.(() => {
+    ends[Internal.onRestored]?.(() => {
       this.pool.retireSessions();
       this.onRestored?.();
     });

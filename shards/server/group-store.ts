@@ -4,7 +4,7 @@
 // Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved` then stays
 // in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
 
-import { type Steps } from "../../runtime/index.js";
+import { Internal, type Steps } from "../../runtime/index.js";
 import { highestNumberOf, KvStore, OpAt, OpKind, Refused, touchedByWrite, prefixEnd } from "../../kvraft/internal.js";
 import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 import { supports } from "../../service/internal.js";
@@ -96,12 +96,12 @@ export class GroupStore extends KvStore {
     return minVersionOfShardCommand(op as ShardCommand) || super.minRules(op as WriteOp);
   }
 
-  override isQuick(op: WriteOp): boolean {
-    return super.isQuick(op) && !this.isSharded;
+  override [Internal.isQuick](op: WriteOp): boolean {
+    return super[Internal.isQuick](op) && !this.isSharded;
   }
 
-  override applyInSteps(op: WriteOp | ShardCommand, context: WriteContext): Steps<WriteResult> {
-    if (op[0] < ShardKind.routed && !this.isSharded) return super.applyInSteps(op as WriteOp, context);
+  override [Internal.applyInSteps](op: WriteOp | ShardCommand, context: WriteContext): Steps<WriteResult> {
+    if (op[0] < ShardKind.routed && !this.isSharded) return super[Internal.applyInSteps](op as WriteOp, context);
     // The base class declares only the results of plain writes.
     if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
     return this.#applyAdmin(op as AdminCommand, context) as Steps<WriteResult>;
@@ -268,7 +268,7 @@ export class GroupStore extends KvStore {
 
   #storeOf(restored: RestoredState): KvStore {
     const store = this.#newStore();
-    store.adopt(restored);
+    store[Internal.adopt](restored);
     return store;
   }
 
@@ -286,15 +286,15 @@ export class GroupStore extends KvStore {
   }
 
   /** The heap may not hold all shards twice, so the old ones go first. */
-  protected override beginRestore(): RestoredState {
+  protected override [Internal.beginRestore](): RestoredState {
     for (const { store } of this.#slots.values()) if (store !== undefined) this.usage.delete(store);
     this.#slots.clear();
     this.onSlots?.();
     return new RestoredGroup();
   }
 
-  override adopt(restored: RestoredGroup): void {
-    super.adopt(restored);
+  override [Internal.adopt](restored: RestoredGroup): void {
+    super[Internal.adopt](restored);
     this.enrollment = restored.enrollment;
     for (const [shard, slot] of restored.slots((each) => this.#storeOf(each))) this.#set(shard, slot, true);
     this.onSlots?.();

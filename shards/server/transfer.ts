@@ -7,6 +7,7 @@ import {
   concatBytes,
   decode,
   encodeBriefly,
+  Internal,
   InvariantError,
   mustPause,
   Queue,
@@ -196,7 +197,7 @@ export class Arrival {
     if (chunk.length > 0) return restored.add(chunk);
     yield* this.#finishSnapshot();
     this.#replica = new KvStore();
-    this.#replica.adopt(restored);
+    this.#replica[Internal.adopt](restored);
   }
 
   *#replay(replica: KvStore, [revision, keys, rules, historyBytes, ops]: Changes): Steps {
@@ -204,7 +205,7 @@ export class Arrival {
     const context = { rules, limits: { ...NO_LIMITS, historyBytes } };
     for (const op of ops) {
       if (mustPause()) yield;
-      yield* replica.applyInSteps(op, context);
+      yield* replica[Internal.applyInSteps](op, context);
     }
     if (replica.revision !== revision || replica.size !== keys)
       throw new InvariantError("the changes do not lead to the owner's state");

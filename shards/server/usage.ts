@@ -4,7 +4,7 @@
 // here are upper bounds. A write that fits under them would also fit under the exact totals. Before a write is refused, all garbage
 // is collected, which makes the refusal the same on every replica. The history is not part of any result, and may differ.
 
-import { type Steps } from "../../runtime/index.js";
+import { Internal, type Steps } from "../../runtime/index.js";
 import { Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";
 import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
 
@@ -52,11 +52,11 @@ export class Usage implements Counts {
   *apply(store: KvStore, op: WriteOp, context: WriteContext): Steps<WriteResult> {
     const counts = this.#counted.get(store) as Counts;
     const share = this.#shareOf(counts, context);
-    let result = store.isQuick(op) ? store.apply(op, share) : yield* store.applyInSteps(op, share);
+    let result = store[Internal.isQuick](op) ? store.apply(op, share) : yield* store[Internal.applyInSteps](op, share);
     if (isRefusal(result, Refused.stateBytes)) {
       for (const each of this.#counted.keys()) yield* each.collectAllInSteps();
       this.refresh();
-      result = yield* store.applyInSteps(op, this.#shareOf(counts, context));
+      result = yield* store[Internal.applyInSteps](op, this.#shareOf(counts, context));
     }
     this.#recount(store, counts);
     this.trimHistory(context.limits.historyBytes ?? 0);

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { KvStore, OpKind, QueryKind, type TransactionOp, type WriteOp } from "../../kvraft/index.js";
 import { KEEP_LEASE, ListFlag, RANGE } from "../../kvraft/commands.js";
 import { StepKind } from "../../kvraft/internal.js";
-import { runSlice, SeededRandom, WorkBudget, workDone, type Steps } from "../../runtime/index.js";
+import { Internal, runSlice, SeededRandom, WorkBudget, workDone, type Steps } from "../../runtime/index.js";
 import { NO_LIMITS, type StateLimits } from "../../service/index.js";
 import { Usage } from "../../shards/server/usage.js";
 import { randomWrites } from "../harness/random-writes.js";
@@ -144,7 +144,7 @@ describe.each(Object.entries(CASES).filter(([, cases]) => Object.keys(cases).len
     const paused = storeAfter(before, rules);
     const whole = storeAfter(before, rules);
     const context = { index: 1, term: 1, ...contextOf(rules, limits) };
-    const { result, most, total } = inSlices(paused.stepsOf(op as WriteOp, context)!);
+    const { result, most, total } = inSlices(paused[Internal.stepsOf](op as WriteOp, context)!);
     expect(total).toBeGreaterThan(2 * MAX_WORK);
     expect(most).toBeLessThan(MAX_WORK);
     expect(result).toEqual(whole.apply(op as WriteOp, context));
@@ -155,7 +155,7 @@ describe.each(Object.entries(CASES).filter(([, cases]) => Object.keys(cases).len
 test("the change of the key order pauses", () => {
   const paused = storeAfter(puts("\uffee"), 1);
   const whole = storeAfter(puts("\uffee"), 1);
-  const { most, total } = inSlices(paused.prepareRules(2));
+  const { most, total } = inSlices(paused[Internal.prepareRules](2));
   expect([most < MAX_WORK, total > 10 * MAX_WORK]).toEqual([true, true]);
   for (const store of [paused, whole]) store.onRules(2);
   const past = [QueryKind.list, "\uffee", "", "", 5, false, 3] as const;
@@ -187,7 +187,7 @@ test.each([1, 3])("random writes have the same results and history at every paus
   const whole = storeAfter([], rules);
   const context = contextOf(rules, { valueBytes: 200, stateBytes: 150_000 });
   for (const op of times(250, () => randomWrites(random)).flat()) {
-    const result = inSlices(paused.applyInSteps(op, context), 1).result;
+    const result = inSlices(paused[Internal.applyInSteps](op, context), 1).result;
     const expected = whole.apply(op, context);
     if (JSON.stringify(result) !== JSON.stringify(expected)) expect(result, JSON.stringify(op)).toEqual(expected);
     if (random.next() < 0.01) paused.work();
@@ -203,7 +203,7 @@ test("a subclass that overrides apply sees every command", () => {
       return super.apply(...args);
     }
   }
-  expect(new Logged().stepsOf(ALL as WriteOp, contextOf(3))).toBeUndefined();
+  expect(new Logged()[Internal.stepsOf](ALL as WriteOp, contextOf(3))).toBeUndefined();
 });
 
 test("an expiry of empty leases spares one that has got a key", () => {

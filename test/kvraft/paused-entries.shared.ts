@@ -1,5 +1,5 @@
 import { makeClerk, startKVServer, type Clerk, type KVServer, type KVServerOptions } from "../../kvraft/index.js";
-import { poll, type Runtime } from "../../runtime/index.js";
+import { Internal, poll, type Runtime } from "../../runtime/index.js";
 import { NO_LIMITS, type MakeLog } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
@@ -18,7 +18,7 @@ interface Scene {
 
 export function withServer(
   engine: MakeLog,
-  applySlice: Runtime["applySlice"],
+  applySlice: Runtime[typeof Internal.applySlice],
   tell: (scene: Scene) => Promise<void>,
   options: Partial<KVServerOptions> = {},
 ) {
@@ -26,7 +26,7 @@ export function withServer(
     const limits = { ...NO_LIMITS, historyBytes: 1e8 };
     let server!: KVServer;
     const cluster = new ServiceCluster<KVServer>(runtime, 1, (context) => {
-      const own = { clock: runtime.clock, random: runtime.random, applySlice };
+      const own = { clock: runtime.clock, random: runtime.random, [Internal.applySlice]: applySlice };
       return (server = startKVServer({ ...context, maxRaftState: 1e9, limits, runtime: own, engine, ...options }));
     });
     const paused = () => poll(runtime.clock, { intervalMs: 1 }, () => !server.isReadable);

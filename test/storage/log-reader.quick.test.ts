@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 
+import { Internal } from "../../runtime/index.js";
 import { inWorld, save, write } from "./world.js";
 
 const ENTRIES = 400;
@@ -17,7 +18,7 @@ test("readers that lag at different places each read their part of the log once"
       loads = 0;
       for (let offset = 0; offset < 100; offset++) {
         const indexes = starts.map((start) => start + offset);
-        const read = await Promise.all(indexes.map((index) => storage.paging!.read(index, index)));
+        const read = await Promise.all(indexes.map((index) => storage[Internal.paging]!.read(index, index)));
         expect(read.map(([row]) => Number(Buffer.from(row![1] as Uint8Array)))).toEqual(indexes);
       }
       return loads;

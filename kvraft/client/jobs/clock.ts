@@ -4,7 +4,7 @@
 // process that runs the job polls the filtered clocks of the others (job-poll.ts), and follows the majority. All clocks here are
 // offsets from this process's monotonic clock, so a reading stays valid as time passes.
 
-import { errorOf, type Runtime } from "../../../runtime/index.js";
+import { errorOf, Internal, type Runtime } from "../../../runtime/index.js";
 
 /** Passed to `onError` of a job that has seen a wrong wall clock. The job keeps running. Code `CLOCK_SKEW`. */
 export class ClockSkewError extends errorOf("CLOCK_SKEW") {}
@@ -77,7 +77,7 @@ export class JobClock {
 
   /** Whether a test controls the time. The job then keeps to the calendar that it began with, and never doubts it. */
   get isFake(): boolean {
-    return this.#runtime.clock.fake?.isInUse === true;
+    return this.#runtime.clock[Internal.fake]?.isInUse === true;
   }
 
   get reading(): Reading {

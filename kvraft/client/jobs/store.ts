@@ -1,4 +1,4 @@
-import { KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
+import { Internal, KvraftError, type CallOptions, type Runtime } from "../../../runtime/index.js";
 import type { Changes, Entry } from "../../entry.js";
 import type { Comparison, TxnResult, TxnOp } from "../compare.js";
 import type { LockQueue } from "../lock.js";
@@ -56,7 +56,7 @@ export const isTime = (value: unknown): value is number => Number.isSafeInteger(
 
 /** Counts a job as running in this process until `closing` aborts. A second one of the same name is legal, but usually a mistake. */
 export function countJob({ runtime, name }: JobStore, closing: AbortSignal): void {
-  const jobs = runtime.runningJobs;
+  const jobs = runtime[Internal.runningJobs];
   if (jobs === undefined) return;
   const others = jobs.get(name) ?? 0;
   jobs.set(name, others + 1);

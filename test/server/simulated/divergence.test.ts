@@ -2,6 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 
+import { Internal } from "../../../runtime/index.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { notReady } from "../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
@@ -90,7 +91,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         await net.start(1);
         await client.clerk.put("restarted", "");
         await client.transferLeadership(1);
-        net.node(1).groupOf("kv").raft.withholdSnapshots!(kvOf(net, 1).snapshotIndex);
+        net.node(1).groupOf("kv").raft[Internal.withholdSnapshots]!(kvOf(net, 1).snapshotIndex);
         new Pool(net).cut(2, 3);
         await net.start(2);
         await clock.sleep(3000);

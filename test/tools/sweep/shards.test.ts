@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 
-import { runToEnd } from "../../../runtime/index.js";
+import { Internal, runToEnd } from "../../../runtime/index.js";
 import { GroupStore, ShardKind, shardOf, type Slot } from "../../../shards/internal.js";
 import { Usage } from "../../../shards/server/usage.js";
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
@@ -11,8 +11,8 @@ import { append, expectViolation, group, moving, plantInCopy } from "./shards.sh
 
 /** Plants a bug in the command of this kind. `bug` gets the group, and a function that executes a command correctly. */
 function plantIn(kind: number, bug: (store: GroupStore, op, apply) => unknown): void {
-  const { applyInSteps } = GroupStore.prototype;
-  vi.spyOn(GroupStore.prototype, "applyInSteps").mockImplementation(function* (this: GroupStore, op, context) {
+  const applyInSteps = GroupStore.prototype[Internal.applyInSteps];
+  vi.spyOn(GroupStore.prototype, Internal.applyInSteps).mockImplementation(function* (this: GroupStore, op, context) {
     if (op[0] !== kind) return yield* applyInSteps.call(this, op, context);
     return bug(this, op, (one) => runToEnd(applyInSteps.call(this, one, context))) as never;
   });
@@ -79,7 +79,9 @@ describe("the sharded sweep", () => {
   });
 
   test("finds limits that bound each shard instead of the group", async () => {
-    vi.spyOn(Usage.prototype, "apply").mockImplementation((store, op, context) => store.applyInSteps(op, context));
+    vi.spyOn(Usage.prototype, "apply").mockImplementation((store, op, context) =>
+      store[Internal.applyInSteps](op, context),
+    );
     const limited = { ...group, kv: { ...group.kv, limits: [{ valueBytes: 100, stateBytes: 10_000, keys: 1 }] } };
     const keys = [0, 1].map((shard) => ["a/k", "b/k"].find((key) => shardOf(key, 2) === shard)!);
     const load = { workers: undefined, watchers: undefined, clients: [{ operations: keys.map(append) }] };

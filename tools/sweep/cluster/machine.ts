@@ -1,4 +1,4 @@
-import { assert, concatBytes, getOrMake, runToEnd, type Steps } from "../../../runtime/index.js";
+import { assert, concatBytes, getOrMake, Internal, runToEnd, type Steps } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";
 import {
   BatchAt,
@@ -110,7 +110,11 @@ export class KvMachine extends Machine {
 
   protected override run(booted: Process): void {
     const { plan, program, runtime } = this.#context;
-    const process = { ...booted, applySlice: plan.applySlice, ...this.wallClock.runtimeFor(plan, runtime.clock) };
+    const process = {
+      ...booted,
+      [Internal.applySlice]: plan.applySlice,
+      ...this.wallClock.runtimeFor(plan, runtime.clock),
+    };
     this.process = process;
     this.#isStruck = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
@@ -408,7 +412,7 @@ export class KvMachine extends Machine {
     }
     return {
       apply: (entry, place) => runToEnd(applyInSteps(entry, place)),
-      applyInSteps,
+      [Internal.applyInSteps]: applyInSteps,
       snapshot: () => {
         assert(!isApplying, "a snapshot began while an entry was half applied");
         const at = index;

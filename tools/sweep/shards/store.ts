@@ -1,7 +1,7 @@
 // The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults and consensus
 // oracle. A client has a host in each network. Its host in group 0 stands for the process: if that crashes or pauses, so do the others.
 
-import { forkRandom, type Runtime } from "../../../runtime/index.js";
+import { forkRandom, Internal, type Runtime } from "../../../runtime/index.js";
 import type { ClientEnd } from "../../../labrpc/internal.js";
 import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
 import type { KVServer, KVServerOptions, WriteContext, WriteOp } from "../../../kvraft/internal.js";
@@ -243,7 +243,7 @@ export class ShardedStore {
           // The shards share one limit on their histories, so replicas may keep different parts of those.
           agreedState: () => (state as Sessions<unknown, unknown>).canonicalSnapshot(),
           apply: (entry, place) => state.apply(entry, place),
-          *applyInSteps(entry, place) {
+          *[Internal.applyInSteps](entry, place) {
             commands = 0;
             const results = yield* stepsOfEntry(state, entry, place);
             if (machine.boot === boot) oracle.onEntry(group, number, started.group, place.index, entry, results);
@@ -257,8 +257,8 @@ export class ShardedStore {
     }));
     if (restoredAt !== undefined) onRestored(restoredAt);
     const store = started.group;
-    store.stepsOf = function* (op: WriteOp | ShardCommand, context: WriteContext) {
-      const result = yield* store.applyInSteps(op, context);
+    store[Internal.stepsOf] = function* (op: WriteOp | ShardCommand, context: WriteContext) {
+      const result = yield* store[Internal.applyInSteps](op, context);
       if (machine.boot !== boot || !oracle.isFirst(group, (context as ApplyContext).index, ++commands)) return result;
       if (group === 0) oracle.onMapWrite(store, op, context as ApplyContext);
       if (isShardCall(op)) oracle.onCommand(group, store, op, context as ApplyContext, result);

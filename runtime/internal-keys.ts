@@ -1,0 +1,27 @@
+// The keys of the undocumented members that kvraft uses on a user's object or subclass: `machine[Internal.stepsOf]`. A string could
+// collide with one of the user's own names. No entry point exports these symbols. They are in the global registry only because a
+// process may load this module twice, for example in the bundled command line and in a module that it imports.
+
+// State machines
+export const stepsOf = Symbol.for("kvraft.key.stepsOf");
+export const applyInSteps = Symbol.for("kvraft.key.applyInSteps");
+export const prepareRules = Symbol.for("kvraft.key.prepareRules");
+export const streamsRestore = Symbol.for("kvraft.key.streamsRestore");
+export const isQuick = Symbol.for("kvraft.key.isQuick");
+export const beginRestore = Symbol.for("kvraft.key.beginRestore");
+export const adopt = Symbol.for("kvraft.key.adopt");
+
+// Runtimes and clocks
+export const fake = Symbol.for("kvraft.key.fake");
+export const runningJobs = Symbol.for("kvraft.key.runningJobs");
+export const applySlice = Symbol.for("kvraft.key.applySlice");
+
+// Persisters and engines
+export const paging = Symbol.for("kvraft.key.paging");
+export const withholdSnapshots = Symbol.for("kvraft.key.withholdSnapshots");
+
+// The users of a port, and the endpoints of a shard group
+export const wasCurrent = Symbol.for("kvraft.key.wasCurrent");
+export const retiredKeys = Symbol.for("kvraft.key.retiredKeys");
+export const onRestored = Symbol.for("kvraft.key.onRestored");
+export const onDisconnected = Symbol.for("kvraft.key.onDisconnected");
