@@ -3,7 +3,7 @@ import type { Value } from "./values.js";
 
 export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
-// The store's commands, queries and results. command-checks.ts validates those that clients send.
+// The store's commands, queries and results. command-table.ts has the facts about each kind of command.
 //
 // They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a few
 // thousand bytes. The numeric kinds are part of the log format and never change their meaning.
@@ -334,35 +334,6 @@ export interface Touched {
 export function touchedByQuery(query: Query): Touched {
   const key = typeof query === "string" ? query : query[QueryAt.key];
   return { read: typeof key === "string" ? [key] : [], write: [] };
-}
-
-export function touchedByWrite(op: WriteOp): Touched {
-  switch (op[0]) {
-    case OpKind.grant:
-    case OpKind.revoke:
-      return { read: [], write: [] };
-    // A node checks these for its etcd clients. Any other caller needs the right to every key.
-    case OpKind.etcdTxn:
-    case OpKind.compact:
-    case OpKind.etcdGrant:
-    case OpKind.etcdRevoke:
-      return { read: [""], write: [""] };
-    case OpKind.transaction: {
-      const [, conditions, then, otherwise] = op;
-      const ops = [...then, ...otherwise];
-      const keys = (isRead: boolean): string[] =>
-        ops.flatMap(([kind, key]) => ((kind === OpKind.get) === isRead ? key : []));
-      return { read: [...conditions.map(([key]) => key), ...keys(true)], write: keys(false) };
-    }
-    case OpKind.increment:
-      return { read: [op[IncrementAt.key]], write: [op[IncrementAt.key]] };
-    case OpKind.putFor: {
-      const queue = op[PutForAt.queue];
-      return { read: queue === undefined ? [] : [queue], write: [op[PutForAt.key]] };
-    }
-    default:
-      return { read: [], write: [op[OpAt.key]] };
-  }
 }
 
 /** The prefix of all lock keys. Locks are ordinary keys, so permissions by prefix apply to them. */

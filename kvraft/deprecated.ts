@@ -69,8 +69,6 @@ export type {
 } from "./client/compare.js";
 export {
   /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
-  touchedByWrite,
-  /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
   type Touched,
   /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
   touchedByQuery as touchedByQuestion,
@@ -95,3 +93,7 @@ export {
   /** @deprecated Read the size of the store from `KVServer.status()`. */
   ITEM_BYTES,
 } from "./store/items.js";
+export {
+  /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
+  touchedByWrite,
+} from "./command-table.js";

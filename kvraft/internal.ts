@@ -3,7 +3,7 @@
 export * from "./index.js";
 export { Clerks } from "./client/clerks.js";
 export { clerkBehind, facadeOf } from "./client/facade.js";
-export { type LeaderOp, type Touched, touchedByQuery, touchedByWrite } from "./commands.js";
+export { type LeaderOp, type Touched, touchedByQuery } from "./commands.js";
 export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
@@ -13,7 +13,8 @@ export { JOBS } from "./commands.js";
 export { oldFormat } from "./store/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";
 export { OpKind, QueryKind, type LeaseTtlResult } from "./commands.js";
-export { minClusterVersion, minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
+export { addsData, isCommandFor, minClusterVersion, touchedByWrite } from "./command-table.js";
+export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
 export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
 export { MAX_COPIED_ROWS, readTxn, SLICE_WORK, type FoundItems, type LocalRangeResult } from "./store/etcd/reads.js";

@@ -1,18 +1,10 @@
 // The leader's timestamps on log entries, from cluster version 3 on. With them a TTL also counts the time without a leader
-// (store/ttl-clock.ts). A stamp follows the last element of its command, where command-checks.ts lets no client put one.
+// (store/ttl-clock.ts). A stamp follows the last element of its command, where command-table.ts lets no client put one.
 
-import {
-  CheckpointAt,
-  IncrementAt,
-  OpKind,
-  PutAt,
-  PutForAt,
-  PutIfAt,
-  TouchAt,
-  TransactionAt,
-  ttlOfPut,
-} from "./commands.js";
-import type { LeaderOp, TransactionOp, WriteOp } from "./commands.js";
+import { factsOf } from "./command-table.js";
+import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
+
+export { setsTtl } from "./command-table.js";
 
 /**
  * A reading of the TTL clock by the leader of `term`. At that moment, the wall clocks of a majority showed at most `wallMs`, which
@@ -20,39 +12,10 @@ import type { LeaderOp, TransactionOp, WriteOp } from "./commands.js";
  */
 export type Stamp = readonly [term: number, clockMs: number, wallMs: number];
 
-/** The position of the stamp in each kind of command that may have one. */
-const STAMP_AT = new Map<number, number>([
-  [OpKind.put, PutAt.ttlMs + 1],
-  [OpKind.putIf, PutIfAt.ttlMs + 1],
-  [OpKind.increment, IncrementAt.ttlMs + 1],
-  [OpKind.touch, TouchAt.ttlMs + 1],
-  [OpKind.transaction, TransactionAt.otherwiseOps + 1],
-  [OpKind.checkpoint, CheckpointAt.renewed + 1],
-]);
-
 /** Returns the stamp of a command, if it has one. */
 export function stampOf(op: WriteOp | LeaderOp): Stamp | undefined {
-  const at = STAMP_AT.get(op[0]);
-  return at === undefined ? undefined : ((op as readonly unknown[])[at] as Stamp | undefined);
-}
-
-/** Whether a write may give a key a TTL. The leases of locks and those that clients grant are no such TTLs. */
-export function setsTtl(op: WriteOp | TransactionOp | null): boolean {
-  switch (op?.[0]) {
-    case OpKind.touch:
-      return true;
-    case OpKind.putFor:
-      return op[PutForAt.queue] === undefined;
-    case OpKind.increment:
-      return op[IncrementAt.ttlMs] !== undefined;
-    case OpKind.put:
-    case OpKind.putIf:
-      return ttlOfPut(op) !== undefined;
-    case OpKind.transaction:
-      return op[TransactionAt.thenOps].some(setsTtl) || op[TransactionAt.otherwiseOps].some(setsTtl);
-    default:
-      return false;
-  }
+  const at = factsOf(op).stampAt;
+  return at === null ? undefined : ((op as readonly unknown[])[at] as Stamp | undefined);
 }
 
 /** Adds a stamp to a checkpoint, or to a write that `setsTtl`. A putFor has its queue in that place, so it becomes the equal put. */

@@ -5,7 +5,7 @@
 // `OpKind` and `QueryKind`, and are part of the log format.
 
 import { isCount } from "../runtime/index.js";
-import { isQuery, isStreamQuery, isWriteOp, minClusterVersion, OpKind, QueryKind } from "../kvraft/internal.js";
+import { isCommandFor, isQuery, isStreamQuery, minClusterVersion, QueryKind } from "../kvraft/internal.js";
 import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
 import { SINCE } from "../service/internal.js";
 import { MAX_SHARDS } from "./config.js";
@@ -200,8 +200,7 @@ const isMember = (value: unknown): boolean => Array.isArray(value) && value.leng
 const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
 const isFlag = (value: unknown): boolean => typeof value === "boolean";
 /** A shard takes neither etcd's commands nor its ReadIndex, because etcd's API has one revision for all keys. */
-const isInnerCommand = (op: unknown): boolean =>
-  isWriteOp(op) && ((op as WriteOp)[0] <= OpKind.increment || (op as WriteOp)[0] === OpKind.touch);
+const isInnerCommand = (op: unknown): boolean => isCommandFor("shard", op);
 const isInnerQuery = (query: unknown): boolean =>
   isQuery(query) ? (query as Query)[0] !== QueryKind.readIndex : isStreamQuery(query);
 

@@ -8,6 +8,7 @@
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
+import { stepsIn, usesLease } from "../command-table.js";
 import {
   GrantAt,
   leaseOfPut,
@@ -16,9 +17,7 @@ import {
   QueryKind,
   RenewLeaseQueryAt,
   RevokeAt,
-  TransactionAt,
   type Query,
-  type TransactionOp,
   type WriteOp,
 } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
@@ -77,9 +76,7 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
   const ofAttachment = (caller: Caller, op: WriteOp): string | null => {
     if (guard.writablePrefix === undefined || !usesLease(op)) return null;
     const checked = new Set<number>();
-    for (const put of op[0] === OpKind.transaction
-      ? [...op[TransactionAt.thenOps], ...op[TransactionAt.otherwiseOps]]
-      : [op]) {
+    for (const put of op[0] === OpKind.transaction ? stepsIn(op) : [op]) {
       const id = leaseOfPut(put);
       if (id === undefined) continue;
       const isShared = store.leases.get(id)?.isOwn !== true;
@@ -117,12 +114,6 @@ export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): re
 }
 
 type Grant = Extract<WriteOp, readonly [typeof OpKind.grant | typeof OpKind.etcdGrant, ...unknown[]]>;
-
-function usesLease(op: WriteOp | TransactionOp | null): boolean {
-  if (op?.[0] === OpKind.transaction)
-    return op[TransactionAt.thenOps].some(usesLease) || op[TransactionAt.otherwiseOps].some(usesLease);
-  return op !== null && (op[0] === OpKind.revoke || leaseOfPut(op) !== undefined);
-}
 
 /** Returns the caller's user name. A node has all rights, so it gets "", like the operator who uses the nodes' secret. */
 function userOf({ name, role }: Caller): string {

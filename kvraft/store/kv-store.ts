@@ -5,7 +5,7 @@
 
 import { Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
-import { minClusterVersion } from "../command-versions.js";
+import { minClusterVersion } from "../command-table.js";
 import {
   ChangesQueryAt,
   ChangesResultAt,

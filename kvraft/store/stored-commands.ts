@@ -1,40 +1,23 @@
 // Converts the keys, prefixes and bounds of the Clerk's commands from text to the form in which the store keeps them.
 
-import { isRange, OpKind, PutForAt, TransactionAt } from "../commands.js";
+import { factsOf } from "../command-table.js";
+import { isRange, OpKind } from "../commands.js";
 import type { Condition, LeaderOp, RangeCondition, TransactionOp, WriteOp } from "../commands.js";
 
 export type KeyEncoder = (text: string) => string;
 
 /** Returns a command with stored keys. A simple write with ASCII keys is returned as it is. */
 export function storedCommand(op: WriteOp | LeaderOp, encode: KeyEncoder): WriteOp | LeaderOp {
-  switch (op[0]) {
-    case OpKind.transaction: {
-      const step = (each: TransactionOp): TransactionOp => storedStep(each, encode);
-      return [
-        op[0],
-        op[TransactionAt.conditions].map((each) => storedCondition(each, encode)),
-        op[TransactionAt.thenOps].map(step),
-        op[TransactionAt.otherwiseOps].map(step),
-      ];
-    }
-    case OpKind.put:
-    case OpKind.append:
-    case OpKind.delete:
-    case OpKind.putIf:
-    case OpKind.deleteRange:
-      return storedStep(op, encode);
-    case OpKind.increment:
-    case OpKind.touch:
-      return encodeAt(op, 1, encode);
-    case OpKind.putFor:
-      return encodeAt(op[PutForAt.queue] === undefined ? op : encodeAt(op, 5, encode), 1, encode);
-    default:
-      return op;
-  }
+  if (op[0] !== OpKind.transaction) return withStoredKeys(op, encode);
+  const [kind, conditions, then, otherwise] = op;
+  const step = (each: TransactionOp): TransactionOp => withStoredKeys(each, encode);
+  return [kind, conditions.map((each) => storedCondition(each, encode)), then.map(step), otherwise.map(step)];
 }
 
-function storedStep<T extends TransactionOp>(op: T, encode: KeyEncoder): T {
-  return encodeAt(op[0] === OpKind.deleteRange ? encodeAt(encodeAt(op, 3, encode), 2, encode) : op, 1, encode);
+function withStoredKeys<T extends WriteOp | LeaderOp | TransactionOp>(op: T, encode: KeyEncoder): T {
+  let stored = op;
+  for (const at of factsOf(op).keysAt) if (op[at] !== undefined) stored = encodeAt(stored, at, encode);
+  return stored;
 }
 
 function storedCondition(condition: Condition | RangeCondition, encode: KeyEncoder): Condition | RangeCondition {

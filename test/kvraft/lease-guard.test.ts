@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { isWriteOp } from "../../kvraft/command-checks.js";
-import { touchedByWrite } from "../../kvraft/commands.js";
+import { touchedByWrite } from "../../kvraft/command-table.js";
 import { KvStore, OpKind, QueryKind, type WriteOp } from "../../kvraft/index.js";
 import { withLeases, withOwners } from "../../kvraft/server/lease-guard.js";
 import type { Caller } from "../../labrpc/index.js";

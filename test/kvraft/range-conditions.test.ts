@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 
 import { isWriteOp } from "../../kvraft/command-checks.js";
-import { MAX_TRANSACTION_RANGES, RANGE, touchedByWrite } from "../../kvraft/commands.js";
+import { touchedByWrite } from "../../kvraft/command-table.js";
+import { MAX_TRANSACTION_RANGES, RANGE } from "../../kvraft/commands.js";
 import { OpKind, type RangeCondition, type WriteOp } from "../../kvraft/index.js";
 import { SortedList } from "../../kvraft/store/ordered-map.js";
 

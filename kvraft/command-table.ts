@@ -1,0 +1,212 @@
+// All facts about each kind of command, apart from its effect (store/writer.ts). A new kind does not compile without its row.
+
+import { isCount } from "../runtime/index.js";
+import { SINCE } from "../service/internal.js";
+import { AppendAt, CheckpointAt, DeleteRangeAt, ExpireAt, GrantAt, IncrementAt, OpAt, OpKind } from "./commands.js";
+import { isRange, keepsLease, leaseOfPut, ttlOfPut } from "./commands.js";
+import { PutAt, PutForAt, PutIfAt, RevokeAt, TouchAt, TransactionAt } from "./commands.js";
+import type { LeaderOp, Touched, TransactionOp, WriteOp } from "./commands.js";
+import { isEtcdOp } from "./etcd-checks.js";
+import { branchesOf, StepKind, type Branches } from "./etcd-commands.js";
+import { areConditions, endsWithLease, endsWithNewLease, isListOf, isPositive } from "./field-checks.js";
+import { isText, isTtl, isValue } from "./values.js";
+
+type Command = WriteOp | LeaderOp | TransactionOp;
+type CommandOf<Kind> = Extract<Command, readonly [Kind, ...unknown[]]>;
+
+interface Facts<Op> {
+  /** Where a client may send it: alone, as a step of a transaction, or alone to a shard. */
+  readonly places: readonly Place[];
+  /** Checks its length, and the fields other than keys. The store must be able to apply and snapshot all that passes. */
+  readonly isValid: (op: readonly unknown[]) => boolean;
+  /** The positions of its keys, prefixes and bounds, which are text on the wire and bytes in the store. */
+  readonly keysAt: readonly number[];
+  /** The lowest cluster version in which every node accepts it. */
+  readonly minVersion: (op: Op) => number;
+  readonly touches: (op: Op) => Touched;
+  /** Whether a node with a full disk refuses it. */
+  readonly addsData: (op: Op) => boolean;
+  /** Whether its permissions depend on a lease. */
+  readonly usesLease: (op: Op) => boolean;
+  /** Whether it may give a key a TTL. The leases of locks and those that clients grant are no such TTLs. */
+  readonly setsTtl: (op: Op) => boolean;
+  /** The position of the leader's timestamp (stamps.ts), if it may have one. */
+  readonly stampAt: number | null;
+}
+
+type Place = "alone" | "transaction" | "shard";
+const ANYWHERE = ["alone", "transaction", "shard"] as const;
+const NO_STEP = ["alone", "shard"] as const;
+
+const always = (): boolean => true;
+const never = (): boolean => false;
+const fromTheStart = (): number => 1;
+const noKeys = (): Touched => ({ read: [], write: [] });
+const writesKey = (op: Command): Touched => ({ read: [], write: [op[OpAt.key] as string] });
+
+/** The longest TTL of cluster version 1: about 24 days. */
+const MAX_V1_TTL_MS = 2 ** 31 - 1;
+const versionForTtl = (ttlMs: number): number => (ttlMs > MAX_V1_TTL_MS ? SINCE.generalTtls : 1);
+
+const ONE_KEY = { keysAt: [OpAt.key], touches: writesKey };
+const NO_KEY = { keysAt: [], touches: noKeys };
+const NO_TTL = { usesLease: never, setsTtl: never, stampAt: null };
+
+const PUT = {
+  ...ONE_KEY,
+  places: ANYWHERE,
+  minVersion: (op: TransactionOp) => (keepsLease(op) ? SINCE.ttlCalls : op.length > 4 ? SINCE.generalTtls : 1),
+  addsData: always,
+  usesLease: (op: TransactionOp) => leaseOfPut(op) !== undefined,
+  setsTtl: (op: TransactionOp) => ttlOfPut(op) !== undefined,
+};
+const SIMPLE = { ...ONE_KEY, ...NO_TTL, places: ANYWHERE, minVersion: fromTheStart };
+const OF_LEASE = { ...NO_KEY, ...NO_TTL, places: NO_STEP };
+const OF_LEADER = { ...NO_KEY, ...NO_TTL, places: [], isValid: never, addsData: never };
+const OF_ETCD = {
+  ...NO_TTL,
+  // No shard takes them, because etcd's API has one revision for all keys.
+  places: ["alone"] as const,
+  isValid: isEtcdOp,
+  keysAt: [],
+  minVersion: () => SINCE.etcdApi,
+  // A node checks these for its etcd clients. Any other caller needs the right to every key.
+  touches: () => ({ read: [""], write: [""] }),
+};
+
+const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind], 0>]: Facts<CommandOf<Kind>> } = {
+  [OpKind.put]: {
+    ...PUT,
+    isValid: (op) => endsWithLease(op, PutAt.lease) && isValue(op[PutAt.value]),
+    stampAt: PutAt.ttlMs + 1,
+  },
+  [OpKind.putIf]: {
+    ...PUT,
+    isValid: (op) => endsWithLease(op, PutIfAt.lease) && isValue(op[PutIfAt.value]) && isCount(op[PutIfAt.version]),
+    stampAt: PutIfAt.ttlMs + 1,
+  },
+  [OpKind.append]: { ...SIMPLE, isValid: (op) => op.length === 3 && isText(op[AppendAt.text]), addsData: always },
+  [OpKind.delete]: { ...SIMPLE, isValid: (op) => op.length === 2, addsData: never },
+  [OpKind.deleteRange]: {
+    ...SIMPLE,
+    isValid: (op) => op.length === 4,
+    keysAt: Object.values(DeleteRangeAt),
+    addsData: never,
+  },
+  [OpKind.get]: {
+    ...SIMPLE,
+    places: ["transaction"],
+    isValid: (op) => op.length === 2,
+    touches: ([, key]) => ({ read: [key], write: [] }),
+    addsData: never,
+  },
+  [OpKind.transaction]: {
+    places: NO_STEP,
+    isValid: ([, conditions, ...branches]) =>
+      branches.length === 2 && areConditions(conditions) && branches.every(isBranch),
+    keysAt: [],
+    minVersion: (op) =>
+      Math.max(
+        op[TransactionAt.conditions].some(isRange) ? SINCE.rangeConditions : 1,
+        ...stepsIn(op).map(minClusterVersion),
+      ),
+    touches: (op) => {
+      const steps = stepsIn(op).map(touchedByWrite);
+      const compared = op[TransactionAt.conditions].map(([key]) => key);
+      return { read: [...compared, ...steps.flatMap(({ read }) => read)], write: steps.flatMap(({ write }) => write) };
+    },
+    addsData: (op) => stepsIn(op).some(addsData),
+    usesLease: (op) => stepsIn(op).some(usesLease),
+    setsTtl: (op) => stepsIn(op).some(setsTtl),
+    stampAt: TransactionAt.otherwiseOps + 1,
+  },
+  [OpKind.putFor]: {
+    places: NO_STEP,
+    isValid: (op) =>
+      op.length <= 6 && isValue(op[PutForAt.value]) && isPositive(op[PutForAt.lease]) && isTtl(op[PutForAt.ttlMs]),
+    keysAt: [PutForAt.key, PutForAt.queue],
+    minVersion: (op) => versionForTtl(op[PutForAt.ttlMs]),
+    touches: ([, key, , , , queue]) => ({ read: queue === undefined ? [] : [queue], write: [key] }),
+    addsData: always,
+    usesLease: never,
+    setsTtl: (op) => op[PutForAt.queue] === undefined,
+    stampAt: null,
+  },
+  [OpKind.increment]: {
+    ...ONE_KEY,
+    places: NO_STEP,
+    isValid: (op) =>
+      (op.length === 3 || endsWithNewLease(op, IncrementAt.lease)) && Number.isSafeInteger(op[IncrementAt.by]),
+    minVersion: (op) => (op[IncrementAt.ttlMs] === undefined ? SINCE.increment : SINCE.ttlCalls),
+    touches: ([, key]) => ({ read: [key], write: [key] }),
+    addsData: always,
+    usesLease: never,
+    setsTtl: (op) => op[IncrementAt.ttlMs] !== undefined,
+    stampAt: IncrementAt.ttlMs + 1,
+  },
+  [OpKind.touch]: {
+    ...ONE_KEY,
+    places: NO_STEP,
+    isValid: (op) => endsWithNewLease(op, TouchAt.lease),
+    minVersion: () => SINCE.ttlCalls,
+    addsData: always,
+    usesLease: never,
+    setsTtl: always,
+    stampAt: TouchAt.ttlMs + 1,
+  },
+  [OpKind.grant]: {
+    ...OF_LEASE,
+    isValid: (op) => op.length === 3 && isPositive(op[GrantAt.lease]) && isTtl(op[GrantAt.ttlMs]),
+    minVersion: (op) => versionForTtl(op[GrantAt.ttlMs]),
+    addsData: always,
+  },
+  [OpKind.revoke]: {
+    ...OF_LEASE,
+    isValid: (op) => op.length === 2 && isPositive(op[RevokeAt.lease]),
+    minVersion: fromTheStart,
+    addsData: never,
+    usesLease: always,
+  },
+  [OpKind.expire]: {
+    ...OF_LEADER,
+    minVersion: (op) => (op[ExpireAt.ifEmpty] === true ? SINCE.expireIfEmpty : SINCE.leaseClock),
+  },
+  [OpKind.checkpoint]: { ...OF_LEADER, minVersion: () => SINCE.leaseClock, stampAt: CheckpointAt.renewed + 1 },
+  [OpKind.etcdTxn]: { ...OF_ETCD, addsData: (op) => hasPut(branchesOf(op)) },
+  [OpKind.etcdGrant]: { ...OF_ETCD, addsData: always },
+  [OpKind.etcdRevoke]: { ...OF_ETCD, addsData: never },
+  [OpKind.compact]: { ...OF_ETCD, addsData: never },
+};
+
+/** The commands of shards/ share the log and the clients with these, and that module decides about them. */
+const OF_SHARDS: Facts<Command> = { ...OF_LEADER, minVersion: () => SINCE.shards, touches: writesKey };
+
+export function factsOf(op: Command): Facts<Command> {
+  return (COMMANDS[op[0]] as Facts<Command> | undefined) ?? OF_SHARDS;
+}
+
+/** Validates a command that a client has sent in this place. */
+export function isCommandFor(place: Place, op: unknown): boolean {
+  if (!Array.isArray(op) || typeof op[0] !== "number") return false;
+  const { places, isValid, keysAt } = factsOf(op as unknown as Command);
+  return places.includes(place) && isValid(op) && keysAt.every((at) => at >= op.length || isText(op[at]));
+}
+
+export const minClusterVersion = (op: Command): number => factsOf(op).minVersion(op);
+export const touchedByWrite = (op: Command): Touched => factsOf(op).touches(op);
+export const addsData = (op: Command): boolean => factsOf(op).addsData(op);
+export const usesLease = (op: Command | null): boolean => op !== null && factsOf(op).usesLease(op);
+export const setsTtl = (op: Command | null): boolean => op !== null && factsOf(op).setsTtl(op);
+
+const isBranch = (branch: unknown): boolean => isListOf(branch, (step) => isCommandFor("transaction", step));
+
+/** Returns the steps of both branches. */
+export function stepsIn([, , then, otherwise]: CommandOf<typeof OpKind.transaction>): TransactionOp[] {
+  return [...then, ...otherwise];
+}
+
+function hasPut([, success, failure]: Branches): boolean {
+  return [...success, ...failure].some((step) =>
+    step[0] === StepKind.txn ? hasPut(branchesOf(step)) : step[0] === StepKind.put,
+  );
+}

@@ -1,0 +1,40 @@
+// Validates the fields that several kinds of command have.
+
+import { isCount } from "../runtime/index.js";
+import { ConditionAt, Field, isRange, KEEP_LEASE, MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES } from "./commands.js";
+import { RANGE, type RangeCondition, type Relation } from "./commands.js";
+import { isText, isTtl, isValue } from "./values.js";
+
+const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
+
+/** Whether a write ends at index `at`, or has only a lease and an optional TTL from there on. */
+export function endsWithLease(op: readonly unknown[], at: number): boolean {
+  if (op.length === at + 1) return op[at] === KEEP_LEASE || isPositive(op[at]);
+  return op.length === at || endsWithNewLease(op, at);
+}
+
+export function endsWithNewLease(op: readonly unknown[], at: number): boolean {
+  return op.length === at + 2 && isPositive(op[at]) && isTtl(op[at + 1]);
+}
+
+export function areConditions(list: unknown): boolean {
+  return isListOf(list, isCondition) && (list as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES;
+}
+
+function isCondition(condition: unknown): boolean {
+  if (!Array.isArray(condition)) return false;
+  if (condition[ConditionAt.field] === RANGE) {
+    const [prefix, , count, revision, from, to] = condition as unknown[];
+    return condition.length === 6 && [prefix, from, to].every(isText) && isCount(count) && isCount(revision);
+  }
+  if (condition.length !== 4) return false;
+  const [key, field, relation, operand] = condition as unknown[];
+  if (!isText(key) || !RELATIONS.includes(relation)) return false;
+  if (field === Field.value) return isValue(operand) || operand === null;
+  return isCount(field) && field < Field.value && isCount(operand);
+}
+
+export const isListOf = (list: unknown, isElement: (value: unknown) => boolean): boolean =>
+  Array.isArray(list) && list.length <= MAX_TRANSACTION_OPS && list.every(isElement);
+
+export const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
