@@ -35,7 +35,7 @@ export {
 export {
   /** @deprecated Omit `maxSessions` to get the default. */
   DEFAULT_MAX_SESSIONS,
-} from "./server/server.js";
+} from "./server/options.js";
 export {
   /** @deprecated Use `Results`. */
   type Results as Answers,

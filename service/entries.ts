@@ -111,14 +111,10 @@ export type Check = (value: unknown) => boolean;
 
 // Client input is untrusted. Only valid requests may reach the log, because every replica has to apply them.
 
-export function parseRequest<C>(args: unknown, isCommand: Check): RequestArgs<C> {
-  const [session, token, firstSeq, slots] = parseFields(args, REQUEST) as [number, string, number, unknown];
-  return [session, token, firstSeq, parseList(slots, (slot) => slot === null || isCommand(slot)) as Slot<C>[]];
-}
-
 const isNumber: Check = (value) => isCount(value) && value > 0;
 const isToken: Check = (value) => typeof value === "string" && value.length === TOKEN_LENGTH;
-const REQUEST: readonly Check[] = [isNumber, isToken, isNumber, Array.isArray];
+/** Arguments of the method "Request". */
+export const REQUEST: readonly Check[] = [isNumber, isToken, isNumber, Array.isArray];
 /** Arguments of the method "Register". */
 export const REGISTER: readonly Check[] = [isToken];
 /** Arguments of the method "EndSession". */

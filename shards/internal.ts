@@ -19,7 +19,6 @@ export { groupsOf, PLACEMENTS, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";
 export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type ShardQuery } from "./protocol.js";
-export { isShardCommand, isShardQuery } from "./protocol.js";
 export { describeMapWrite, describeStep, mapWriteOf } from "./server/describe.js";
 export { GroupStore } from "./server/group-store.js";
 export { highestNumberIn, outlineOf, SavedStore, type NewStore, type SavedGroup } from "./server/rebase.js";

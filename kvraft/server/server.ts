@@ -1,22 +1,33 @@
+// The key/value server of lab 3: a replicated service (service/server/) whose state machine is `KvStore`.
+//
+//   Put, Append  RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
+//   Get          RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
+
 import { checkOptions } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
-import type { Caller } from "../../labrpc/internal.js";
-import { Method, NO_LIMITS, otherEnds, ReplicatedService, supports, WallClocks } from "../../service/internal.js";
+import {
+  HANDLERS,
+  Method,
+  NO_LIMITS,
+  otherEnds,
+  ReplicatedService,
+  supports,
+  WallClocks,
+} from "../../service/internal.js";
 import type { ServiceOptions, StateLimits } from "../../service/internal.js";
 import { isQuery, isWriteOp } from "../command-checks.js";
-import { OpKind, QueryKind } from "../commands.js";
+import { OpKind } from "../commands.js";
 import type { QueryResult, Query, WriteOp, WriteResult } from "../commands.js";
-import { setsTtl } from "../stamps.js";
 import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import type { Granted } from "../store/leases.js";
-import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
+import { withLeases, type KvGuard } from "./lease-guard.js";
 import { oldFormat } from "../store/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import type { Retention } from "../store/retention.js";
-import { isProbe, StoreHost, type HostLog } from "./store-host.js";
-import { emptyTotals, StreamHub, withStreams, type StreamTotals } from "./stream-hub.js";
-import { isStreamQuery, type StreamQuery } from "../stream-protocol.js";
+import { StoreHost, type HostLog } from "./store-host.js";
+import { emptyTotals, StreamHub, withStreams } from "./stream-hub.js";
+import { isStreamQuery } from "../stream-protocol.js";
 import { KV_SERVICE } from "../service-name.js";
 
 /** After a ReadIndex query, the leader tells its followers of every commit for this long. */
@@ -118,14 +129,10 @@ export interface Extension {
 
 /** One server of a replicated key/value store. Register `raft.service` and `service` on the same labrpc Server. */
 export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, QueryResult> {
-  readonly #store: KvStore;
-  readonly #host: StoreHost;
+  /** @internal This server's replica of the store. */
+  readonly store: KvStore;
   /** @internal */
-  protected readonly hostLog: HostLog;
-  /** @internal */
-  protected readonly streamTotals: StreamTotals;
-  /** @internal Whether the leader records the caller as the owner of each lease. */
-  protected readonly hasOwners: boolean;
+  protected readonly host: StoreHost;
   /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
   #currentTerm = 0;
 
@@ -134,45 +141,14 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options)),
     extension?: Extension,
   ) {
-    const plain = options.guard && withStreams(withLeases(options.guard, store, () => this.hasCaughtUpAsLeader));
-    const guard = plain && (extension?.guard(plain) ?? plain);
-    const checks = {
-      isCommand: (op: unknown): boolean => extension?.isCommand(op) === true || isWriteOp(op),
-      isQuery: (query: unknown): boolean =>
-        isQuery(query) || isStreamQuery(query) || extension?.isQuery(query) === true,
-      guard,
-    };
     store.retention = options.retention;
-    const totals = emptyTotals();
-    const streams = new StreamHub({ ...options, store, totals });
-    const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
-    const limits = { ...others, historyBytes };
-    super({ ...options, ...checks, limits, name: KV_SERVICE, stateMachine: store, old: oldFormat });
-    this.#store = store;
-    this.streamTotals = totals;
-    this.hasOwners = options.guard?.writablePrefix !== undefined;
-    const { runtime, ttlIgnoresDowntime = false } = options;
-    const leadingTerm = (): number => (this.raft.getState().isLeader ? this.raft.getState().term : 0);
-    const clockOptions = {
-      runtime,
-      voters: () => otherEnds(options, this.raft, { votersOnly: true }),
-      method: `${KV_SERVICE}.${Method.clock}`,
-      leadingTerm,
-    };
-    this.hostLog = {
-      wallClocks: ttlIgnoresDowntime || runtime.timeOfDay === undefined ? undefined : new WallClocks(clockOptions),
-      clock: options.runtime.clock,
-      maxEntryBytes: maxReplyBytesOf(options),
-      leadingTerm,
-      clusterVersion: () => this.versions.cluster,
-      readBarrier: () => this.read(() => null),
-      propose: (op) => this.commit(op as WriteOp),
-      defersWhileApplying: (resume) => this.defersWhileApplying(resume),
-      writers: options.guard?.writers,
-    };
-    this.#host = new StoreHost(streams, this.hostLog);
-    this.raft.onStateChange(() => this.#host.onStateChange());
-    if (guard !== undefined) {
+    const streams = new StreamHub({ ...options, store, totals: emptyTotals() });
+    super(settingsOf(options, store, () => this.hasCaughtUpAsLeader, extension));
+    this.store = store;
+    this.host = new StoreHost(streams, this.#hostLogOf(options));
+    this[HANDLERS].host = this.host;
+    this.raft.onStateChange(() => this.host.onStateChange());
+    if (options.guard !== undefined) {
       this.raft.onStateChange(() => this.#catchUp());
       this.#catchUp();
     }
@@ -183,16 +159,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return this.#currentTerm === this.raft.getState().term;
   }
 
-  /** @internal This server's replica of the store. */
-  get store(): KvStore {
-    return this.#store;
-  }
-
   status(): KVServerStatus {
-    const { size: keys, bytes, heapBytes, historyBytes, revision, leases, watchers } = this.#store;
+    const { size: keys, bytes, heapBytes, historyBytes, revision, leases, watchers } = this.store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
-    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.streamTotals.watches.total };
+    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.host.streams.size };
     return {
       keys,
       bytes,
@@ -209,15 +180,15 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */
   releaseWatches(): void {
-    this.#host.releaseWatches();
+    this.host.releaseWatches();
   }
 
   /** @internal Ends the leases for which `isMeant` is true, with their keys. Rejects as `read` and `commit` do. */
   async endLeases(isMeant: (lease: Granted) => boolean): Promise<void> {
-    const ids = await this.read(() => this.#store.leases.list().flatMap((lease) => (isMeant(lease) ? lease.id : [])));
+    const ids = await this.read(() => this.store.leases.list().flatMap((lease) => (isMeant(lease) ? lease.id : [])));
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
       const batch = ids.slice(at, at + LEASES_PER_ENTRY);
-      const { propose, leadingTerm } = this.hostLog;
+      const { propose, leadingTerm } = this.host.log;
       if (supports(this.versions.cluster, "leaseClock")) await propose([OpKind.expire, leadingTerm(), batch]);
       else await Promise.all(batch.map((id) => propose([OpKind.revoke, id as number])));
     }
@@ -225,49 +196,35 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   override kill(): void {
     super.kill();
-    this.hostLog.wallClocks?.close();
-    this.#host.close();
-    this.#host.streams.stop();
+    this.host.log.wallClocks?.close();
+    this.host.close();
+    this.host.streams.stop();
   }
 
-  protected override answerQuery(
-    query: Query | StreamQuery,
-    caller: Caller | undefined,
-  ): QueryResult | Promise<QueryResult> {
-    return query[0] === QueryKind.readIndex ? this.#readIndex() : this.#host.answer(query, caller);
-  }
-
-  protected override isHistoricalQuery(query: Query | StreamQuery): boolean {
-    return this.#host.isHistorical(query);
-  }
-
-  protected override admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
-    if (this.hostLog.wallClocks === undefined) return null;
-    // A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those.
-    return this.hasCaughtUpAsLeader ? this.#host.admit(ops) : this.#passBarrier();
-  }
-
-  protected override annotate(
-    ops: readonly (WriteOp | null)[],
-    caller: Caller | undefined,
-  ): readonly (WriteOp | null)[] {
-    const stamped = ops.some(setsTtl) ? ops.map((op) => this.#host.stamped(op)) : ops;
-    return caller && this.hasOwners && supports(this.versions.cluster, "leaseOwners")
-      ? withOwners(stamped, caller)
-      : stamped;
-  }
-
-  protected override prepare(queries: readonly Query[]): Promise<unknown> | null {
-    // The client learns from the reply to a probe whether the cluster version allows streams.
-    return (queries.some(isProbe) ? this.beginLog() : null) ?? this.#host.prepare(queries);
-  }
-
-  protected override answerEarly(query: Query): QueryResult | undefined {
-    return this.#host.answerEarly(query);
-  }
-
-  protected override isUrgent(query: Query): boolean {
-    return typeof query !== "string" && query[0] === QueryKind.renewLease;
+  #hostLogOf(options: KVServerOptions): HostLog {
+    const { runtime, ttlIgnoresDowntime = false } = options;
+    const leadingTerm = (): number => (this.raft.getState().isLeader ? this.raft.getState().term : 0);
+    const clockOptions = {
+      runtime,
+      voters: () => otherEnds(options, this.raft, { votersOnly: true }),
+      method: `${KV_SERVICE}.${Method.clock}`,
+      leadingTerm,
+    };
+    return {
+      wallClocks: ttlIgnoresDowntime || runtime.timeOfDay === undefined ? undefined : new WallClocks(clockOptions),
+      clock: runtime.clock,
+      maxEntryBytes: maxReplyBytesOf(options),
+      leadingTerm,
+      clusterVersion: () => this.versions.cluster,
+      readBarrier: () => this.read(() => null),
+      propose: (op) => this.commit(op as WriteOp),
+      defersWhileApplying: (resume) => this.defersWhileApplying(resume),
+      writers: options.guard?.writers,
+      hasOwners: options.guard?.writablePrefix !== undefined,
+      catchUp: () => (this.hasCaughtUpAsLeader ? null : this.#passBarrier()),
+      begin: () => this[HANDLERS].beginLog(),
+      readIndex: () => this.#readIndex(),
+    };
   }
 
   /** The caller is about to wait for a follower to apply this index, and will probably serve more reads and watches there. */
@@ -285,6 +242,22 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const { term } = this.raft.getState();
     return this.read(() => (this.#currentTerm = term));
   }
+}
+
+/** Describes the store as a replicated service: Put and Append are among its commands, and Get is one of its queries. */
+function settingsOf(options: KVServerOptions, store: KvStore, isCurrent: () => boolean, more?: Extension): Settings {
+  const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
+  const { historyBytes = DEFAULT_HISTORY_BYTES, ...limits } = options.limits ?? NO_LIMITS;
+  return {
+    ...options,
+    name: KV_SERVICE,
+    stateMachine: store,
+    isCommand: (op) => more?.isCommand(op) === true || isWriteOp(op),
+    isQuery: (query) => isQuery(query) || isStreamQuery(query) || more?.isQuery(query) === true,
+    guard: guard && (more?.guard(guard) ?? guard),
+    limits: { ...limits, historyBytes },
+    old: oldFormat,
+  };
 }
 
 /** @internal Returns the size at which a store is full, if it goes on putting the same fraction of its bytes on the heap. */

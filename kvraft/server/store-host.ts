@@ -3,7 +3,7 @@
 
 import { SLICE_WORK, TimeSlicer, turnsOf, workDone, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { supports } from "../../service/internal.js";
+import { supports, type Host } from "../../service/internal.js";
 import {
   ChangesQueryAt,
   LeaseTtlQueryAt,
@@ -25,9 +25,11 @@ import type {
 import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
+import { setsTtl } from "../stamps.js";
 import type { KvStore } from "../store/kv-store.js";
 import { list, skipNewerKeys } from "../store/reads.js";
 import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";
+import { withOwners } from "./lease-guard.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import type { StreamHub } from "./stream-hub.js";
 import { leasesPage, sizesPage } from "./survey-pages.js";
@@ -40,12 +42,21 @@ const IDLE_POLL_MS = 2000;
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
 /** The replicated log, as the host of a store needs it. */
-export type HostLog = Omit<LeaseExpiryOptions, "leases">;
+export interface HostLog extends Omit<LeaseExpiryOptions, "leases"> {
+  /** Whether the leader records the caller as the owner of each lease. */
+  readonly hasOwners: boolean;
+  /** Returns a promise unless this leader has applied all entries of earlier leaders. */
+  readonly catchUp: () => Promise<unknown> | null;
+  /** See `Handlers.beginLog`. */
+  readonly begin: () => Promise<void> | null;
+  /** Undefined for a shard, whose followers serve no reads. */
+  readonly readIndex: (() => number) | undefined;
+}
 
-export class StoreHost {
+export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly store: KvStore;
   readonly streams: StreamHub;
-  readonly #log: HostLog;
+  readonly log: HostLog;
   readonly #clock: Clock;
   readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
@@ -59,7 +70,7 @@ export class StoreHost {
     const { store } = streams;
     this.store = store;
     this.streams = streams;
-    this.#log = log;
+    this.log = log;
     this.#clock = log.clock;
     this.#slicer = new TimeSlicer(1, turnsOf(log.clock));
     this.#expiry = new LeaseExpiry({ ...log, leases: () => store.leases });
@@ -74,7 +85,7 @@ export class StoreHost {
   /** Call it whenever this server may have gained or lost leadership. */
   onStateChange(): void {
     this.#expiry.check();
-    if (this.#log.leadingTerm() === 0) this.releaseWatches();
+    if (this.log.leadingTerm() === 0) this.releaseWatches();
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again. */
@@ -93,15 +104,20 @@ export class StoreHost {
   answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") return this.store.query(query);
     if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
+    if (query[0] === QueryKind.readIndex && this.log.readIndex) return this.log.readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
     if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
     const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
-    const version = this.#log.clusterVersion();
+    const version = this.log.clusterVersion();
     if (!supports(version, "streams")) return result;
     if (query[0] === QueryKind.list)
       return withOrder(result as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
     if (!isProbe(query)) return result;
     return [...(result as ChangesResult), HAS_STREAMS, ...(supports(version, "ttlCalls") ? [version] : [])] as never;
+  }
+
+  isUrgent(query: Query): boolean {
+    return query[0] === QueryKind.renewLease;
   }
 
   /**
@@ -133,6 +149,9 @@ export class StoreHost {
    * entry, a historical read for the history's index, or a list for its next slice of skipping newer keys.
    */
   prepare(queries: readonly Query[]): Promise<unknown> | null {
+    // The client learns from the reply to a probe whether the cluster version allows streams.
+    const beginning = queries.some(isProbe) ? this.log.begin() : null;
+    if (beginning !== null) return beginning;
     const catchingUp = this.#expiry.untilCaughtUp();
     if (catchingUp !== null && queries.some(readsKeys)) return catchingUp;
     let oldest = Infinity;
@@ -149,9 +168,15 @@ export class StoreHost {
     return this.#skipNewerKeys(queries) ? null : this.#clock.sleep(0);
   }
 
-  /** Returns a promise if these writes have to wait; see `LeaseExpiry.untilCaughtUp`. */
-  admit(ops: readonly (WriteOp | null)[]): Promise<void> | null {
-    return this.#expiry.untilCaughtUp(ops);
+  /** A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those. */
+  admit(ops: readonly (WriteOp | null)[]): Promise<unknown> | null {
+    return this.log.wallClocks === undefined ? null : (this.log.catchUp() ?? this.#expiry.untilCaughtUp(ops));
+  }
+
+  annotate(ops: readonly (WriteOp | null)[], caller: Caller | undefined): readonly (WriteOp | null)[] {
+    const stamped = ops.some(setsTtl) ? ops.map((op) => this.stamped(op)) : ops;
+    const hasOwners = this.log.hasOwners && supports(this.log.clusterVersion(), "leaseOwners");
+    return caller && hasOwners ? withOwners(stamped, caller) : stamped;
   }
 
   /** See `LeaseExpiry.stamped`. */
@@ -192,7 +217,7 @@ export class StoreHost {
   #indexHistory(): Promise<void> {
     return new Promise((resolve) => {
       const index = (): void => {
-        if (this.#log.defersWhileApplying?.(index) === true) return;
+        if (this.log.defersWhileApplying?.(index) === true) return;
         if (this.store.history.index(MAX_INDEXED_AT_ONCE)) return void this.#clock.setTimeout(index, 0);
         this.#indexing = undefined;
         resolve();
@@ -203,7 +228,7 @@ export class StoreHost {
 
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   readonly #work = (): void => {
-    if (this.#log.defersWhileApplying?.(this.#work) === true) return;
+    if (this.log.defersWhileApplying?.(this.#work) === true) return;
     if (this.store.work()) this.#slicer.defer(this.#work);
   };
 
@@ -235,6 +260,6 @@ function withOrder(page: ListResult | Compacted, from: string, to: string): List
 }
 
 /** Whether a query asks for the revision at which a watch begins. */
-export function isProbe(query: Query): boolean {
+function isProbe(query: Query): boolean {
   return query[0] === QueryKind.changes && query[ChangesQueryAt.from] === 0;
 }

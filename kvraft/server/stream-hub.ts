@@ -87,7 +87,7 @@ export class StreamHub implements StreamHost {
   readonly store: KvStore;
   /** See `ReplicatedService.defersWhileApplying`. */
   defersWhileApplying: ((resume: () => void) => boolean) | undefined;
-  readonly #totals: StreamTotals;
+  readonly totals: StreamTotals;
   readonly #runtime: Runtime;
   readonly #clock: Clock;
   readonly #guard: KvGuard | undefined;
@@ -111,7 +111,7 @@ export class StreamHub implements StreamHost {
     if (maxWatches !== undefined) integer(1)(maxWatches, "maxWatches");
     const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
     this.store = store;
-    this.#totals = totals;
+    this.totals = totals;
     this.#runtime = runtime;
     this.#clock = realClockOf(runtime.clock);
     this.#slicer = new TimeSlicer(SLICE_BYTES, turnsOf(runtime.clock));
@@ -123,15 +123,15 @@ export class StreamHub implements StreamHost {
   }
 
   get size(): number {
-    return this.#totals.watches.total;
+    return this.totals.watches.total;
   }
 
   get queuedBytes(): number {
-    return this.#totals.queuedBytes;
+    return this.totals.queuedBytes;
   }
 
   set queuedBytes(bytes: number) {
-    this.#totals.queuedBytes = bytes;
+    this.totals.queuedBytes = bytes;
   }
 
   /**
@@ -188,7 +188,7 @@ export class StreamHub implements StreamHost {
     if (!stream.subscriptions.delete(subscription.id)) return;
     stream.lagging.delete(subscription);
     subscription.detach();
-    this.#totals.watches.change(stream.user, -subscription.weight);
+    this.totals.watches.change(stream.user, -subscription.weight);
   }
 
   #subscribe(user: string, key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
@@ -209,7 +209,7 @@ export class StreamHub implements StreamHost {
           );
     if (!this.#hasRoom(user, subscription.weight, query.at(-1) === true)) return [0, this.#maxWatches];
     if (known === undefined) this.#open(stream);
-    this.#totals.watches.change(user, subscription.weight);
+    this.totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
     stream.lagging.add(subscription);
     this.onReady(stream);
@@ -221,7 +221,7 @@ export class StreamHub implements StreamHost {
    * client can claim that, so the reserve for users with few watches is used up only beyond it.
    */
   #hasRoom(user: string, weight: number, isResumed: boolean): boolean {
-    const { watches } = this.#totals;
+    const { watches } = this.totals;
     const max = this.#maxWatches;
     if (watches.total + weight <= (isResumed ? 2 * max : max)) return true;
     return fitsReserve(max, watches.total - max, watches.heldBy(user), weight);

@@ -1,5 +1,6 @@
 import type { Caller } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
+import { OkReplyAt, Status, type Reply } from "../../service/internal.js";
 import { RateLimitedLogger, type Logger } from "../../transport/index.js";
 
 const REPEAT_AFTER_MS = 600_000;
@@ -59,4 +60,20 @@ export class AuditLog {
 
 function detailsOf({ role, name, address }: Partial<Caller>): object {
   return { audit: true, role, user: name, address };
+}
+
+/** Passes a reply on, after calling `record` for each action that is not null. Its answer is undefined if the outcome is unknown. */
+export function withAnswers<T>(
+  actions: readonly (T | null)[],
+  pending: Reply | Promise<Reply>,
+  record: (action: T, answer: unknown) => void,
+): Reply | Promise<Reply> {
+  if (actions.every((action) => action === null)) return pending;
+  return Promise.resolve(pending).then((reply) => {
+    // After any other status, nothing was done.
+    if (reply[0] !== Status.ok && reply[0] !== Status.retry && reply[0] !== Status.stopped) return reply;
+    const answers = reply[0] === Status.ok ? reply[OkReplyAt.answers] : [];
+    for (const [i, action] of actions.entries()) if (action !== null) record(action, answers[i]);
+    return reply;
+  });
 }

@@ -3,18 +3,20 @@
 import { join } from "node:path";
 
 import type { ReplicatedLog } from "../../consensus/index.js";
-import { makeService, Server, type ClientEnd, type Handler, type Service } from "../../labrpc/internal.js";
+import type { WriteOp } from "../../kvraft/internal.js";
+import { Server, type ClientEnd } from "../../labrpc/internal.js";
 import { Persister, type RaftConfig } from "../../raft/internal.js";
 import { KvraftError, withDeadline } from "../../runtime/index.js";
-import { startService } from "../../service/internal.js";
-import type { Replicated, ReplicatedService } from "../../service/internal.js";
+import { HANDLERS, OkReplyAt, startService, Status } from "../../service/internal.js";
+import type { Replicated, ReplicatedService, SharedStep } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { withWrite } from "../../storage/index.js";
 import type { DurableStorage, Storage } from "../../storage/index.js";
-import { auditingLeases } from "../audit/lease-revocations.js";
-import { auditingShards } from "../audit/shard-calls.js";
-import { AnswerCounter, isLongPoll, timedHandler } from "../monitoring/answer-counter.js";
-import { GroupWatch, type GroupObserver, type GroupWatcher } from "../monitoring/observer.js";
+import type { AuditLog } from "../audit/audit-log.js";
+import { auditLeases } from "../audit/lease-revocations.js";
+import { auditShards } from "../audit/shard-calls.js";
+import { AnswerCounter } from "../monitoring/answer-counter.js";
+import { GroupWatch, type GroupWatcher } from "../monitoring/observer.js";
 import { forwarding } from "../peers/forward.js";
 import { localEnd } from "../peers/local-end.js";
 import type { GroupStatus } from "../protocol/status.js";
@@ -80,7 +82,7 @@ export class Group {
   #electionTerm = 0;
   #stopDiskWatch = (): void => {};
   readonly #shardListeners = new Set<() => void>();
-  readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
+  readonly #answered = { read: new AnswerCounter(), write: new AnswerCounter() };
 
   /** Starts the group. @throws StateMachineError */
   constructor(options: GroupOptions) {
@@ -132,19 +134,13 @@ export class Group {
       };
       this.kv.isDiskFull = () => space.refusesWrites(name);
       this.own = null;
-      const shards = this.kv.group;
-      const guarded = space.guard(this.kv.service, name, (command) => addsNoKeys(command, shards));
-      const service = observer === undefined ? guarded : this.#timed(guarded, observer);
-      this.servers.peer.addService(service);
-      const { audit } = state;
-      const audited = audit && auditingLeases(auditingShards(service, name, shards, audit), name, shards, audit);
-      this.servers.client.addService(audited ?? service);
+      this.#serveStore(this.kv, state.audit);
     } else {
       const { stateMachine } = state;
       const { isOpen, addsNoData = () => false, ...settings } = state.settings;
       this.kv = null;
       this.own = startService({ ...common, ...settings, name: GROUP_SERVICE, stateMachine }) as AnyService;
-      const service = space.guard(this.own.service, name, addsNoData);
+      const service = this.own[HANDLERS].serve({ checkSpace: space.stepFor<unknown>(name, addsNoData) });
       this.servers.peer.addService(service);
       if (isOpen) this.servers.client.addService(forwarding(service, ends));
     }
@@ -236,7 +232,7 @@ export class Group {
   status(): GroupStatus {
     const { failure, kv, service } = this;
     const { state } = this.#options;
-    const { reads, writes } = this.#answered;
+    const { read, write } = this.#answered;
     const isMeasured = kv !== null && this.#options.observer !== undefined;
     return {
       kind: kv === null ? "custom" : "kv",
@@ -249,7 +245,7 @@ export class Group {
       disk: this.#durable && diskStatus(this.#durable, this.#options.storage?.dir as string),
       store: kv && storeStatus(kv.status()),
       ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
-      answered: isMeasured ? { reads: reads.figures(), writes: writes.figures() } : null,
+      answered: isMeasured ? { reads: read.figures(), writes: write.figures() } : null,
     };
   }
 
@@ -308,25 +304,31 @@ export class Group {
     });
   }
 
-  #timed(service: Service, observer: GroupObserver): Service {
-    const { clock } = this.#options.runtime;
-    const handlers = Object.fromEntries(service.handlers);
-    for (const [method, kind] of [
-      ["Request", "write"],
-      ["Ask", "read"],
-    ] as const) {
-      handlers[method] = timedHandler(
-        handlers[method] as Handler,
-        () => clock.now(),
-        (operations, ms) => {
-          observer.answered(kind, ms);
-          this.#answered[`${kind}s`].add(operations, ms);
-        },
-        kind === "read" ? isLongPoll : undefined,
-      );
-    }
-    return makeService(service.name, handlers);
+  /** Offers the store to peers and clients, with the node's steps. service/server/handlers.ts has their order. */
+  #serveStore({ group, [HANDLERS]: handlers }: NodeShardServer, audit: AuditLog | undefined): void {
+    const { name, space, observer } = this.#options;
+    const checkSpace = space.stepFor(name, (command: WriteOp) => addsNoKeys(command, group));
+    const steps = { measure: observer && this.#measure, checkSpace };
+    const audits = audit && {
+      auditLeases: auditLeases(name, group, audit),
+      auditShards: auditShards(name, group, audit),
+    };
+    this.servers.peer.addService(handlers.serve(steps));
+    this.servers.client.addService(handlers.serve({ ...steps, ...audits }));
   }
+
+  /** Records each request's latency and number of operations. The number is 0 if this node did not serve it. */
+  readonly #measure: SharedStep<unknown, unknown> = async (request, next) => {
+    // The duration of a long poll is a wait for a change or a lock, and no latency.
+    if (request.kind === "read" && request.isLongPoll) return next(request);
+    const { runtime, observer } = this.#options;
+    const begunMs = runtime.clock.now();
+    const reply = await next(request);
+    const ms = runtime.clock.now() - begunMs;
+    observer?.answered(request.kind, ms);
+    this.#answered[request.kind].add(reply[0] === Status.ok ? reply[OkReplyAt.answers].length : 0, ms);
+    return reply;
+  };
 }
 
 export function groupDirectory(dataDir: string, id: number, group: string): string {

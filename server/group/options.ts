@@ -1,9 +1,10 @@
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Query, WriteOp } from "../../kvraft/internal.js";
-import type { ClientEnd, Service } from "../../labrpc/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import type { RaftConfig } from "../../raft/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { ClusterView, Guard, ServiceOptions, StateLimits, StateMachine } from "../../service/internal.js";
+import type { Step, Write } from "../../service/internal.js";
 import type { Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { LogLimits } from "../config/state-limits.js";
@@ -37,7 +38,7 @@ export interface GroupSettings extends Pick<
 
 /** A group's interface to its node's disk space; see ../space/. */
 export interface GroupSpaceGate {
-  guard(service: Service, group: string, addsNoData: (command: never) => boolean): Service;
+  stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
   hasRoomForHistory(bytes: number): boolean;
   refusesWrites(group: string): boolean;
 }

@@ -2,9 +2,9 @@
 // Otherwise the write would block their logs, and with them the deletes that could make room. A node that is short of space tells its
 // peers so at every tick, and hands its groups to one that is not. A node of release 0.2.0 ignores that, and counts as having room.
 
-import { makeService, type Caller, type Handler, type Service } from "../../labrpc/internal.js";
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
-import { Method, RequestArgsAt, Status, type Denial, type Reply } from "../../service/internal.js";
+import { Status, type Denial, type Reply, type Step, type Write } from "../../service/internal.js";
 import { sizeOf, type Reserve } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -31,13 +31,13 @@ export interface GateOptions {
 }
 
 /** A request with commands that add data. */
-interface Write {
+interface Pending {
   readonly group: Group;
   readonly indexes: readonly number[];
   readonly bytes: number;
   readonly sinceMs: number;
-  readonly submit: () => unknown;
-  readonly resolve: (reply: unknown) => void;
+  readonly submit: () => Reply | Promise<Reply>;
+  readonly resolve: (reply: Reply | Promise<Reply>) => void;
 }
 
 export class SpaceGate {
@@ -49,7 +49,7 @@ export class SpaceGate {
   readonly #reports = new Map<number, { readonly state: DiskSpace; readonly atMs: number }>();
   #reported: DiskSpace = "ok";
   #shortSinceMs = 0;
-  #waiting: Write[] = [];
+  #waiting: Pending[] = [];
   #admittedBytes = 0;
   #isStopped = false;
 
@@ -92,25 +92,21 @@ export class SpaceGate {
     return group !== undefined && typeof this.#verdictOn(group, 0) === "object";
   }
 
-  /** Returns a group's service with admission control. `addsNoData` may get a malformed command, which the service then refuses. */
-  guard(inner: Service, name: string, addsNoData: (command: never) => boolean): Service {
+  /** Returns the step that admits the writes of a group. */
+  stepFor<C>(name: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined {
     // Users and members must stay changeable, because a change of members is a way out.
-    if (name === USERS_GROUP) return inner;
-    const request = inner.handlers.get(Method.request) as Handler;
-    const guarded = (args: unknown, caller?: Caller): unknown => {
-      const submit = (): unknown => request(args, caller);
+    if (name === USERS_GROUP) return undefined;
+    return (request, next) => {
       const group = this.#guarded(name);
-      if (group === undefined) return submit();
-      const data = dataIn(args, addsNoData);
-      if (data === null) return submit();
-      return new Promise((resolve) => {
-        const write = { group, ...data, sinceMs: this.#options.clock.now(), submit, resolve };
+      const data = group && dataIn(request, addsNoData);
+      if (!group || !data) return next(request);
+      return new Promise<Reply>((resolve) => {
+        const write = { group, ...data, sinceMs: this.#options.clock.now(), submit: () => next(request), resolve };
         // A write does not overtake those that wait, or a large one might wait forever.
         if (this.#waiting.some((each) => each.group === group) || !this.#decide(write)) this.#waiting.push(write);
         if (this.#waiting.length > 0) this.keeper.check();
       });
     };
-    return makeService(inner.name, { ...Object.fromEntries(inner.handlers), [Method.request]: guarded });
   }
 
   /** Returns a group if this node leads it, and any node is short of space. */
@@ -121,19 +117,19 @@ export class SpaceGate {
   }
 
   /** Submits or refuses a write. Returns false if it has to wait. */
-  #decide({ group, indexes, bytes, sinceMs, submit, resolve }: Write): boolean {
+  #decide({ group, indexes, bytes, sinceMs, submit, resolve }: Pending): boolean {
     const { clock, myid } = this.#options;
     const verdict = group.isLeader ? this.#verdictOn(group, bytes) : "admit";
     if (verdict === "admit") {
       this.#admittedBytes += bytes;
-      const reply = new Promise((settle) => settle(submit()));
+      const reply = new Promise<Reply>((settle) => settle(submit()));
       resolve(reply.finally(() => (this.#admittedBytes -= bytes)));
     } else if (verdict !== "wait") {
       const why = `${verdict.why}, so this write was refused; reads and deletes still work. Delete keys or free disk space, and writes resume automatically`;
       const denials = indexes.map((index): Denial => [index, why, "DISK_FULL"]);
-      resolve([Status.denied, myid, denials] satisfies Reply);
+      resolve([Status.denied, myid, denials]);
     } else if (this.#isStopped || clock.now() >= sinceMs + MAX_WAIT_MS) {
-      resolve([Status.retry, myid] satisfies Reply);
+      resolve([Status.retry, myid]);
     } else {
       return false;
     }
@@ -206,12 +202,14 @@ function activeFollowersOf({ raft }: Group): number[] {
   return followers.sort((a, b) => b.matchIndex - a.matchIndex).map(({ id }) => id);
 }
 
-/** Returns the commands of a request that add data, or null if there are none or the request is malformed. */
-function dataIn(args: unknown, addsNoData: (command: never) => boolean): Pick<Write, "indexes" | "bytes"> | null {
+/** Returns the commands of a request that add data, or null if there are none or a user's `addsNoData` throws. */
+function dataIn<C>(
+  { calls }: Write<C>,
+  addsNoData: (command: C) => boolean,
+): Pick<Pending, "indexes" | "bytes"> | null {
   try {
-    const slots = (args as never[][])[RequestArgsAt.slots] as never[];
-    const indexes = slots.flatMap((slot, index) => (slot === null || addsNoData(slot) ? [] : index));
-    return indexes.length === 0 ? null : { indexes, bytes: sizeOf(indexes.map((index) => slots[index])) };
+    const indexes = calls.flatMap((slot, index) => (slot === null || addsNoData(slot) ? [] : index));
+    return indexes.length === 0 ? null : { indexes, bytes: sizeOf(indexes.map((index) => calls[index])) };
   } catch {
     return null;
   }

@@ -106,14 +106,21 @@ const SERVICE_OPTIONS = [
   "isJoining",
 ];
 
-/** Validates the options of a service. Those of a subclass may have further names. @throws InvalidArgumentError */
-export function checkServiceOptions<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>, isSubclass: boolean): void {
+export const DEFAULT_MAX_SESSIONS = 10_000;
+const ANYTHING: Check = () => true;
+
+export type HandlerOptions<C, R, Q, A> = ReturnType<typeof handlerOptionsOf<C, R, Q, A>>;
+
+/** Validates a service's options, and fills in defaults. Those of a subclass may have further names. @throws InvalidArgumentError */
+export function handlerOptionsOf<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>, isSubclass: boolean) {
   if (!isSubclass) checkOptions("startService", options, SERVICE_OPTIONS);
-  const { readMode = "barrier", maxSessions = 1 } = options;
+  const { name, stateMachine, runtime, guard, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
+  const { isCommand = ANYTHING, isQuery = options.isQuestion ?? ANYTHING } = options;
   if (readMode !== "barrier" && readMode !== "log") {
     throw new InvalidArgumentError(`readMode must be "barrier" or "log", not ${String(readMode)}`);
   }
   if (!(isCount(maxSessions) && maxSessions > 0)) {
     throw new InvalidArgumentError(`maxSessions must be a positive integer, not ${String(maxSessions)}`);
   }
+  return { name, stateMachine, runtime, guard, readMode, maxSessions, isCommand, isQuery };
 }

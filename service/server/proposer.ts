@@ -18,7 +18,7 @@ import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
 /** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
 const TIME_FRACTION = 1 / 6;
 
-interface ProposerOptions<C, R> {
+export interface ProposerOptions<C, R> {
   readonly rsm: Rsm<Entry<C>, Results>;
   readonly state: Sessions<C, R>;
   readonly upgrader: Upgrader;

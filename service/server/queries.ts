@@ -1,14 +1,16 @@
 import { MICROTASK, SLICE_WORK, workDone, type Runtime } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/internal.js";
 import type { Field } from "../../storage/index.js";
 import { copyResult, firstResults } from "../results.js";
 import { Status, type Reply } from "../messages.js";
+import type { Host } from "./host.js";
+import type { Read } from "./steps.js";
 import { QUERY_WORK, QuerySlices, REPLY_WORK, workOf } from "./query-slices.js";
 
 /** The view of the leader that a `QueryHandler` needs. */
 export interface Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
+  readonly host: Omit<Host<never, Q, A>, "annotate">;
   /** Returns whether an entry is half applied. */
   isApplying(): boolean;
   /** Returns whether the state machine may be called: it has not failed and is not restoring a snapshot. */
@@ -21,18 +23,8 @@ export interface Leader<Q, A> {
   confirm(): Promise<Reply | null>;
   /** Resolves once a majority has confirmed the leader. Returns undefined if the log cannot do that without a read barrier. */
   confirmLeadership(): Promise<void> | undefined;
-  /** See `ReplicatedService.answerEarly`. */
-  queryEarly(query: Q): A | undefined;
-  /** Returns null if the state machine can answer these queries now, or else a promise after which they are retried. */
-  prepare?(queries: readonly Q[]): Promise<unknown> | null;
-  /** Returns whether a query may overtake the leader's backlog of queries. */
-  isUrgent?(query: Q): boolean;
-  /** Answers one query, usually from the state machine. */
-  query(query: Q, caller: Caller | undefined): A | Promise<A>;
-  /** See `StateMachine.isHistorical`. */
-  isHistorical(query: Q): boolean;
   /** Returns null if the caller may send these queries now, and otherwise the refusal. */
-  authorize(queries: readonly Q[], caller: Caller | undefined): Reply | null;
+  authorize(read: Read<Q>): Reply | null;
 }
 
 /**
@@ -66,59 +58,52 @@ export class QueryHandler<Q, A> {
     );
   }
 
-  /** Answers a batch of queries. If `isLongPoll` is true, there is a single query, whose result may take long. */
-  handle(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Promise<Reply> {
-    const isHistorical = this.#leader.isReady() && queries.every(this.#isHistorical);
-    return (isHistorical ? this.#trusted() : this.#confirmed()).then(
-      (refusal) => refusal ?? this.#answerInTurn(queries, isLongPoll, caller),
-    );
+  handle(read: Read<Q>): Promise<Reply> {
+    const isHistorical = this.#leader.isReady() && read.calls.every(this.#isHistorical);
+    return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => refusal ?? this.#answerInTurn(read));
   }
 
   /**
    * Answers urgent queries without waiting for a backlog of entries, which any writer can make long enough for leases to expire.
    * Null means that they must take the ordinary way.
    */
-  handleEarly(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Promise<Reply | null> | null {
+  handleEarly(read: Read<Q>): Promise<Reply | null> | null {
     const leader = this.#leader;
     const answer = (): Reply | null => {
-      if (!leader.isReady() || leader.authorize(queries, caller) !== null) return null;
-      const results = queries.map((query) => leader.queryEarly(query));
+      if (!leader.isReady() || leader.authorize(read) !== null) return null;
+      const results = read.calls.map((query) => leader.host.answerEarly?.(query));
       const open = results.flatMap((result, i) => (result === undefined ? i : []));
       // The client resends each unanswered query as a long poll, where it holds up no other.
-      if (isLongPoll && open.length > 0) return null;
+      if (read.isLongPoll && open.length > 0) return null;
       return [Status.ok, leader.id, results.map((result) => copyResult(result ?? null)), open];
     };
-    const confirmed = queries.every(this.#isUrgent) ? leader.confirmLeadership() : undefined;
+    const confirmed = read.calls.every(this.#isUrgent) ? leader.confirmLeadership() : undefined;
     return confirmed?.then(answer, () => null) ?? null;
   }
 
   /** Answers now if the state is whole and the time slice has budget left, and otherwise as soon as that is so. */
-  #answerInTurn(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
+  #answerInTurn(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
-    if (this.#slices.isOpen && !leader.isApplying()) return this.#answer(queries, isLongPoll, caller);
+    if (this.#slices.isOpen && !leader.isApplying()) return this.#answer(read);
     // Deferring the queries keeps them linearizable, but meanwhile permissions may change or a snapshot restore may begin.
     const later = (): Reply | Promise<Reply> =>
-      leader.authorize(queries, caller) ??
-      (leader.isReady() ? this.#answer(queries, isLongPoll, caller) : this.handle(queries, isLongPoll, caller));
-    const isUrgent = queries.every(this.#isUrgent);
+      leader.authorize(read) ?? (leader.isReady() ? this.#answer(read) : this.handle(read));
+    const isUrgent = read.calls.every(this.#isUrgent);
     const again = (): Reply | Promise<Reply> => {
       if (leader.isApplying()) return leader.afterEntry(again);
       if (this.#slices.isOpen) return later();
-      return this.#slices.defer(() => (leader.isApplying() ? again() : later()), isUrgent, caller?.name);
+      return this.#slices.defer(() => (leader.isApplying() ? again() : later()), isUrgent, read.caller?.name);
     };
     return again();
   }
 
-  #answer(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
+  #answer(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     const before = workDone();
-    const prepared = leader
-      .prepare?.(queries)
-      ?.then(() =>
-        leader.afterEntry(() => leader.authorize(queries, caller) ?? this.handle(queries, isLongPoll, caller)),
-      );
-    this.#slices.charge(REPLY_WORK + queries.length + workDone() - before);
-    return prepared ?? (isLongPoll ? this.#answerLongPoll(queries[0] as Q, caller) : this.#answerAll(queries, caller));
+    const retry = (): Reply | Promise<Reply> => leader.authorize(read) ?? this.handle(read);
+    const prepared = leader.host.prepare?.(read.calls)?.then(() => leader.afterEntry(retry));
+    this.#slices.charge(REPLY_WORK + read.calls.length + workDone() - before);
+    return prepared ?? (read.isLongPoll ? this.#answerLongPoll(read) : this.#answerAll(read));
   }
 
   async #confirm(): Promise<Reply | null> {
@@ -127,21 +112,22 @@ export class QueryHandler<Q, A> {
     return refusal;
   }
 
-  readonly #isHistorical = (query: Q): boolean => this.#leader.isHistorical(query);
+  readonly #isHistorical = (query: Q): boolean => this.#leader.host.isHistorical(query);
 
-  readonly #isUrgent = (query: Q): boolean => this.#leader.isUrgent?.(query) === true;
+  readonly #isUrgent = (query: Q): boolean => this.#leader.host.isUrgent?.(query) === true;
 
-  #answerLongPoll(query: Q, caller: Caller | undefined): Reply | Promise<Reply> {
+  #answerLongPoll(read: Read<Q>): Reply | Promise<Reply> {
+    const { caller, calls } = read;
     // Check the connection's limit on long polls first: a waiting query cannot be withdrawn from the state machine.
     if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
     const before = workDone();
-    const result = this.#leader.query(query, caller);
+    const result = this.#leader.host.answer(calls[0] as Q, caller);
     this.#slices.charge(workDone() - before);
     if (!(result instanceof Promise)) return this.#send(this.#replyOne(result), workOf(result));
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     // The caller may lose its permissions while a long poll waits.
     return result.then((late) =>
-      this.#leader.afterEntry(() => this.#leader.authorize([query], caller) ?? this.#replyAfterWriters(late)),
+      this.#leader.afterEntry(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late)),
     );
   }
 
@@ -164,7 +150,7 @@ export class QueryHandler<Q, A> {
   readonly #replyOne = (result: A): Reply => [Status.ok, this.#leader.id, [copyResult(result)]];
 
   /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
-  #answerAll(queries: readonly Q[], caller: Caller | undefined): Reply {
+  #answerAll({ calls: queries, caller }: Read<Q>): Reply {
     const open: number[] = [];
     const before = workDone();
     let work = 0;
@@ -173,7 +159,7 @@ export class QueryHandler<Q, A> {
     const resultOf = (query: Q, i: number): Field => {
       work += QUERY_WORK;
       try {
-        const result = this.#leader.query(query, caller);
+        const result = this.#leader.host.answer(query, caller);
         if (result instanceof Promise) result.catch(() => {});
         else {
           const copy = copyResult(result ?? null);

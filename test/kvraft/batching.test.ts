@@ -77,8 +77,11 @@ describe("requests that reach the leader in one tick", () => {
       const barriers: ((refusal: null) => void)[] = [];
       const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
       const leader = { id: 0, runtime: withTickEnd(runtime), isReady: () => true, confirm, authorize: () => null };
-      const queries = new QueryHandler<string, null>({ ...leader, query: () => null, isHistorical: () => false });
-      const ask = () => track(queries.handle(["x"], false, undefined));
+      const queries = new QueryHandler<string, null>({
+        ...leader,
+        host: { answer: () => null, isHistorical: () => false },
+      });
+      const ask = () => track(queries.handle({ kind: "read", calls: ["x"], isLongPoll: false, caller: undefined }));
       const asked = [ask(), ask()];
       await runtime.clock.sleep(1);
       asked.push(ask());
@@ -128,9 +131,14 @@ test("historical reads wait for the end of the tick, and compute no more results
       confirm: async () => null,
       authorize: () => null,
     };
-    const queries = new QueryHandler<number, unknown>({ ...leader, query, isHistorical: () => true });
+    const queries = new QueryHandler<number, unknown>({ ...leader, host: { answer: query, isHistorical: () => true } });
     for (const round of [0, 1]) {
-      const reply = queries.handle(new Array<number>(100).fill(0), false, undefined);
+      const reply = queries.handle({
+        kind: "read",
+        calls: new Array<number>(100).fill(0),
+        isLongPoll: false,
+        caller: undefined,
+      });
       expect(asked).toBe(3 * round);
       expect(((await reply)[2] as unknown[]).length).toBe(2);
     }

@@ -61,8 +61,7 @@ describe("a leader's queries", () => {
   const VALUES = 1000;
   const page = new Array<number>(VALUES).fill(0);
   const leaderOf = <A>(runtime: Runtime, query: () => A | Promise<A>): Leader<A> => ({
-    query,
-    isHistorical: () => false,
+    host: { answer: query, isHistorical: () => false, isUrgent: (asked: string) => asked === "urgent" },
     id: 0,
     runtime,
     isReady: () => true,
@@ -70,7 +69,6 @@ describe("a leader's queries", () => {
     afterEntry: (reply) => reply(),
     confirm: () => MICROTASK.then(() => null),
     authorize: (): Reply | null => null,
-    isUrgent: (asked: string) => asked === "urgent",
   });
   const batch = (count: number): string[] => new Array<string>(count).fill("list");
 
@@ -82,7 +80,9 @@ describe("a leader's queries", () => {
       const handler = new QueryHandler(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
       const askAll = async (): Promise<void> => {
         for (let left = size; left > 0;)
-          left -= ((await handler.handle(batch(left), false, undefined))[2] as []).length;
+          left -= (
+            (await handler.handle({ kind: "read", calls: batch(left), isLongPoll: false, caller: undefined }))[2] as []
+          ).length;
       };
       await Promise.all(Array.from({ length: requests }, askAll));
       expect(ticks.most).toBeLessThan(2 * SLICE_WORK + VALUES);
@@ -93,9 +93,11 @@ describe("a leader's queries", () => {
     story(async ({ runtime }) => {
       const leader = leaderOf(runtime, () => page);
       const handler = new QueryHandler(leader);
-      const replies = Array.from({ length: 20 }, () => handler.handle(batch(100), false, undefined));
+      const replies = Array.from({ length: 20 }, () =>
+        handler.handle({ kind: "read", calls: batch(100), isLongPoll: false, caller: undefined }),
+      );
       const states = replies.map(track);
-      await handler.handle(["urgent"], false, undefined);
+      await handler.handle({ kind: "read", calls: ["urgent"], isLongPoll: false, caller: undefined });
       expect(states.filter(({ settled }) => settled).length).toBeLessThan(4);
       leader.authorize = () => [Status.denied, 0, []];
       expect((await Promise.all(replies)).at(-1)?.[0]).toBe(Status.denied);
@@ -106,7 +108,10 @@ describe("a leader's queries", () => {
       let wake: (answer: number[]) => void = () => {};
       const woken = new Promise<number[]>((resolve) => (wake = resolve));
       const handler = new QueryHandler(leaderOf(ticks.runtime, () => woken));
-      const poll = () => handler.handle(["wait"], true, undefined).then(() => ticks.count(VALUES));
+      const poll = () =>
+        handler
+          .handle({ kind: "read", calls: ["wait"], isLongPoll: true, caller: undefined })
+          .then(() => ticks.count(VALUES));
       const polls = Array.from({ length: 500 }, poll);
       await ticks.runtime.clock.sleep(10);
       wake(page);
@@ -117,7 +122,14 @@ describe("a leader's queries", () => {
   test("are refused beyond the caller's long poll budget", () =>
     story(async ({ runtime }) => {
       const handler = new QueryHandler(leaderOf(runtime, never));
-      const reply = track(handler.handle(["wait"], true, { role: "client", name: "", canLongPoll: () => false }));
+      const reply = track(
+        handler.handle({
+          kind: "read",
+          calls: ["wait"],
+          isLongPoll: true,
+          caller: { role: "client", name: "", canLongPoll: () => false },
+        }),
+      );
       await runtime.clock.sleep(1);
       expect(reply.value).toEqual([Status.retry, 0]);
     }));

@@ -219,7 +219,7 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: "watch-checked-once",
     bug: "a waiting watch is not checked again when it is answered",
-    edits: [["service/server/queries.ts", "this.#leader.authorize([query], caller) ?? ", ""]],
+    edits: [["service/server/queries.ts", "this.#leader.authorize(read) ?? ", ""]],
     scripts: ["test/security/restarts.test.ts"],
   },
   {

@@ -82,7 +82,7 @@ const leaseMutants: readonly Mutant[] = [
   seen("expiry-not-in-the-log", "the leader expires keys without a log entry", 40, [
     SERVER,
     "this.commit(op as WriteOp)",
-    "Promise.resolve(store.apply(op as WriteOp, { rules: this.versions.rules, limits: this.limits }))",
+    "Promise.resolve(this.store.apply(op as WriteOp, { rules: this.versions.rules, limits: this.limits }))",
   ]),
   seen("lease-ends-with-its-leader", "a new leader ends all leases at once", 400, [
     KEEPER,

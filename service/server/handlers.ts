@@ -1,0 +1,230 @@
+// The RPC handlers of a replicated service. A request is parsed once, and then passes the steps that `serve` lists. A write ends
+// in the log (proposal-batcher.ts, proposer.ts), and a read in the local state, after a read barrier (queries.ts).
+
+import { RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
+import { END_SESSION, EntryKind, NO_SESSION, parseFields, REGISTER } from "../entries.js";
+import type { Entry, Proof, Slot } from "../entries.js";
+import { Method, Status, type InFlightRequest, type Reply } from "../messages.js";
+import { FIRST_RULES, type Upgrader } from "../versions.js";
+import type { Host } from "./host.js";
+import type { HandlerOptions } from "./options.js";
+import { ProposalBatcher } from "./proposal-batcher.js";
+import { Proposer, type ProposerOptions } from "./proposer.js";
+import { QueryHandler, type Leader } from "./queries.js";
+import { authorize, refuseTooNew, replyToError } from "./refusals.js";
+import { Registrar } from "./registrar.js";
+import type { Rsm } from "./rsm.js";
+import type { Results, Sessions } from "./sessions.js";
+import { chain, parseRead, parseWrite } from "./steps.js";
+import type { NodeSteps, Read, SharedStep, Step, Write } from "./steps.js";
+
+export class Handlers<C, R, Q, A> implements Leader<Q, A> {
+  readonly id: number;
+  readonly runtime: Runtime;
+  /** A key/value server replaces the host before it serves its first request. */
+  host: Host<C, Q, A>;
+  readonly #options: HandlerOptions<C, R, Q, A>;
+  readonly #state: Sessions<C, R>;
+  readonly #rsm: Rsm<Entry<C>, Results>;
+  readonly #upgrader: Upgrader;
+  readonly #proposer: Proposer<C, R>;
+  readonly #registrar: Registrar<C, R>;
+  readonly #batcher: ProposalBatcher<C>;
+  readonly #queries: QueryHandler<Q, A>;
+  /** The request in flight for each session id. */
+  readonly #inFlight = new RingMap<InFlightRequest>();
+
+  constructor(options: HandlerOptions<C, R, Q, A>, parts: ProposerOptions<C, R>, isBatching: boolean) {
+    const { stateMachine, runtime, maxSessions } = options;
+    const proposer = new Proposer(parts);
+    this.id = parts.rsm.log.id;
+    this.runtime = runtime;
+    this.host = {
+      answer: (query) => stateMachine.query(query),
+      isHistorical: (query) => (stateMachine.isHistorical?.(query) ?? stateMachine.isTimeless?.(query)) === true,
+    };
+    this.#options = options;
+    this.#state = parts.state;
+    this.#rsm = parts.rsm;
+    this.#upgrader = parts.upgrader;
+    this.#proposer = proposer;
+    this.#registrar = new Registrar({ ...parts, proposer, maxSessions });
+    parts.rsm.log.onStateChange(() => this.#registrar.queue.callAll());
+    this.#batcher = new ProposalBatcher(
+      isBatching ? runtime : {},
+      proposer.proposeCommands.bind(proposer),
+      proposer.replyTo,
+    );
+    this.#queries = new QueryHandler<Q, A>(this);
+  }
+
+  /** Returns an RPC service whose requests pass these steps in order. */
+  serve(node: NodeSteps<C, Q> = {}): Service {
+    const write = chain<Write<C>>(
+      [
+        node.auditLeases,
+        node.auditShards,
+        node.measure,
+        node.checkSpace,
+        this.#checkAccess,
+        this.#admit,
+        this.#annotate,
+        this.#checkVersion,
+        this.#throttle,
+      ],
+      (request) => this.#propose(request),
+    );
+    const read = chain<Read<Q>>([node.auditShards, node.measure, this.#answerEarly, this.#checkAccess], (request) =>
+      this.#queries.handle(request),
+    );
+    return makeService(this.#options.name, {
+      [Method.register]: (args, caller) => this.#register(args, caller),
+      [Method.request]: (args, caller) => write(parseWrite(args, caller, this.#options.isCommand)),
+      [Method.endSession]: (args) => this.#endSession(args),
+      [Method.ask]: (args, caller) => read(parseRead(args, caller, this.#options.isQuery)),
+      [Method.clock]: (): Reply => [Status.ok, this.id, [this.runtime.timeOfDay ? timeOfDay(this.runtime) : null]],
+      [Method.rules]: (args) => this.#reportVersions(args),
+    });
+  }
+
+  // ---- steps --------------------------------------------------------------------------------------------------------------
+
+  /** A follower only redirects the client, because it may not have applied the caller's latest permissions. */
+  readonly #checkAccess: SharedStep<C, Q> = (request, next) => {
+    // A guard may read the state, so it waits while an entry is half applied.
+    if (this.#options.guard && this.isApplying()) return this.afterEntry(() => this.#checkAccess(request, next));
+    return this.#proposer.refuseUnlessLeader() ?? this.authorize(request) ?? next(request);
+  };
+
+  /** The leader or the caller's permissions may change while the host holds a write. */
+  readonly #admit: Step<Write<C>> = (write, next) => {
+    const held = this.host.admit?.(write.calls);
+    return held?.then(() => this.#checkAccess(write, () => this.#admit(write, next)), this.#onError) ?? next(write);
+  };
+
+  readonly #annotate: Step<Write<C>> = (write, next) => {
+    this.#registrar.shares.note(write.session, write.token, write.caller?.name ?? "");
+    const calls = this.host.annotate?.(write.calls, write.caller) ?? write.calls;
+    return next(calls === write.calls ? write : { ...write, calls });
+  };
+
+  readonly #checkVersion: Step<Write<C>> = (write, next) => {
+    const tooNew = (): Reply | null =>
+      refuseTooNew(this.id, this.#options.stateMachine, this.#state.rules, write.calls);
+    return tooNew() === null ? next(write) : this.#withVersions(() => tooNew() ?? next(write));
+  };
+
+  readonly #throttle: Step<Write<C>> = (write, next) =>
+    this.host.throttle?.(write.calls)?.then(() => next(write)) ?? next(write);
+
+  readonly #answerEarly: Step<Read<Q>> = (read, next) => {
+    if (!this.#rsm.isBacklogged || this.#proposer.refuseUnlessLeader() !== null) return next(read);
+    return this.#queries.handleEarly(read)?.then((reply) => reply ?? next(read)) ?? next(read);
+  };
+
+  /**
+   * Proposes a client's request. A retry of a request that is still in flight shares its pending reply, because a second log
+   * entry would only add to the load that delayed the first.
+   */
+  #propose({ session, token, firstSeq, calls: slots }: Write<C>): Promise<Reply> {
+    const count = slots.length;
+    let gaps = 0;
+    for (const slot of slots) if (slot === null) gaps++;
+    const known = this.#inFlight.get(session);
+    const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
+    // Share the pending reply only if the retry is identical. One that cancels more commands needs its own log entry.
+    if (isRepeated && known.gaps === gaps) return known.reply;
+    const forget = (): void => {
+      if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
+    };
+    const entry = [EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots] as const;
+    const reply = this.#batcher.add(entry).then(
+      (answer) => {
+        forget();
+        // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
+        return this.#screen(slots) ?? this.#registrar.withReleaseRequest(answer);
+      },
+      (error: unknown) => {
+        forget();
+        throw error;
+      },
+    );
+    const pending: InFlightRequest = { token, firstSeq, count, gaps, reply };
+    this.#inFlight.set(session, pending);
+    return reply;
+  }
+
+  /**
+   * Returns the session token to put in a log entry, or null if the leader has verified it, which keeps the entry short. A new
+   * leader may not know the session yet.
+   */
+  #proofOf(session: number, token: string): Proof {
+    return this.#state.isOwner(session, token) ? null : token;
+  }
+
+  // ---- sessions and versions ----------------------------------------------------------------------------------------------
+
+  #register(args: unknown, caller: Caller | undefined): Reply | Promise<Reply> {
+    const [token] = parseFields(args, REGISTER) as [string];
+    return this.#proposer.refuseUnlessLeader() ?? this.#registrar.register(token, caller?.name ?? "");
+  }
+
+  async #endSession(args: unknown): Promise<Reply> {
+    const proposer = this.#proposer;
+    const [session, token] = parseFields(args, END_SESSION) as [number, string];
+    // A client's probe for the leader needs no log entry: see failover.ts.
+    if (session === NO_SESSION[0]) {
+      return proposer.refuseUnlessLeader() ?? (await proposer.passBarrier()) ?? proposer.replyTo(null);
+    }
+    const reply = await proposer.propose([EntryKind.end, session, this.#proofOf(session, token)], proposer.replyTo);
+    this.#registrar.queue.callNext();
+    return reply;
+  }
+
+  #reportVersions(args: unknown): Reply | Promise<Reply> {
+    const report = (): Reply => [Status.ok, this.id, this.#upgrader.report()];
+    return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
+  }
+
+  /** Calls `answer` after a read barrier, so that all version entries are applied. If the log has none, writes the first one. */
+  async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
+    try {
+      await this.#rsm.read(() => null);
+      if (this.#state.rules < FIRST_RULES) await this.#upgrader.begin();
+    } catch (error) {
+      return this.#onError(error);
+    }
+    return answer();
+  }
+
+  /** Tries to write the log's first version entry, and resolves even if that fails. Returns null if there is one. */
+  beginLog(): Promise<void> | null {
+    return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
+  }
+
+  // ---- the leader, as queries.ts needs it ---------------------------------------------------------------------------------
+
+  readonly isApplying = (): boolean => this.#rsm.applying !== null;
+  readonly isReady = (): boolean => !this.#rsm.isRestoring && this.#rsm.failure === null;
+  readonly confirmLeadership = (): Promise<void> | undefined => this.#rsm.log.confirmLeadership?.();
+  readonly #onError = (error: unknown): Reply => replyToError(this.#rsm.log, error);
+
+  afterEntry(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
+    return this.#rsm.applying?.then(() => this.afterEntry(reply), this.#onError) ?? reply();
+  }
+
+  confirm(): Promise<Reply | null> {
+    const proposer = this.#proposer;
+    return this.#options.readMode === "log" ? proposer.propose([EntryKind.pass], () => null) : proposer.passBarrier();
+  }
+
+  authorize(request: Write<C> | Read<Q>): Reply | null {
+    return this.#screen(request.calls) ?? authorize(this.id, this.#options.guard, request);
+  }
+
+  #screen(calls: readonly (Slot<C> | Q)[]): Reply | null {
+    const denials = this.host.screen?.(calls) ?? null;
+    return denials && [Status.denied, this.id, denials];
+  }
+}

@@ -1,0 +1,51 @@
+import type { Caller } from "../../labrpc/internal.js";
+import { parseFields, parseList, REQUEST, type Check, type RequestArgs, type Slot } from "../entries.js";
+import type { Reply } from "../messages.js";
+
+/** A validated request with commands. A command that the client has cancelled is null. */
+export interface Write<C> {
+  readonly kind: "write";
+  readonly calls: readonly Slot<C>[];
+  readonly caller: Caller | undefined;
+  readonly session: number;
+  readonly token: string;
+  readonly firstSeq: number;
+}
+
+/** A validated request with queries. A long poll has a single query, whose result may take long. */
+export interface Read<Q> {
+  readonly kind: "read";
+  readonly calls: readonly Q[];
+  readonly caller: Caller | undefined;
+  readonly isLongPoll: boolean;
+}
+
+export function parseWrite<C>(args: unknown, caller: Caller | undefined, isCommand: Check): Write<C> {
+  const [session, token, firstSeq, slots] = parseFields(args, REQUEST) as RequestArgs<unknown>;
+  const calls = parseList(slots, (slot) => slot === null || isCommand(slot)) as Slot<C>[];
+  return { kind: "write", calls, caller, session, token, firstSeq };
+}
+
+export function parseRead<Q>(args: unknown, caller: Caller | undefined, isQuery: Check): Read<Q> {
+  const [queries, flag] = Array.isArray(args) ? (args as unknown[]) : [];
+  return { kind: "read", calls: parseList(queries, isQuery) as Q[], caller, isLongPoll: flag === true };
+}
+
+type Next<T> = (request: T) => Reply | Promise<Reply>;
+/** Middleware: a step replies itself, or passes the request to `next`, at once or later. handlers.ts lists the steps. */
+export type Step<T> = (request: T, next: Next<T>) => Reply | Promise<Reply>;
+/** A step for both writes and reads. */
+export type SharedStep<C, Q> = <T extends Write<C> | Read<Q>>(request: T, next: Next<T>) => Reply | Promise<Reply>;
+
+/** The steps that a node supplies: see server/group/group.ts. */
+export interface NodeSteps<C, Q> {
+  readonly auditLeases?: Step<Write<C>> | undefined;
+  readonly auditShards?: SharedStep<C, Q> | undefined;
+  readonly measure?: SharedStep<C, Q> | undefined;
+  readonly checkSpace?: Step<Write<C>> | undefined;
+}
+
+/** Returns a function that passes a request through those of the steps that exist, and then to `last`. */
+export function chain<T>(steps: readonly (Step<T> | undefined)[], last: Next<T>): Next<T> {
+  return steps.reduceRight<Next<T>>((next, step) => (step ? (request) => step(request, next) : next), last);
+}

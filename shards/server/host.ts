@@ -1,0 +1,212 @@
+// The host of a group with shards. It passes a routed call to the `StoreHost` of its shard, and any other call to the plain host
+// that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
+
+import { SLICE_WORK, workDone } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/internal.js";
+import { supports, type Denial, type Host } from "../../service/internal.js";
+import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
+import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
+import type { KVServerOptions, KvStore, Query, QueryResult, StreamQuery, WriteOp } from "../../kvraft/internal.js";
+import { SHARDED } from "../errors.js";
+import { isWithinFolder } from "../folders.js";
+import { isShardCall, MAP_SHARD, Outcome, RoutedAt, ShardKind, ShardMemberAt } from "../protocol.js";
+import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery } from "../protocol.js";
+import { Exports } from "./exports.js";
+import type { GroupStore } from "./group-store.js";
+import type { Slot } from "./slot.js";
+
+/** A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait. */
+const PART_BYTES = 256 << 10;
+/** A scan of all shards holds one page of each. Together they take about this many bytes, however many shards there are. */
+const SCAN_BYTES = 16 << 20;
+
+type AnyOp = WriteOp | ShardCommand | null;
+type AnyQuery = Query | StreamQuery | ShardQuery;
+type ExportQuery = Extract<ShardQuery, readonly [typeof ShardKind.export, ...unknown[]]>;
+
+/** A shard that this server serves. */
+interface Hosted {
+  readonly host: StoreHost;
+  readonly epoch: number;
+  reads: number;
+}
+
+export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
+  readonly partBytes: number;
+  readonly hosted = new Map<number, Hosted>();
+  /** The hub of each shard that has last stopped serving. It may still be detaching its streams. */
+  readonly #retired = new Map<number, StreamHub>();
+  readonly #exports: Exports;
+  readonly #plain: StoreHost;
+  readonly #group: GroupStore;
+  readonly #options: KVServerOptions;
+  readonly #report: () => GroupReport;
+
+  constructor(plain: StoreHost, group: GroupStore, options: KVServerOptions, report: () => GroupReport) {
+    this.#plain = plain;
+    this.#group = group;
+    this.#options = options;
+    this.#report = report;
+    this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
+    this.#exports = new Exports(options.runtime, this.partBytes);
+    group.onWrite = (store, op, context) => this.#exports.onWrite(store, op, context);
+  }
+
+  onStateChange(): void {
+    for (const { host } of this.hosted.values()) host.onStateChange();
+    if (this.#plain.log.leadingTerm() === 0) this.#exports.clear();
+  }
+
+  stop(): void {
+    for (const { host } of this.hosted.values()) {
+      host.close();
+      host.streams.stop();
+    }
+    for (const streams of this.#retired.values()) streams.stop();
+  }
+
+  onSlots(changed?: Slot, old?: Slot): void {
+    const { slots, isSharded } = this.#group;
+    if (changed === undefined) this.#exports.clear();
+    else if (old?.store !== undefined && changed.state !== "frozen") this.#exports.delete(old.store);
+    for (const [shard, { host, epoch }] of this.hosted) {
+      if (this.#group.serving(shard, epoch) === host.store) continue;
+      // A frozen shard's leases must not expire here. Its watches ask again, and learn that it has moved.
+      host.close();
+      host.releaseWatches();
+      this.hosted.delete(shard);
+      this.#retired.set(shard, host.streams);
+    }
+    for (const [shard, { epoch, state, store }] of slots) {
+      if (state === "serving" && !this.hosted.has(shard))
+        this.hosted.set(shard, { host: this.#newHost(shard, epoch, store as KvStore), epoch, reads: 0 });
+    }
+    if (isSharded) this.#plain.releaseWatches();
+  }
+
+  #newHost(shard: number, epoch: number, store: KvStore): StoreHost {
+    const { log, streams } = this.#plain;
+    const guard = shard === MAP_SHARD ? undefined : this.#options.guard;
+    const hub = new StreamHub({ ...this.#options, store, guard, totals: streams.totals });
+    const propose = (op: unknown): Promise<unknown> => log.propose([ShardKind.routed, shard, epoch, op] as never);
+    const host = new StoreHost(hub, { ...log, propose, readIndex: undefined });
+    // The writes of a live move, or those before a cancelled one, may have left deferred work.
+    if (epoch > 1) store.onWork?.();
+    return host;
+  }
+
+  #hostedAt([, shard, epoch]: Routed<unknown>): Hosted | undefined {
+    return this.#group.serving(shard, epoch) && this.hosted.get(shard);
+  }
+
+  // ---- requests -----------------------------------------------------------------------------------------------------------
+
+  screen(list: readonly unknown[]): readonly Denial[] | null {
+    if (!this.#group.isSharded || !list.some(isPlain)) return null;
+    const { enrollment, slots } = this.#group;
+    const hasMap = slots.has(MAP_SHARD);
+    const why = hasMap
+      ? "this store is sharded, and this client cannot route its calls; use connect() of a release with shards"
+      : `this group holds shards as "${enrollment?.member[ShardMemberAt.name]}"; connect to the cluster with the shard map instead` +
+        (enrollment?.mapAddress ? ` (${enrollment.mapAddress})` : "");
+    return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
+  }
+
+  admit(ops: readonly AnyOp[]): Promise<unknown> | null {
+    let wait = this.#plain.admit(ops as readonly (WriteOp | null)[]);
+    if (wait !== null || this.#plain.log.wallClocks === undefined) return wait;
+    // Every shard is asked, so that they catch up at the same time.
+    for (const op of ops)
+      if (op?.[0] === ShardKind.routed) wait = this.#hostedAt(op)?.host.admit([op[RoutedAt.inner]]) ?? wait;
+    return wait;
+  }
+
+  annotate(ops: readonly AnyOp[], caller: Caller | undefined): readonly AnyOp[] {
+    const plain: readonly AnyOp[] = this.#plain.annotate(ops as readonly (WriteOp | null)[], caller);
+    if (!plain.some(needsAnnotation)) return plain;
+    return plain.map((op): AnyOp => {
+      if (!needsAnnotation(op)) return op;
+      const [kind, shard, epoch, inner] = op;
+      const stamped = setsTtl(inner) ? (this.#hostedAt(op)?.host.stamped(inner) ?? inner) : inner;
+      const isOwned = caller && this.#plain.log.hasOwners && stamped[0] === OpKind.grant;
+      return [kind, shard, epoch, isOwned ? (withOwners([stamped], caller)[0] as WriteOp) : stamped];
+    });
+  }
+
+  throttle(ops: readonly AnyOp[]): Promise<void> | null {
+    if (this.#exports.size === 0) return null;
+    const delayMs = this.#exports.delayOf(ops, (op) =>
+      op?.[0] === ShardKind.routed ? this.#group.serving(op[RoutedAt.shard], op[RoutedAt.epoch]) : undefined,
+    );
+    return delayMs > 0 ? this.#options.runtime.clock.sleep(delayMs) : null;
+  }
+
+  prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
+    if (!this.#group.isSharded)
+      return this.#plain.prepare((queries.some(isShardCall) ? queries.filter(isPlain) : queries) as readonly Query[]);
+    // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.
+    if (queries.some(isPlain)) return Promise.resolve();
+    const waits: Promise<unknown>[] = [];
+    const maxWork = workDone() + SLICE_WORK;
+    for (const query of queries as readonly ShardQuery[]) {
+      if (workDone() >= maxWork) return Promise.all([...waits, this.#options.runtime.clock.sleep(0)]);
+      if (query[0] !== ShardKind.routed) continue;
+      const wait = this.#hostedAt(query)?.host.prepare([query[RoutedAt.inner] as Query]) ?? null;
+      if (wait !== null) waits.push(wait);
+    }
+    return waits.length === 0 ? null : Promise.all(waits);
+  }
+
+  isHistorical(query: AnyQuery): boolean {
+    if (!isShardCall(query)) return this.#plain.isHistorical(query);
+    return query[0] === ShardKind.routed && this.#hostedAt(query)?.host.isHistorical(query[RoutedAt.inner]) === true;
+  }
+
+  isUrgent(query: AnyQuery): boolean {
+    return this.#plain.isUrgent((query[0] === ShardKind.routed ? query[RoutedAt.inner] : query) as Query);
+  }
+
+  answerEarly(query: AnyQuery): QueryResult | undefined {
+    if (!isShardCall(query)) return this.#plain.answerEarly(query as Query);
+    return query[0] === ShardKind.routed
+      ? this.#hostedAt(query)?.host.answerEarly(query[RoutedAt.inner] as Query)
+      : undefined;
+  }
+
+  answer(query: AnyQuery, caller: Caller | undefined): unknown {
+    if (!isShardCall(query)) return this.#plain.answer(query, caller);
+    if (query[0] === ShardKind.report) return this.#report();
+    if (query[0] === ShardKind.export) return this.#export(query);
+    const hosted = this.#hostedAt(query);
+    if (hosted === undefined) return this.#group.absenceOf(query[RoutedAt.shard]);
+    const key = keyOf(query[RoutedAt.inner]);
+    if (key !== undefined && !this.#group.isInShard(key, query[RoutedAt.shard])) return Outcome.misplaced;
+    if (key !== undefined || query[RoutedAt.inner][0] === QueryKind.list) hosted.reads++;
+    const [, , , inner] = query;
+    if (typeof inner !== "string" && inner[0] === QueryKind.list && !isWithinFolder(inner[ListQueryAt.prefix]))
+      return hosted.host.listPage(inner, SCAN_BYTES / (this.#group.enrollment?.count ?? 1));
+    return hosted.host.answer(query[RoutedAt.inner], caller);
+  }
+
+  #export([, shard, epoch, offset, maxBytes]: ExportQuery): ExportPart | Outcome {
+    const slot = this.#group.slots.get(shard);
+    const isLive = slot?.state === "serving" && supports(this.#plain.log.clusterVersion(), "liveMoves");
+    if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return Outcome.moved;
+    return this.#exports.read({ ...slot, store: slot.store as KvStore }, offset, maxBytes);
+  }
+}
+
+function isPlain(what: unknown): boolean {
+  return what !== null && !isShardCall(what);
+}
+
+function needsAnnotation(op: AnyOp): op is Routed<WriteOp> {
+  return op?.[0] === ShardKind.routed && (setsTtl(op[RoutedAt.inner]) || op[RoutedAt.inner][0] === OpKind.grant);
+}
+
+/** Returns the key or the prefix that binds a query to one shard. A list has none, because a scan sends it to all shards. */
+function keyOf(query: Query | StreamQuery): string | undefined {
+  if (typeof query === "string") return query;
+  if (query[0] === QueryKind.entry || query[0] === QueryKind.changes) return query[QueryAt.key];
+  return query[0] === StreamKind.watch || query[0] === StreamKind.awaitPermit ? query[SubscribeQueryAt.key] : undefined;
+}
