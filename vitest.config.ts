@@ -1,4 +1,4 @@
-// A test file's suffix decides its tier, and each tier is a project. docs/testing.md says which tier a new test belongs to.
+// A test file's suffix decides its tier, and each tier is a project. docs/develop/testing.md says which tier a new test belongs to.
 
 import { fileURLToPath } from "node:url";
 

@@ -3,24 +3,23 @@
 in_app() { (cd "$scratch/app" && "$@"); }
 
 install_packed() {
-  local use=docs/use-in-node.md
   npm pack --silent --pack-destination "$scratch" || return
   mkdir -p "$scratch/app" && cp "$top"/test/package/smoke/* "$scratch/app/" || return
   node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
   node .ci/readme-block.mjs "Test your code under partitions" js >"$scratch/app/readme-test.mjs" || return
-  node .ci/readme-block.mjs "A first test" js docs/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
-  node .ci/readme-block.mjs "Choose the faults yourself" js docs/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
-  node .ci/readme-block.mjs "The API in one screen" js $use >"$scratch/app/api.mjs" || return
-  node .ci/readme-block.mjs "Open a store" js $use >"$scratch/app/open-store.mjs" || return
-  node .ci/readme-block.mjs "A unit test" js $use >"$scratch/app/unit-test.mjs" || return
-  node .ci/readme-block.mjs "Time in a test" js $use >"$scratch/app/timed-test.mjs" || return
-  node .ci/readme-block.mjs "In your own program" js $use >"$scratch/app/three-nodes.mjs" || return
-  node .ci/readme-block.mjs "Locks that survive crashes" js $use >"$scratch/app/lock.mjs" || return
-  node .ci/readme-block.mjs "A real cluster" bash $use >"$scratch/app/cluster.sh" || return
-  node .ci/readme-block.mjs "The command line against it" bash $use >"$scratch/app/commands.sh" || return
-  node .ci/readme-block.mjs "A complete example" js docs/test-your-protocol.md >"$scratch/app/protocol.mjs" || return
-  node .ci/readme-block.mjs "A complete example" text docs/test-your-protocol.md >"$scratch/app/protocol.txt" || return
-  node .ci/readme-block.mjs "The example" text docs/paxos/groups.md >"$scratch/app/paxos-groups-example.txt" || return
+  node .ci/readme-block.mjs "A first test" js docs/use/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
+  node .ci/readme-block.mjs "Choose the faults yourself" js docs/use/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
+  node .ci/readme-block.mjs "The API in one screen" js docs/use/layers.md >"$scratch/app/api.mjs" || return
+  node .ci/readme-block.mjs "Open a store" js docs/use/node.md >"$scratch/app/open-store.mjs" || return
+  node .ci/readme-block.mjs "A unit test" js docs/use/unit-tests.md >"$scratch/app/unit-test.mjs" || return
+  node .ci/readme-block.mjs "Time in a test" js docs/use/unit-tests.md >"$scratch/app/timed-test.mjs" || return
+  node .ci/readme-block.mjs "In your own program" js docs/use/cluster.md >"$scratch/app/three-nodes.mjs" || return
+  node .ci/readme-block.mjs "Locks that survive crashes" js docs/use/locks-and-jobs.md >"$scratch/app/lock.mjs" || return
+  node .ci/readme-block.mjs "A real cluster" bash docs/use/cluster.md >"$scratch/app/cluster.sh" || return
+  node .ci/readme-block.mjs "The command line against it" bash docs/use/cluster.md >"$scratch/app/commands.sh" || return
+  node .ci/readme-block.mjs "A complete example" js docs/use/your-protocol.md >"$scratch/app/protocol.mjs" || return
+  node .ci/readme-block.mjs "A complete example" text docs/use/your-protocol.md >"$scratch/app/protocol.txt" || return
+  node .ci/readme-block.mjs "The example" text docs/use/paxos-groups.md >"$scratch/app/paxos-groups-example.txt" || return
   in_app npm install --ignore-scripts --no-audit --no-fund "$scratch"/kvraft-*.tgz
 }
 

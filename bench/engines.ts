@@ -1,6 +1,6 @@
 /**
  * Compares Raft and Paxos under the same key/value servers, clients, network and disks. It counts the messages between servers
- * and measures the clients' latencies, for the table in docs/paxos/comparison.md. Time is virtual, so every machine gets the
+ * and measures the clients' latencies, for the table in docs/learn/paxos-and-raft.md. Time is virtual, so every machine gets the
  * same result.
  */
 

@@ -1,4 +1,4 @@
-// Where the parts of the package lie. docs/internals.md, "The package", gives the reasons.
+// Where the parts of the package lie. docs/develop/package.md gives the reasons.
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 

@@ -1,4 +1,4 @@
-// Node options and names that "kvraft/server" had in 0.1.0 (format 1). docs/deprecated.md lists their replacements.
+// Node options and names that "kvraft/server" had in 0.1.0 (format 1). docs/reference/deprecated.md lists their replacements.
 
 import type { Rsm } from "../kvraft/internal.js";
 import type { Service } from "../labrpc/internal.js";

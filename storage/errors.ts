@@ -8,7 +8,7 @@ function repair(remains: string | null): string {
     `To bring it back, while all other nodes are running, start this node once with --replace-lost-data: it ` +
     `gets a copy of everything. Or restore ${remains === null ? "what is missing" : "that directory"} from a copy that was ` +
     `made while the node was stopped, if it has not run since. ` +
-    `If no other node has the data, keep all files, and see "A damaged only copy" in docs/recovery.md`
+    `If no other node has the data, keep all files, and see "A damaged only copy" in docs/operate/recovery.md`
   );
 }
 

@@ -1,4 +1,4 @@
-// The backup file: a preamble, then numbered parts. docs/backup.md specifies the bytes.
+// The backup file: a preamble, then numbered parts. docs/reference/formats.md specifies the bytes.
 //
 //   preamble   magic 8 | version 4 | crc 4
 //   part       type 1 | number 4 | length 4 | crc 4 | payload | crc 4

@@ -67,7 +67,7 @@ function outageOf(health: Health): Finding[] {
   const advice =
     missing.length === 0
       ? "restore the network between the nodes"
-      : `bring back node ${missing.join(", ")}; if their data is gone for good, do not start empty nodes, but follow "A lost majority" in docs/recovery.md`;
+      : `bring back node ${missing.join(", ")}; if their data is gone for good, do not start empty nodes, but follow "A lost majority" in docs/operate/recovery.md`;
   return [{ severity: "error", text: "there is no majority, so the cluster serves no reads or writes", advice }];
 }
 
@@ -138,7 +138,7 @@ function adviceFor({ status }: Sample, problems: readonly string[], isOutage: bo
   if (status !== null && notHealthy(status).length > 0) return "read its log, remove the cause, and restart it";
   if (isOutage) return null;
   if (status === null)
-    return "start it, or check its log and its network; if it is gone for good, replace it (docs/members.md)";
+    return "start it, or check its log and its network; if it is gone for good, replace it (docs/operate/members.md)";
   if (status.isRemoved) return "stop it";
   if (problems.length === 0) return "check the network between these nodes";
   return "it should recover by itself; if this lasts, read its log";

@@ -342,7 +342,7 @@ async function kubernetes() {
   await serves(pods);
   assert.match(await kvraft(service, "get", "early"), /kept/);
 
-  // These are the steps of "Grow and shrink" in docs/deploy.md.
+  // These are the steps of "Grow and shrink" in docs/operate/deploy.md.
   settings.KVRAFT_JOIN = "true";
   settings.KVRAFT_NODES += `,3=${hostOf(3)}:7001`;
   const added = await start(3);

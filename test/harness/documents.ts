@@ -64,7 +64,7 @@ export function documented(settings: Settings, file: string, nested: Record<stri
     comment.lastIndex = positions.get(path) ?? 0;
     const [all, text = ""] = comment.exec(source) ?? expect.fail(`no comment on ${place.path} in ${path}`);
     positions.set(path, comment.lastIndex - all.length + 1);
-    // Deprecated names are listed in docs/deprecated.md only.
+    // Deprecated names are listed in docs/reference/deprecated.md only.
     const sentences = text
       .replace(/\s+(\* )?/g, " ")
       .replace(/ Deprecated name: .*?\.(?= |$)/, "")

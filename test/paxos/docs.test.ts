@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 import { openStorage } from "../../server/index.js";
 import { bare, filesNamedIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
-const page = readText("docs/paxos/README.md");
+const page = readText("docs/learn/paxos.md");
 const { exports } = JSON.parse(readText("package.json")) as { exports: Record<string, { default: string }> };
 
 /** What a program gets by `import ... from "kvraft/..."`, of the sources. */
@@ -22,7 +22,7 @@ const examples = [...page.matchAll(/```js\n([^`]*(?:`[^`]+`[^`]*)*)```/g)].map((
 
 // They run as they are printed, but for the place of directories, and print what they say.
 test.each(examples.map((code, i) => [i + 1, code] as const))(
-  "example %d of docs/paxos/README.md",
+  "example %d of docs/learn/paxos.md",
   async (number, code) => {
     const names: Record<string, unknown> = {};
     for (const [, list, specifier] of code.matchAll(/^import \{ (.*) \} from "(.*)";$/gm)) {
@@ -54,7 +54,7 @@ test.each(examples.map((code, i) => [i + 1, code] as const))(
   },
 );
 
-test("names and files of docs/paxos/README.md", () => {
+test("names and files of docs/learn/paxos.md", () => {
   const acceptor = readText("paxos/registers/acceptor.ts") + readText("paxos/registers/ballot.ts");
   const [ours, tutorials] = [0, 1].map((column) => tableOf(page, "here").map((row) => bare(row[column] as string)));
   for (const name of (ours as string[]).join(" ").match(/\b[a-z]+[A-Z]\w+|\bauthor\b|\bballot\b/g) ?? []) {

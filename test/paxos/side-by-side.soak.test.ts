@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 
 import { ROOT } from "../harness/documents.js";
 
-const DOCUMENT = new URL("../../docs/paxos/comparison.md", import.meta.url);
+const DOCUMENT = new URL("../../docs/learn/paxos-and-raft.md", import.meta.url);
 
 /** Cells without the padding that a formatter adds. */
 const cells = (table: string): string[][] =>

@@ -12,7 +12,8 @@ import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
 import { anchorsOf, bare, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
-const guide = readText("docs/testing.md");
+const GUIDES = ["develop/testing", "develop/sweep", "develop/mutants", "learn/timeline", "use/histories"];
+const guide = GUIDES.map((name) => readText(`docs/${name}.md`)).join("\n");
 const reference = readText("docs/reference/sweep.md");
 const page = `${guide}\n${reference}`;
 const manifest = JSON.parse(readText("package.json")) as { scripts: Record<string, string>; files: string[] };
@@ -39,7 +40,7 @@ function optionsOf(command: string): string[] {
 }
 
 // The guide and its reference must name exactly what the code has.
-describe("docs/testing.md and docs/reference/sweep.md", () => {
+describe("the pages on testing, and docs/reference/sweep.md", () => {
   test("faults, crash points, and what becomes of servers that are not healed", () => {
     expect(firstColumn("fault").sort()).toEqual([...FAULT_KINDS].sort());
     expect(firstColumn("crash point").sort()).toEqual(Object.keys(HOOKS).sort());
@@ -65,7 +66,7 @@ describe("docs/testing.md and docs/reference/sweep.md", () => {
   });
 
   test("the options of mutants, and of the demo", () => {
-    const section = page.slice(page.indexOf("\n## Mutants"), page.indexOf("\n## Stories"));
+    const section = readText("docs/develop/mutants.md");
     const usage = flagsIn(/const USAGE = `.*?`;/s.exec(readText("test/mutants/main.ts"))?.[0] ?? "");
     expect([...new Set(flagsIn(section))].sort()).toEqual([...new Set(usage)].sort());
     const demo = readText("tools/demo/options.ts");
@@ -94,7 +95,10 @@ describe("docs/testing.md and docs/reference/sweep.md", () => {
   });
 });
 
-test("every link of a published page leads to a published file and an existing heading", () => {
+/** These pages guide a reader through the source, so they may link to files that only a clone has. */
+const SOURCE_GUIDES = /^(README\.md$|docs\/README\.md$|docs\/learn\/tour\.md$|docs\/develop\/)/;
+
+test("every link of a published page leads to a file that its reader has, and to an existing heading", () => {
   const published = ["README.md", ...manifest.files];
   const pages = published
     .filter((path) => path !== "dist")
@@ -108,7 +112,8 @@ test("every link of a published page leads to a published file and an existing h
   const resolves = (from: string, link: string): boolean => {
     const [path = "", anchor] = link.split("#");
     const target = path === "" ? from : posix.join(posix.dirname(from), path);
-    if (!published.some((entry) => target === entry || target.startsWith(`${entry}/`))) return false;
+    const isPublished = published.some((entry) => target === entry || target.startsWith(`${entry}/`));
+    if (!isPublished && !SOURCE_GUIDES.test(from)) return false;
     if (!existsSync(join(ROOT, target))) return false;
     if (anchor === undefined) return true;
     const text = readText(target);

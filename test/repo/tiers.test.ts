@@ -26,8 +26,8 @@ test("the two sizes of a heavy test share no seed", () => {
   expect(SMALL.seeds(1)).toHaveLength(1);
 });
 
-test("the table of docs/labs.md has each lab suite once", () => {
-  const labels = tableOf(readText("docs/labs.md"), "label").map(([label]) => bare(label as string));
+test("the table of docs/learn/labs.md has each lab suite once", () => {
+  const labels = tableOf(readText("docs/learn/labs.md"), "label").map(([label]) => bare(label as string));
   expect(labels.toSorted()).toEqual(Object.keys(SUITES).toSorted());
 });
 

@@ -15,7 +15,7 @@ import { closed } from "./etcd.shared.js";
 test("Node's own check of a server's name accepts the manual's certificate, by address and by host name", async () => {
   needs("shell");
   const cwd = scratch();
-  const [, commands] = /^#+ TLS$[^]*?^```bash\n([^]*?)^```/m.exec(readText("docs/operations.md"));
+  const [, commands] = /^#+ TLS$[^]*?^```bash\n([^]*?)^```/m.exec(readText("docs/operate/security.md"));
   execFileSync("bash", ["-ec", commands], { cwd, stdio: "pipe" });
   const [ca, cert, key] = ["ca.pem", "node1.pem", "node1.key"].map((file) => readFileSync(join(cwd, file), "utf8"));
   const tls = { ca, cert, key };

@@ -5,8 +5,10 @@ import { expect, test } from "vitest";
 
 import { filesNamedIn, readText, ROOT } from "../harness/documents.js";
 
-test("every file that docs/internals.md names exists", () => {
-  const names = filesNamedIn(readText("docs/internals.md"));
+test("every file that the pages on the internals name exists", () => {
+  const internals = readdirSync(`${ROOT}docs/develop/internals`).map((page) => `develop/internals/${page}`);
+  const pages = [...internals, "develop/package.md", "develop/extending.md", "reference/glossary.md"];
+  const names = pages.flatMap((page) => filesNamedIn(readText(`docs/${page}`)));
   expect(names.length).toBeGreaterThan(60);
   // A sentence may omit a file's folder if it has just named that folder.
   const rooms = [

@@ -147,7 +147,7 @@ describe("checker: command line", () => {
   });
 
   test("the documented history with revisions, and a reordered variant", async () => {
-    const [, example = ""] = /```jsonl\r?\n(.*?)```/s.exec(readFileSync("docs/testing.md", "utf8")) ?? [];
+    const [, example = ""] = /```jsonl\r?\n(.*?)```/s.exec(readFileSync("docs/use/histories.md", "utf8")) ?? [];
     const { code, out } = await kvraft(["check", file(example)]);
     expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(/^linearizable: 4 operations on 3 keys/) });
     const wrong = await kvraft(["check", file(example.replace(`"revision":4`, `"revision":1`))]);

@@ -73,7 +73,7 @@ describe("kvraft check: the syntax of Jepsen's files", () => {
   });
 
   test("the documented example", async () => {
-    const [, example = ""] = /```edn\r?\n(.*?)```/s.exec(readFileSync("docs/test-your-protocol.md", "utf8")) ?? [];
+    const [, example = ""] = /```edn\r?\n(.*?)```/s.exec(readFileSync("docs/use/histories.md", "utf8")) ?? [];
     expect((await check(example)).out).toMatch(/^linearizable: 3 .*\nRead as a Jepsen history: one register/);
   });
 

@@ -1,4 +1,4 @@
-// Brings about the disasters of docs/recovery.md on real processes, and types that page's commands into a shell.
+// Brings about the disasters of docs/operate/recovery.md on real processes, and types that page's commands into a shell.
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ const LIMIT = { timeoutMs: WAIT_MS };
 
 /** The commands of each section, by heading. */
 const SECTIONS = new Map(
-  readText("docs/recovery.md")
+  readText("docs/operate/recovery.md")
     .split(/^#+ /m)
     .map((section) => [section.split("\n")[0], section.match(/^npx kvraft .*/gm) ?? []] as const)
     .filter(([, commands]) => commands.length > 0),

@@ -1,4 +1,4 @@
-// Types the commands of "Replacing credentials" in docs/operations.md into a shell, while a program uses each port of three real nodes.
+// Types the commands of docs/operate/replacing-credentials.md into a shell, while a program uses each port of three real nodes.
 // Each machine is a folder, which stands for its /etc/kvraft.
 
 import { execFile } from "node:child_process";
@@ -20,9 +20,9 @@ import { until } from "../harness/waiting.js";
 import { EtcdProgram, NativeProgram } from "./steady-programs.js";
 
 const WAIT_MS = 60_000;
-const SECTION = /^### Replacing credentials$[^]*?^## /m.exec(readText("docs/operations.md"))![0];
+const PAGE = readText("docs/operate/replacing-credentials.md");
 const blocksIn = (language: string): string[] =>
-  Array.from(SECTION.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, code]) => code);
+  Array.from(PAGE.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, code]) => code);
 const [prelude, bothSecrets, status, withdrawSecret, newUserSecret, endOverlap, ...ofCertificates] = blocksIn("bash");
 const [bothAuthorities, newCertificates, withdrawAuthority, ...untested] = ofCertificates;
 

@@ -8,7 +8,7 @@ import { ESC, optionsOf, parse, play, playText, STORY } from "./demo.shared.js";
 
 describe("demo: a script", () => {
   test("the manual's script prints the manual's lines", async () => {
-    const blocks = [...readFileSync("docs/demo.md", "utf8").matchAll(/```text\r?\n([^]*?)```/g)];
+    const blocks = [...readFileSync("docs/learn/demo.md", "utf8").matchAll(/```text\r?\n([^]*?)```/g)];
     const [script = "", output = ""] = blocks.map(([, block]) => block);
     expect(parse(script)).toEqual(parseScript(readFileSync(STORY)));
     const lines = output.split(/\r?\n/).filter((line) => line.trim() !== "...");

@@ -36,7 +36,7 @@ export interface Step {
 export type ScriptEvent = readonly [atMs: number, what: string];
 
 /**
- * A small cluster, a script of events, and the stops at which to explain them. Authors write it as JSON; see docs/lessons.md.
+ * A small cluster, a script of events, and the stops at which to explain them. Authors write it as JSON; see docs/learn/lessons.md.
  */
 export interface Lesson {
   readonly title: string;

@@ -1,4 +1,4 @@
-// Runs the commands and programs of docs/etcd.md as printed, and compares their output with the page. Only the ports differ,
+// Runs the commands and programs of docs/use/etcd.md as printed, and compares their output with the page. Only the ports differ,
 // because the documented ones may belong to a real etcd on this machine. The tests run in order, and share one cluster.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,7 +43,7 @@ async function consecutivePorts(count: number): Promise<number[]> {
 
 beforeAll(async () => {
   const ports = await consecutivePorts(3);
-  page = readText("docs/etcd.md").replace(/\b23(79|80|81)\b/g, (port) => String(ports[Number(port) - 2379]));
+  page = readText("docs/use/etcd.md").replace(/\b23(79|80|81)\b/g, (port) => String(ports[Number(port) - 2379]));
   const start = `exec ${blocks("Start", "bash")[0].trim()} --port 0`;
   cluster = new Child(bash, ["-c", start], { name: "kvraft cluster", cwd, env, orphanSignal: "TERM" });
   await cluster.prints("Ctrl-C stops it");

@@ -24,8 +24,10 @@ const MAPS = `/api/v1/namespaces/${NAMESPACE}/configmaps`;
 const NAMES = Array.from({ length: 25 }, (_, i) => `m${10 + i}`);
 /** The name in the certificate that kubeadm issues. */
 const USER = "kube-apiserver-etcd-client";
-/** The prefixes that docs/etcd.md gives the API server's user. */
-const PREFIXES = new RegExp(`user add ${USER} --read (\\S+) --write \\1`).exec(readText("docs/etcd.md"))![1].split(",");
+/** The prefixes that docs/use/etcd.md gives the API server's user. */
+const PREFIXES = new RegExp(`user add ${USER} --read (\\S+) --write \\1`)
+  .exec(readText("docs/use/etcd.md"))![1]
+  .split(",");
 const KILLS = 3;
 const UPDATE_PAUSE_MS = 400;
 

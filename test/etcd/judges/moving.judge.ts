@@ -1,4 +1,4 @@
-// Moves a kube-apiserver from a real etcd to three kvraft nodes and back, with the commands of docs/moving-from-etcd.md as printed.
+// Moves a kube-apiserver from a real etcd to three kvraft nodes and back, with the commands of docs/operate/moving-from-etcd.md as printed.
 // Only the ports differ, because the documented ones may belong to a real etcd on this machine. The tests run in order.
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -109,7 +109,7 @@ const versionIn = (line: string): string => line.split(" ")[2];
 beforeAll(async () => {
   const ports = await freePorts(PORTS.length);
   const documented = new RegExp(`\\b(${PORTS.join("|")})\\b`, "g");
-  page = readText("docs/moving-from-etcd.md").replace(documented, (port) => String(ports[PORTS.indexOf(port)]));
+  page = readText("docs/operate/moving-from-etcd.md").replace(documented, (port) => String(ports[PORTS.indexOf(port)]));
   writeCertificates();
   writeFileSync(join(cwd, "kvraft.json"), blocksOf(page, "Before you begin", "json")[0]);
   await shell(commands("Before you begin")[1]);

@@ -4,7 +4,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 
 import { expect, test } from "vitest";
 
-const guide = readFileSync("node_modules/kvraft/docs/use-in-node.md", "utf8");
+const guide = ["adapters", "node"]
+  .map((page) => readFileSync(`node_modules/kvraft/docs/use/${page}.md`, "utf8"))
+  .join("\n");
 
 function blockUnder(heading) {
   const section = guide.split(/^#+ /m).find((text) => text.startsWith(`${heading}\n`));

@@ -11,7 +11,7 @@ import { readText, ROOT } from "../../harness/documents.js";
 import { freePorts, scratch } from "../../harness/process/nodes.js";
 import { PROGRAM } from "../../harness/process/processes.js";
 
-const page = readText("docs/paxos/groups.md");
+const page = readText("docs/use/paxos-groups.md");
 const FOLDER = "examples/paxos-groups";
 
 /** Returns the first code block in this language. */

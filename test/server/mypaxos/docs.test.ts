@@ -4,7 +4,7 @@ import * as server from "../../../server/index.js";
 import { paxosSettings, resolvePaxosConfig } from "../../../server/mypaxos/config.js";
 import { bare, documented, readText, ROOT, tableOf, withTable } from "../../harness/documents.js";
 
-const page = readText("docs/paxos/groups.md");
+const page = readText("docs/use/paxos-groups.md");
 const FOLDER = "examples/paxos-groups";
 
 test("the settings match the code and its comments; -u regenerates them", async () => {
@@ -13,7 +13,7 @@ test("the settings match the code and its comments; -u regenerates them", async 
     standard,
     meaning,
   ]);
-  await expect(withTable(page, "setting", rows)).toMatchFileSnapshot(`${ROOT}docs/paxos/groups.md`);
+  await expect(withTable(page, "setting", rows)).toMatchFileSnapshot(`${ROOT}docs/use/paxos-groups.md`);
 });
 
 test("the error codes are those of the classes", () => {

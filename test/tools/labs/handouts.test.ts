@@ -23,7 +23,7 @@ describe.each(Object.values(SUITES))("the hand-out of $part", ({ part, tests }) 
     for (const text of ["## Contract", "## Limits", "## Order of work", "](tests.md", `\`${NEEDS[part].file}\``]) {
       expect(page).toContain(text);
     }
-    for (const index of ["docs/labs.md", "tools/labs/project/README.md"]) {
+    for (const index of ["docs/learn/labs.md", "tools/labs/project/README.md"]) {
       expect(readText(index)).toContain(`handouts/${part}.md)`);
     }
   });

@@ -21,7 +21,7 @@ const ADVICE: readonly (readonly [flags: RegExp, advice: string])[] = [
     /^initial-cluster-state$/,
     'a new cluster needs no setting; to join one, use {join} and "kvraft member add ID=HOST:PORT"',
   ],
-  [/^force-new-cluster$/, 'follow "A lost majority" in docs/recovery.md'],
+  [/^force-new-cluster$/, 'follow "A lost majority" in docs/operate/recovery.md'],
   [/^listen-peer-urls$/, "use {bind.host} and {bind.port}"],
   [/^listen-client(-http)?-urls$/, "use {etcdHost} and {etcdPort}"],
   [/^advertise-client-urls$/, "use {etcdUrl}"],
