@@ -6,7 +6,7 @@ install_packed() {
   npm pack --silent --pack-destination "$scratch" || return
   mkdir -p "$scratch/app" && cp "$top"/test/package/smoke/* "$scratch/app/" || return
   node .ci/readme-block.mjs "Use it in Node" js >"$scratch/app/readme-node.mjs" || return
-  node .ci/readme-block.mjs "Test your code under partitions" js >"$scratch/app/readme-test.mjs" || return
+  node .ci/readme-block.mjs "Write your own harness" js >"$scratch/app/readme-test.mjs" || return
   node .ci/readme-block.mjs "A first test" js docs/use/simulated-cluster.md >"$scratch/app/tickets.test.mjs" || return
   node .ci/readme-block.mjs "Choose the faults yourself" js docs/use/simulated-cluster.md >"$scratch/app/faults.test.mjs" || return
   node .ci/readme-block.mjs "The API in one screen" js docs/use/layers.md >"$scratch/app/api.mjs" || return
