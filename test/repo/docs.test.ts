@@ -12,8 +12,9 @@ import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
 import { anchorsOf, bare, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
-const GUIDES = ["develop/testing", "develop/sweep", "develop/mutants", "learn/timeline", "use/histories"];
-const guide = GUIDES.map((name) => readText(`docs/${name}.md`)).join("\n");
+const GUIDES = ["develop/testing", "develop/sweep", "develop/mutants", "learn/timeline", "reference/platforms"];
+const [, recordedHistories] = readText("docs/use/histories.md").split("## Recorded histories");
+const guide = [...GUIDES.map((name) => readText(`docs/${name}.md`)), recordedHistories].join("\n");
 const reference = readText("docs/reference/sweep.md");
 const page = `${guide}\n${reference}`;
 const manifest = JSON.parse(readText("package.json")) as { scripts: Record<string, string>; files: string[] };
