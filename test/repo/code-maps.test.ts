@@ -1,0 +1,62 @@
+// The pages that lead a reader through the code must name what is there.
+import { execFileSync } from "node:child_process";
+import { posix } from "node:path";
+
+import { describe, expect, test } from "vitest";
+
+import { readText, ROOT } from "../harness/documents.js";
+
+const TOUR = "docs/learn/tour.md";
+
+const readLinked = (page: string, link: string): string => readText(posix.join(posix.dirname(page), link));
+
+function declarationOf(name: string): RegExp {
+  const topLevel = `^(export )?(function|class|interface|const|type) ${name}\\b`;
+  const member = `^  (protected |get |async )?${name}(: | = |\\(.*\\): )`;
+  return new RegExp(`${topLevel}|${member}`, "m");
+}
+
+test.each(["raft/README.md", "kvraft/README.md", "labrpc/README.md", TOUR])(
+  "every file that %s links to exists",
+  (page) => {
+    for (const [, link] of readText(page).matchAll(/\]\(([^)]+)\)/g)) expect(readLinked(page, link), link).not.toBe("");
+  },
+);
+
+test.each(["raft/README.md", "kvraft/README.md"])(
+  "every name in a table of %s is declared in the file beside it",
+  (page) => {
+    const text = readText(page);
+    const rows = [...text.matchAll(/^\|[^|]+\|([^|]+)\| \[.+\]\((.+)\)/gm)];
+    expect(rows).toHaveLength(text.match(/^\|.*`/gm)?.length ?? -1);
+    for (const [, names, link] of rows) {
+      for (const [, name] of names.matchAll(/`([^`]+)`/g)) {
+        expect(declarationOf(name).test(readLinked(page, link)), `${name} in ${link}`).toBe(true);
+      }
+    }
+  },
+);
+
+describe("the tour", () => {
+  const text = readText(TOUR);
+
+  test("links each name to the file that declares it", () => {
+    const links = [...text.matchAll(/\[`([^`]+)`\]\(([^)]+)\)/g)];
+    expect(links.map(([, name]) => name)).toEqual(expect.arrayContaining(["#applyLoop", "dedup", "#retryLoop"]));
+    for (const [, name, link] of links) {
+      expect(declarationOf(name).test(readLinked(TOUR, link)), `${name} in ${link}`).toBe(true);
+    }
+  });
+
+  test("quotes what its command prints, in order", () => {
+    const [, flags] = /^npm start -- (.+)$/m.exec(text);
+    const args = ["dist/tools/demo/main.js", "--fast", ...flags.split(" ")];
+    let rest = execFileSync(process.execPath, args, { cwd: ROOT, encoding: "utf8", env: { LANG: "C.UTF-8" } });
+    const quoted = [...text.matchAll(/^```text\n([^`]+)\n```/gm)].flatMap(([, block]) => block.split("\n"));
+    expect(quoted).not.toEqual([]);
+    for (const line of quoted) {
+      expect(rest).toContain(line);
+      rest = rest.slice(rest.indexOf(line) + line.length);
+    }
+  });
+});
