@@ -17,10 +17,10 @@ export const { options } = ts.convertCompilerOptionsFromJson(
   (JSON.parse(readText("tsconfig.json")) as { compilerOptions: unknown }).compilerOptions,
   ROOT,
 );
-// Listing exports needs no standard library, and loading one takes most of the time.
+// Loading libraries takes most of the time. This one has the promises, collections and iterators that lead to other types.
 const program = ts.createProgram(
   ENTRY_POINTS.map(({ file }) => ROOT + file),
-  { ...options, noLib: true, types: [] },
+  { ...options, lib: ["lib.es2018.d.ts"], types: [] },
 );
 export const checker = program.getTypeChecker();
 

@@ -5,6 +5,7 @@ import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 
 import { aliasChainOf, checker, ENTRY_POINTS, examplesOf, exportsOf, isDeprecated } from "./api.shared.js";
+import { reachableClasses } from "./reachable-classes.js";
 
 function isValue(symbol: ts.Symbol): boolean {
   const chain = aliasChainOf(symbol);
@@ -20,6 +21,10 @@ describe("exports", () => {
         .sort(),
     );
     await expect(lines.join("")).toMatchFileSnapshot("exports.txt");
+  });
+
+  test("they lead to exactly the unexported classes in reachable-classes.txt, which a release freezes", async () => {
+    await expect(`${reachableClasses().join("\n")}\n`).toMatchFileSnapshot("reachable-classes.txt");
   });
 
   test("every name in a deprecated.ts is marked @deprecated", () => {
