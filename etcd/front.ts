@@ -2,7 +2,7 @@
 
 import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
-import type { Logger, Memory, Keyring } from "../transport/index.js";
+import { reportTo, type Logger, type Memory, type Keyring } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
 import { compactPeriodically } from "./auto-compaction.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
@@ -147,9 +147,8 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   });
   replica.warmUp();
   if (options.retentionMs !== undefined) {
-    compactPeriodically(replica, options.retentionMs, stopped.signal).catch((err: unknown) => {
-      if (!stopped.signal.aborted) logger.error({ err }, "automatic compaction has stopped; restart the node");
-    });
+    const report = reportTo(options, "automatic compaction has stopped; restart the node", stopped.signal);
+    compactPeriodically(replica, options.retentionMs, stopped.signal).catch(report);
   }
   let closing: Promise<void> | undefined;
   return {

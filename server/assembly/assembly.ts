@@ -22,6 +22,7 @@ import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { clusterViewOf } from "../group/cluster-view.js";
 import { engineOptionsOf } from "../group/config.js";
+import { DISK_CHECK_MS } from "../group/disk-watch.js";
 import { Group, type AnyStateMachine, type GroupListener } from "../group/group.js";
 import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { type Identity } from "../identity/identity.js";
@@ -32,7 +33,6 @@ import type { JoiningCluster } from "../membership/joining-options.js";
 import { needsListing } from "../membership/member-state.js";
 import { System } from "../membership/system.js";
 import { SystemState } from "../membership/system-state.js";
-import { FreeSpace } from "../monitoring/free-space.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
 import { NodeMetrics } from "../monitoring/metrics.js";
 import { awaitName } from "../peers/await-name.js";
@@ -44,6 +44,7 @@ import { Dismissals } from "../users/native-port.js";
 import { NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
 import type { UserRecord, UserStore } from "../users/users.js";
+import { ETCD_MEMBERS_MS } from "./etcd-members.js";
 import { loadEtcdPort } from "./etcd-port.js";
 import { EventRelay } from "./node-events.js";
 import { NodeFiles } from "./node-files.js";
@@ -54,6 +55,7 @@ import { clusterViews } from "./node-report.js";
 import type { NodeActions } from "./node-service.js";
 import { clusterStatus } from "./node-status.js";
 import { OwnClients } from "./own-clients.js";
+import { startTask, type Task } from "./tasks.js";
 
 const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
@@ -90,7 +92,6 @@ export class Assembly implements NodeParts {
   /** The memory budget that all connections share, inbound and outbound. */
   readonly #memory: Memory;
   readonly files: NodeFiles;
-  readonly freeSpace = new FreeSpace();
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
   readonly listed = new Map<string, Group>();
@@ -239,20 +240,7 @@ export class Assembly implements NodeParts {
         const http = { ...config.http, names: hosts, status, ...clusterViews(this), clientFlags, metrics };
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
-      this.system.start();
-      if (hasPort) this.rotation.start();
-      if (hasPort) startMovers(this, () => this.#node.userTable());
-      // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
-      const { shutdown, system } = this;
-      const tasks = [files.maintain(shutdown)];
-      if (hasPort) {
-        if (identity.isPersistent) this.freeSpace.watch(files.reserve.disk, identity.directory, clock, shutdown);
-        tasks.push(joining.join(shutdown), system.name(shutdown), system.logRestoredMembers(shutdown));
-      }
-      Promise.all(tasks).catch((error: unknown) => {
-        if (error instanceof RemovedError) return this.#onRemoved(error);
-        for (const group of this.groups.values()) group.fail(error as Error);
-      });
+      for (const task of this.#tasks(hasPort, joining)) if (task) startTask(task, this);
     } catch (error) {
       await this.etcd?.close(0);
       await this.#ownClients?.close(0);
@@ -266,6 +254,31 @@ export class Assembly implements NodeParts {
     const address = hasPort ? addressText(this.transport.address) : null;
     const etcd = this.etcd && { etcd: this.etcd.url };
     this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
+  }
+
+  /** The node's background tasks, in the order in which they start. */
+  #tasks(hasPort: boolean, joining: Joining): (Task | false | undefined)[] {
+    const { config, etcd, files, system } = this;
+    const { isPersistent } = this.identity;
+    const onFatal = (error: unknown): void => this.#onFatal(error);
+    const stored = isPersistent ? [...this.groups.values()] : [];
+    return [
+      ...stored.flatMap(({ name, checkDisk, integrity }) => [
+        { name: `watching the disk of group ${name}`, run: checkDisk, everyMs: DISK_CHECK_MS },
+        { name: `scrubbing group ${name}`, run: () => integrity.scrub(), everyMs: config.verifyInterval },
+      ]),
+      etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
+      { name: "changing the members", run: () => system.start(), onFatal },
+      hasPort && { name: "storing the previous secret's keys", run: () => this.rotation.start() },
+      hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },
+      isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
+      isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },
+      isPersistent && hasPort && { name: "sampling the free space", run: (signal) => files.sampleFreeSpace(signal) },
+      // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
+      hasPort && { name: "joining the cluster", run: (signal) => joining.join(signal), onFatal },
+      hasPort && { name: "naming the cluster", run: (signal) => system.name(signal), onFatal },
+      hasPort && { name: "logging restored members", run: (signal) => system.logRestoredMembers(signal), onFatal },
+    ];
   }
 
   #joiningCluster(): JoiningCluster {
@@ -286,7 +299,9 @@ export class Assembly implements NodeParts {
     };
   }
 
-  #onRemoved({ message: reason }: RemovedError): void {
+  #onFatal(error: unknown): void {
+    if (!(error instanceof RemovedError)) return this.groups.forEach((group) => group.fail(error as Error));
+    const reason = error.message;
     this.logger.warn({ node: this.id }, reason);
     this.events.emit("removed", { reason });
     this.close(this.config.closeTimeout).catch((err: unknown) => this.logger.error({ err }, "closing has failed"));

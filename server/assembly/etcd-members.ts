@@ -3,31 +3,23 @@
 // A node's URL is in its status, and cannot change while it runs. So each peer is asked once per boot id. Its URL is remembered while
 // it is down, and a node that has restarted meanwhile learns that URL from the others.
 
-import { getOrMake, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { getOrMake } from "../../runtime/index.js";
 import type { Peers } from "../peers/peers.js";
 import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 
 /** The interval at which the boot ids of the connected peers are compared. The comparison sends nothing. */
-const CHECK_MS = 1000;
+export const ETCD_MEMBERS_MS = 1000;
 
 export class EtcdMembers {
   readonly #peers: Peers;
   readonly #group: string;
-  readonly #clock: Clock;
   /** Each peer's URL, or null if it does not serve this group, and the boot that said so. Hearsay has the boot id "". */
   readonly #known = new Map<number, { readonly bootId: string; readonly url: string | null }>();
   readonly #asking = new Map<number, Promise<void>>();
-  #timer: TimerHandle;
 
-  constructor(peers: Peers, group: string, clock: Clock) {
+  constructor(peers: Peers, group: string) {
     this.#peers = peers;
     this.#group = group;
-    this.#clock = clock;
-    const check = (): void => {
-      this.#timer = clock.setTimeout(check, CHECK_MS);
-      void this.refresh();
-    };
-    this.#timer = clock.setTimeout(check, CHECK_MS);
   }
 
   /** The known URLs of the other members, by node id. */
@@ -43,10 +35,6 @@ export class EtcdMembers {
       .membership()
       .members.filter(({ id, bootId }) => peers.isConnected(id) && this.#known.get(id)?.bootId !== bootId);
     await Promise.all(started.map(({ id, bootId }) => getOrMake(this.#asking, id, () => this.#ask(id, bootId))));
-  }
-
-  close(): void {
-    this.#clock.clearTimeout(this.#timer);
   }
 
   async #ask(id: number, bootId: string): Promise<void> {

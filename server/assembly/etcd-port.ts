@@ -59,7 +59,7 @@ export async function loadEtcdPort(
       logger.warn({ node: parts.id }, `${what} until that setting is removed from all nodes`);
     }
     const group = parts.group(etcd.group);
-    const others = new EtcdMembers(parts.peers, group.name, runtime.clock);
+    const others = new EtcdMembers(parts.peers, group.name);
     const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, hasTls);
     const members = async (): Promise<HostMember[]> => {
       await others.refresh();
@@ -104,10 +104,7 @@ export async function loadEtcdPort(
     };
     const wait = { host, timeoutMs: config.resolveTimeout, clock: runtime.clock, logger };
     const opening = awaitName(wait, () => openFront(options));
-    const front = await opening.catch((error: unknown) => {
-      others.close();
-      throw error;
-    });
+    const front = await opening;
     const refuseIfSharded = (): void => {
       if (group.kv?.group.isSharded === true) front.refuseSharded();
     };
@@ -130,10 +127,8 @@ export async function loadEtcdPort(
         calls: front.calls(),
         peerUrls: others.urls,
       }),
-      close: (timeoutMs) => {
-        others.close();
-        return front.close(timeoutMs);
-      },
+      refreshMembers: () => others.refresh(),
+      close: (timeoutMs) => front.close(timeoutMs),
     };
   };
 }

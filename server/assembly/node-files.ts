@@ -5,7 +5,7 @@
 import { join } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
-import { withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
+import { poll, withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
 import { isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -33,11 +33,14 @@ export interface NodeFilesOptions {
 
 /** Each group keeps this many bytes of committed entries in memory, and streams a larger snapshot through its file. */
 const LOG_MEMORY_BYTES = 32 << 20;
+const SAMPLE_MS = 2000;
 const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
 
 export class NodeFiles {
   readonly reserve: Reserve;
   readonly space: SpaceGate;
+  /** The last sample of the free space, or undefined if there is none or the disk has no fixed size. */
+  freeBytes: number | undefined;
   #identity: Identity | undefined;
   readonly #options: NodeFilesOptions;
   readonly #storages = new Map<string, GroupStorage>();
@@ -126,26 +129,28 @@ export class NodeFiles {
     };
   }
 
-  /** Finishes the repair of a damaged node, and then scrubs node.json. Resolves when `signal` is aborted. @throws DiskFailedError */
+  /** Finishes the repair of a damaged node, and then scrubs node.json until `signal` is aborted. @throws DiskFailedError */
   async maintain(signal: AbortSignal): Promise<void> {
     const { config, logger, runtime } = this.#options;
     const { identity } = this;
-    if (!identity.isPersistent) return;
-    this.space.keeper.start();
-    try {
-      if (identity.isDamaged) {
-        await identity.repaired;
-        await Promise.all(Array.from(this.#storages.values(), (storage) => storage.beginAnew(signal)));
-        logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
-      }
-      while (!signal.aborted) {
-        await this.scrubIdentity();
-        if (config.verifyInterval === 0) return;
-        await runtime.clock.sleep(config.verifyInterval, signal);
-      }
-    } catch (error) {
-      if (!signal.aborted) throw error;
+    if (identity.isDamaged) {
+      await identity.repaired;
+      await Promise.all(Array.from(this.#storages.values(), (storage) => storage.beginAnew(signal)));
+      logger.warn({}, 'the cluster has replaced this node; its old files have names that begin with "damaged-"');
     }
+    while (!signal.aborted) {
+      await this.scrubIdentity();
+      if (config.verifyInterval === 0) return;
+      await runtime.clock.sleep(config.verifyInterval, signal);
+    }
+  }
+
+  /** An idle node writes nothing, so no failed write would show that its disk is full. */
+  sampleFreeSpace(signal: AbortSignal): Promise<unknown> {
+    return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {
+      const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);
+      this.freeBytes = Number.isFinite(bytes) ? bytes : undefined;
+    });
   }
 
   /** Checks node.json, and replaces it if it is damaged. Resolves to the number of damaged files, 0 or 1. */

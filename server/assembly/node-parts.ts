@@ -5,7 +5,6 @@ import type { NodeBackups } from "../backup/node-backups.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { Group } from "../group/group.js";
 import type { Identity } from "../identity/identity.js";
-import type { FreeSpace } from "../monitoring/free-space.js";
 import type { HttpServer } from "../monitoring/http.js";
 import type { NodeMetrics } from "../monitoring/metrics.js";
 import type { Peers } from "../peers/peers.js";
@@ -24,6 +23,7 @@ export interface EtcdPort {
   /** The advertised URL. */
   readonly url: string;
   status(): EtcdStatus;
+  refreshMembers(): Promise<void>;
   /** Refuses new calls, and gives those in flight `timeoutMs` to finish. */
   close(timeoutMs: number): Promise<void>;
 }
@@ -35,7 +35,6 @@ export interface NodeParts {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly startedAt: number;
-  readonly freeSpace: FreeSpace;
   readonly files: NodeFiles;
   readonly isClosing: boolean;
   readonly identity: Identity;

@@ -16,7 +16,6 @@ export type StatusParts = Pick<
   | "config"
   | "runtime"
   | "startedAt"
-  | "freeSpace"
   | "files"
   | "isClosing"
   | "identity"
@@ -76,7 +75,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
-    freeDiskBytes: parts.freeSpace.bytes ?? null,
+    freeDiskBytes: parts.files.freeBytes ?? null,
     diskSpace: parts.files.space.keeper.state,
     reserveBytes: parts.files.reserve.bytes,
     isDamaged: parts.identity.isDamaged,

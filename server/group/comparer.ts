@@ -8,7 +8,7 @@ import { makeService, type ClientEnd, type Service } from "../../labrpc/internal
 import { InvalidArgumentError, isCount, KvraftError, withDeadline } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { supports, type ReplicatedService } from "../../service/internal.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import { majorityDigest, REPLICA_SERVICE, verdictOn, type ComparisonStatus } from "../protocol/comparison.js";
 import { digestOf } from "./digest.js";
 
@@ -147,7 +147,8 @@ export class Comparer {
       () => {
         this.#schedule();
         const hasOthers = this.#log.members().committed.members.length > 1;
-        if (hasOthers && this.#latest?.isDone !== false) void this.#propose(false);
+        if (!hasOthers || this.#latest?.isDone === false) return;
+        this.#propose(false).catch(reportTo(this.#options, "beginning a comparison has failed"));
       },
       Math.max(intervalMs, minPauseMs),
     );

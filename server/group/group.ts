@@ -72,6 +72,8 @@ export class Group {
   readonly localEnd: ClientEnd;
   readonly resignation: Resignation;
   readonly integrity: Integrity;
+  /** @internal See `watchDisk`. */
+  readonly checkDisk: () => void = () => {};
   failure: Error | null = null;
   readonly #options: GroupOptions;
   readonly #durable: DurableStorage | null;
@@ -80,7 +82,6 @@ export class Group {
   #term = 0;
   /** The last term in which this node started an election. */
   #electionTerm = 0;
-  #stopDiskWatch = (): void => {};
   readonly #shardListeners = new Set<() => void>();
   readonly #answered = { read: new AnswerCounter(), write: new AnswerCounter() };
 
@@ -155,8 +156,7 @@ export class Group {
     // A leader with a full disk cannot store entries, but another node may be able to.
     if (options.storage !== null) options.storage.onFull = () => this.resignation.giveWay();
     if (durable !== null) {
-      this.#stopDiskWatch = watchDisk(
-        runtime.clock,
+      this.checkDisk = watchDisk(
         () => durable.stats(),
         () => this.resignation.onHang(durable.stats().oldestWaitMs),
       );
@@ -261,7 +261,6 @@ export class Group {
    */
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;
-    this.#stopDiskWatch();
     this.integrity.stop();
     this.service.kill();
     if (this.#durable === null) return;

@@ -79,6 +79,11 @@ export class Integrity {
     return this.#comparer.request();
   }
 
+  /** @internal */
+  async scrub(): Promise<void> {
+    await this.#scrubber?.scrubSlowly();
+  }
+
   onBadSnapshot(node: number, index: number): void {
     const { group, logger } = this.#options;
     this.#badSnapshots++;

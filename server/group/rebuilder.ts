@@ -4,10 +4,10 @@
 // from a leader that a majority agrees with, as a backup does. A marker file lasts until its own snapshot of that copy is durable,
 // because a restart would otherwise serve the wrong state again.
 
-import { Internal, KvraftError, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
+import { Internal, poll, SnapshotBlob, type Clock } from "../../runtime/index.js";
 import type { CopyStore, ReplicatedService, StateCopy } from "../../service/internal.js";
 import type { Directory, DurableStorage } from "../../storage/index.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import type { Comparer } from "./comparer.js";
 
 /** The marker lists the nodes of the majority, separated by commas. */
@@ -52,6 +52,7 @@ export class Rebuilder {
   count = 0;
   readonly #options: RebuilderOptions;
   readonly #stopped = new AbortController();
+  readonly #report: (error: unknown) => undefined;
   /** The voters whose state a majority has confirmed. */
   #trusted: readonly number[] = [];
   /** The marker's writes and removals, which must not overtake each other. */
@@ -59,6 +60,7 @@ export class Rebuilder {
 
   constructor(options: RebuilderOptions) {
     this.#options = options;
+    this.#report = reportTo(options, "a step of the rebuild has failed", this.#stopped.signal);
   }
 
   stop(): void {
@@ -149,10 +151,4 @@ export class Rebuilder {
     });
     if (majority.length > 0) this.#trusted = majority;
   }
-
-  readonly #report = (err: unknown): undefined => {
-    if (this.#stopped.signal.aborted) return;
-    const { group, logger } = this.#options;
-    logger[err instanceof KvraftError ? "warn" : "error"]({ group, err }, "a step of the rebuild has failed");
-  };
 }

@@ -1,6 +1,6 @@
-import { KvraftError, MICROTASK, poll, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { MICROTASK, poll, type Clock } from "../../runtime/index.js";
 import type { CorruptLogError, DurableStorage } from "../../storage/index.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 
 /** The rates of a scrub in the background, and while an operator waits. */
 const BACKGROUND_BYTES_PER_MS = 8000;
@@ -16,8 +16,6 @@ const POLL_MS = 50;
 export interface ScrubberOptions {
   readonly group: string;
   readonly storage: Required<Pick<DurableStorage, "scrub" | "condemn" | "stats">>;
-  /** The pause between two scrubs, and before the first, because a start has just read the files. 0 turns them off. */
-  readonly intervalMs: number;
   readonly replica: { readonly lastApplied: number; snapshot(): Promise<void> };
   /** False if the settings turn snapshots off. The state machine may then have none that works. */
   readonly takesSnapshots: boolean;
@@ -31,17 +29,16 @@ export interface ScrubberOptions {
 export class Scrubber {
   readonly #options: ScrubberOptions;
   readonly #stopped = new AbortController();
-  #timer: TimerHandle | undefined;
+  readonly #report: (error: unknown) => undefined;
   #repairing: Promise<void> | undefined;
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
-    this.#schedule();
+    this.#report = reportTo(options, "a scrub or repair has failed; retrying", this.#stopped.signal);
   }
 
   stop(): void {
     this.#stopped.abort();
-    if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
   }
 
   onDamage({ file, offset, reason }: CorruptLogError): void {
@@ -69,11 +66,8 @@ export class Scrubber {
     return this.#startRepair();
   }
 
-  #schedule(): void {
-    const { clock, intervalMs } = this.#options;
-    if (intervalMs === 0 || this.#stopped.signal.aborted) return;
-    const scrub = (): Promise<void> => this.#scrub(BACKGROUND_BYTES_PER_MS).catch(this.#report);
-    this.#timer = clock.setTimeout(() => void scrub().then(() => this.#schedule()), intervalMs);
+  async scrubSlowly(): Promise<void> {
+    if (!this.#stopped.signal.aborted) await this.#scrub(BACKGROUND_BYTES_PER_MS).catch(this.#report);
   }
 
   #scrub(bytesPerMs: number, onRead?: (bytes: number) => void): Promise<void> {
@@ -114,10 +108,4 @@ export class Scrubber {
     await replica.snapshot();
     await poll(clock, limits, () => !storage.stats().isSavingSnapshot);
   }
-
-  readonly #report = (err: unknown): void => {
-    if (this.#stopped.signal.aborted) return;
-    const { group, logger } = this.#options;
-    logger[err instanceof KvraftError ? "warn" : "error"]({ group, err }, "a scrub or repair has failed; retrying");
-  };
 }

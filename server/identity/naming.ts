@@ -1,7 +1,8 @@
 // Gives a cluster its identity. The leader of the system group commits a random one as soon as the cluster version allows it, and
 // every node then copies it into node.json, so that the node can show it in handshakes before it has replayed any log.
 
-import { KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { poll, type Clock } from "../../runtime/index.js";
+import { ignoreExpected } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
 import type { Identity } from "./identity.js";
 
@@ -23,16 +24,13 @@ export interface NamingOptions {
   readonly signal: AbortSignal;
 }
 
-/** Resolves once node.json has the identity that the system group has committed, or the signal is aborted. */
+/** Resolves once node.json has the identity that the system group has committed. @throws the signal's reason */
 export async function nameCluster(options: NamingOptions): Promise<void> {
   const { clock, signal } = options;
-  const attempt = (): Promise<boolean> => step(options).catch(retryLater);
-  try {
-    const isNamed = await poll(clock, { intervalMs: POLL_MS, timeoutMs: FAST_POLL_FOR_MS, signal }, attempt);
-    if (isNamed === undefined) await poll(clock, { intervalMs: SLOW_POLL_MS, signal }, attempt);
-  } catch (error) {
-    if (!signal.aborted) throw error;
-  }
+  // A lost leadership and a full disk pass, and other parts of the node report them.
+  const attempt = (): Promise<unknown> => step(options).catch(ignoreExpected);
+  const isNamed = await poll(clock, { intervalMs: POLL_MS, timeoutMs: FAST_POLL_FOR_MS, signal }, attempt);
+  if (isNamed === undefined) await poll(clock, { intervalMs: SLOW_POLL_MS, signal }, attempt);
 }
 
 async function step({
@@ -53,10 +51,4 @@ async function step({
     logger.info({ clusterIdentity }, "the cluster has its identity");
   }
   return true;
-}
-
-/** A lost leadership and a full disk pass, and other parts of the node report them. */
-function retryLater(error: unknown): false {
-  if (!(error instanceof KvraftError)) throw error;
-  return false;
 }

@@ -6,7 +6,9 @@
 // members, which are the desired ones at that time. So founders that were removed while they were down cannot begin it too.
 
 import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
-import { KvraftError, type TimerHandle } from "../../runtime/index.js";
+import type { TimerHandle } from "../../runtime/index.js";
+import { ignoreExpected } from "../../shards/internal.js";
+import { reportTo } from "../../transport/index.js";
 import type { NodeParts } from "../assembly/node-parts.js";
 import { clusterStatus, type StatusParts } from "../assembly/node-status.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -104,10 +106,9 @@ export class GroupStarts {
       this.#timer = undefined;
       this.#isChecking = true;
       void this.#check()
-        .catch((err: unknown) => {
-          // The node has not started yet, or the system group has no leader. The next check tries again.
-          if (!(err instanceof KvraftError)) this.#parts.logger.error({ err }, "beginning a group has failed");
-        })
+        // The node has not started yet, or the system group has no leader. The next check tries again.
+        .catch(ignoreExpected)
+        .catch(reportTo(this.#parts, "beginning a group has failed"))
         .finally(() => {
           this.#isChecking = false;
           this.#schedule();

@@ -6,8 +6,8 @@
 // for each peer, which a node must not bypass.
 
 import type { Member, MemberList } from "../../consensus/index.js";
-import { KvraftError } from "../../runtime/index.js";
-import type { Logger } from "../../transport/index.js";
+import { ignoreExpected } from "../../shards/internal.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { Peers } from "../peers/peers.js";
@@ -82,10 +82,9 @@ export class Moves {
     if (this.#logging.has(node.id)) return;
     this.#logging.add(node.id);
     void this.#log(node)
-      .catch((err: unknown) => {
-        // Without a leader the request fails, and the next check repeats it.
-        if (!(err instanceof KvraftError)) this.#logger.error({ err }, "logging a member's new address has failed");
-      })
+      // Without a leader the request fails, and the next check repeats it.
+      .catch(ignoreExpected)
+      .catch(reportTo({ logger: this.#logger }, "logging a member's new address has failed"))
       .finally(() => this.#logging.delete(node.id));
   }
 }

@@ -2,7 +2,6 @@
 // no leader calls it. An address may lead to another cluster by now, so it believes only the answers of its own.
 
 import type { MemberList } from "../../consensus/index.js";
-import type { Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { displace, RemovedError } from "../identity/admission.js";
@@ -35,13 +34,12 @@ export class Staying {
     return listsOf(this.#options.cluster);
   }
 
-  /** Resolves when `signal` is aborted. @throws DataLostError, RemovedError */
+  /** Runs until `signal` is aborted. @throws DataLostError, RemovedError, the signal's reason */
   async watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
     const { identity, admission, cluster, clock, config } = this.#options;
     while (!signal.aborted) {
       const { fromLeaders, rejected } = admission;
-      await pause(clock, CHECK_MS, signal);
-      if (signal.aborted) return;
+      await clock.sleep(CHECK_MS, signal);
       const version = cluster.version();
       if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
       const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
@@ -180,17 +178,4 @@ export class Staying {
       if (standing !== null) this.#checkLoss({ ...standing, node });
     }
   }
-}
-
-/** Sleeps, but not beyond `signal`, so that no timer outlives the node. */
-function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      clock.clearTimeout(timer);
-      signal.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = clock.setTimeout(end, ms);
-    signal.addEventListener("abort", end);
-  });
 }

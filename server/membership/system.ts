@@ -2,8 +2,9 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
-import { KvraftError, poll, withDeadline } from "../../runtime/index.js";
+import { poll, withDeadline } from "../../runtime/index.js";
 import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
+import { ignoreExpected } from "../../shards/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";
@@ -137,7 +138,7 @@ export class System {
 
   /**
    * Makes a restored cluster log the addresses of its nodes, as its first change of members. Until then they are only in node.json,
-   * where a node that joins later does not see them. Resolves once any target is stored, or `signal` is aborted.
+   * where a node that joins later does not see them. Resolves once any target is stored. @throws the signal's reason
    */
   async logRestoredMembers(signal: AbortSignal): Promise<void> {
     const { groups, identity, runtime } = this.#parts;
@@ -148,15 +149,7 @@ export class System {
       if (this.desired() === null && mayLog) await this.#logFounders(group, signal);
       return this.desired() !== null;
     };
-    const retryLater = (error: unknown): false => {
-      if (!(error instanceof KvraftError)) throw error;
-      return false;
-    };
-    await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(retryLater)).catch(
-      (error: unknown) => {
-        if (!signal.aborted) throw error;
-      },
-    );
+    await poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => attempt().catch(ignoreExpected));
   }
 
   async #logFounders(group: Group, signal: AbortSignal): Promise<void> {

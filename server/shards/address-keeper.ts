@@ -1,6 +1,6 @@
-import { KvraftError, onAbort, type CallOptions, type Clock } from "../../runtime/index.js";
+import { onAbort, type CallOptions, type Clock, type KvraftError } from "../../runtime/index.js";
 import { groupsOf, ignoreExpected, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { GroupConnection } from "./group-connection.js";
@@ -86,9 +86,8 @@ export class AddressKeeper {
     if (this.#busy.has(connection)) return;
     this.#busy.add(connection);
     void task()
-      .catch((err: unknown) => {
-        if (!(err instanceof KvraftError)) this.#options.logger.error({ err }, "following a shard group has failed");
-      })
+      .catch(ignoreExpected)
+      .catch(reportTo(this.#options, "following a shard group has failed"))
       .finally(() => this.#busy.delete(connection));
   }
 

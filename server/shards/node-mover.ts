@@ -1,6 +1,6 @@
-import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { MoveEvent, ShardMapState } from "../../shards/internal.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 import { AddressKeeper } from "./address-keeper.js";
 import { keepsIdentities } from "./identities.js";
@@ -91,7 +91,7 @@ export class NodeMover {
           { shardGroup: name, shards },
           `abandoned group ${name} has returned, and its shards are now frozen; switch it off`,
         ),
-      onError: (err) => logger.error({ ...fields, err }, "following an abandoned group has failed"),
+      onError: reportTo({ ...fields, logger }, "following an abandoned group has failed"),
     });
     const onState = (state: ShardMapState): void => {
       keeper.notice(state);
@@ -100,9 +100,9 @@ export class NodeMover {
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
     const moving = routes().controller().runMover({ signal, onEvent, onState });
     Promise.all([moving, keeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
-      if (signal.aborted && err instanceof KvraftError) return;
+      if (signal.aborted) return;
       // A damaged map must not stop the node, which may also serve shards.
-      logger.error({ ...fields, err }, "the shard mover has failed, and will start again");
+      reportTo({ ...fields, logger }, "the shard mover has failed, and will start again")(err);
       stop.abort();
       if (this.#running === stop) this.#running = undefined;
       this.#checkIn(RESTART_MS);

@@ -40,12 +40,7 @@ export class UserKeeper {
   /** Runs until `signal` is aborted, and then closes its connections. */
   async run(signal: AbortSignal): Promise<void> {
     onAbort(signal, () => this.#follow([]));
-    await poll(this.#options.clock, { intervalMs: POLL_MS, signal }, async () => {
-      await this.#update(signal).catch(ignoreExpected);
-      return signal.aborted;
-    }).catch((error: unknown) => {
-      if (!signal.aborted) throw error;
-    });
+    await poll(this.#options.clock, { intervalMs: POLL_MS, signal }, () => this.#update(signal).catch(ignoreExpected));
   }
 
   async #update(signal: AbortSignal): Promise<void> {

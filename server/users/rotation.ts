@@ -2,7 +2,7 @@
 // group (see transport/signing-keys.ts), and ends the overlap of a user's two secrets.
 
 import { KvraftError, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
-import type { Keyring, Logger, SigningKeys } from "../../transport/index.js";
+import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import type { OwnClients } from "../assembly/own-clients.js";
 import type { CredentialSettings } from "../config/credential-files.js";
@@ -61,13 +61,11 @@ export class Rotation {
 
   /** Stores the signing keys of the previous secret in the background, unless the cluster has them. */
   start(): void {
-    const { keyring, logger, runtime, shutdown: signal } = this.#parts;
+    const { keyring, runtime, shutdown: signal } = this.#parts;
     if (this.#isStoring || keyring.secrets.length < 2) return;
     this.#isStoring = true;
     poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => this.#store())
-      .catch((err: unknown) => {
-        if (!signal.aborted) logger.error({ err }, "the keys of the previous secret could not be stored");
-      })
+      .catch(reportTo(this.#parts, "the keys of the previous secret could not be stored", signal))
       .finally(() => (this.#isStoring = false));
   }
 

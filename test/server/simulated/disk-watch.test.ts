@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { watchDisk } from "../../../server/group/disk-watch.js";
-import { simulate } from "../../../sim/index.js";
+import { DISK_CHECK_MS, watchDisk } from "../../../server/group/disk-watch.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, listener, nodeStory, withNodes } from "../../harness/sim/node-story.js";
 
@@ -33,20 +32,18 @@ test("a busy node does not mistake its own stall for a hanging disk, whichever c
   );
 });
 
-test("only time in which the watchdog could poll counts, however long a write has waited", () =>
-  simulate({ seed: 1 }, async ({ clock }) => {
-    let hangs = 0;
-    const stats = { syncs: 1, waitingWrites: 1, busyBytes: 0, oldestWaitMs: 60_000 };
-    watchDisk(
-      clock,
-      () => stats,
-      () => hangs++,
-    );
-    await clock.sleep(4000);
-    expect(hangs).toBe(0);
-    await clock.sleep(4000);
-    expect(hangs).toBeGreaterThan(0);
-  }));
+test("only time in which the watchdog could poll counts, however long a write has waited", () => {
+  let hangs = 0;
+  const stats = { syncs: 1, waitingWrites: 1, busyBytes: 0, oldestWaitMs: 60_000 };
+  const check = watchDisk(
+    () => stats,
+    () => hangs++,
+  );
+  for (let ms = 0; ms < 4000; ms += DISK_CHECK_MS) check();
+  expect(hangs).toBe(0);
+  for (let ms = 0; ms < 4000; ms += DISK_CHECK_MS) check();
+  expect(hangs).toBeGreaterThan(0);
+});
 
 describe.each(engines)("a slow disk does not count as hanging (%s)", (engine) => {
   test("a sync that takes two seconds, on one node or on all", async () => {
