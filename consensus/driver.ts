@@ -244,7 +244,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     return this.#read(this.#reads.calls.open(options));
   }
 
-  confirmLeadership(): Promise<void> {
+  [Internal.confirmLeadership](): Promise<void> {
     return this.#read(this.#reads.openUnapplied());
   }
 

@@ -69,7 +69,7 @@ export interface ReplicatedLog {
    */
   readBarrier(options?: CallOptions): Promise<void>;
   /** @internal The first half of `readBarrier`: it does not wait for the consumer of applyCh. @throws NotLeaderError */
-  confirmLeadership?(): Promise<void>;
+  [Internal.confirmLeadership]?(): Promise<void>;
   /** The id of the last known leader, or null. Clients can use it as a redirect hint. */
   leaderHint(): number | null;
   /** Calls `listener` when this server's term, role or leader changes, and on kill(). Returns a function that unsubscribes. */

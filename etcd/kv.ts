@@ -57,9 +57,9 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
       } catch (error) {
         if (step[PutStepAt.lease] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
         // If both are missing, etcd names the key in a transaction but the lease in a single put.
-        do await replica.linearize();
-        while (!replica.server.isReadable);
-        throw replica.store.leaseOf(step[PutStepAt.lease]) === undefined ? etcdError("leaseNotFound") : error;
+        await replica.linearize();
+        const lease = await replica.whenReadable(() => replica.store.leaseOf(step[PutStepAt.lease]));
+        throw lease === undefined ? etcdError("leaseNotFound") : error;
       }
     },
 

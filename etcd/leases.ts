@@ -68,9 +68,7 @@ export function leaseService(replica: Replica): LeaseService {
     async leaseLeases(_request, call) {
       await replica.linearize();
       await call.memory.reserveResponse(replica.store.leases.size * LISTED_LEASE_BYTES);
-      while (!replica.server.isReadable) await replica.catchUp();
-      const header = replica.header();
-      return { header, leases: await leasesOf(replica, call) };
+      return replica.whenReadable(async () => ({ header: replica.header(), leases: await leasesOf(replica, call) }));
     },
   };
 }
@@ -84,8 +82,8 @@ function secondsOf(ttlMs: number): number {
 async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: Call): Promise<ByteString[] | null> {
   await memory.reserveResponse((replica.store.leases.get(id)?.keyCount ?? 0) * LISTED_KEY_BYTES);
   const keys: ByteString[] = [];
-  for (let from = ""; ; await replica.pause(holder)) {
-    while (!replica.server.isReadable) await replica.catchUp();
+  let from = "";
+  const readOn = async (): Promise<ByteString[] | null> => {
     const { items } = replica.store.view;
     const lease = replica.store.leaseOf(id);
     if (lease === undefined) return null;
@@ -100,19 +98,24 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
       keys.push(key);
     }
     if (visited <= SLICE) return keys;
-  }
+    await replica.pause(holder);
+    return replica.whenReadable(readOn);
+  };
+  return replica.whenReadable(readOn);
 }
 
 /** A user sees only the leases that it has granted, because the id of a lease without keys is enough to revoke it. */
 async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<M.LeaseRequest[]> {
   const leases: M.LeaseRequest[] = [];
-  for (const [i, { id, isOwn, owner }] of replica.store.leases.list().entries()) {
-    if (i % SLICE === SLICE - 1) {
-      await replica.pause(holder);
-      while (!replica.server.isReadable) await replica.catchUp();
-    }
-    // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
-    if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
+  const all = replica.store.leases.list();
+  for (let at = 0; at < all.length; at += SLICE) {
+    if (at > 0) await replica.pause(holder);
+    await replica.whenReadable(() => {
+      for (const { id, isOwn, owner } of all.slice(at, at + SLICE)) {
+        // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
+        if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
+      }
+    });
   }
   return leases;
 }

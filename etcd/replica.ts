@@ -199,6 +199,12 @@ export class Replica {
     await this.#untilRevision(this.#answered);
   }
 
+  /** `StateAccess.whenReadable` for a request: it has a result, and a timeout. @throws EtcdError */
+  async whenReadable<T>(read: () => T): Promise<T> {
+    while (!this.server.isReadable) await this.#until(() => true);
+    return read();
+  }
+
   /**
    * Runs a read-only transaction at one revision of this replica, in slices if it is large. With `ignoresCompaction` it reads whatever
    * the history still has. @throws EtcdError

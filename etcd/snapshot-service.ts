@@ -38,8 +38,8 @@ class SnapshotStream implements Inbound<object> {
   readonly #call: Call;
   #hasBegun = false;
   #onDrain: (() => void) | undefined;
-  /** The store's history at the freeze. A leader's snapshot replaces it. */
-  #history: object | undefined;
+  /** The signal of the frozen store. */
+  #replaced: AbortSignal | undefined;
 
   constructor(replica: Replica, sending: Set<SnapshotStream>, out: Outbound<SnapshotResponse>, call: Call) {
     this.#replica = replica;
@@ -52,7 +52,7 @@ class SnapshotStream implements Inbound<object> {
     if (this.#hasBegun) return;
     this.#hasBegun = true;
     const call = this.#call;
-    whenConfirmed(call, () => call.rights.operate("take a snapshot in etcd's format", () => this.#freeze()))
+    whenConfirmed(call, () => call.rights.operate("take a snapshot in etcd's format", () => this.#open()))
       .then((writer) => this.#send(writer))
       .finally(() => this.#sending.delete(this))
       .then(
@@ -74,21 +74,23 @@ class SnapshotStream implements Inbound<object> {
     this.#onDrain?.();
   }
 
-  async #freeze(): Promise<SnapshotWriter> {
-    const { server, store, runtime } = this.#replica;
-    const { memory, signal } = this.#call;
-    signal.throwIfAborted();
+  async #open(): Promise<SnapshotWriter> {
+    this.#call.signal.throwIfAborted();
     await this.#replica.linearize();
-    await memory.reserveResponse(heapToWrite(store));
-    while (!server.isReadable) await this.#replica.catchUp();
+    await this.#call.memory.reserveResponse(heapToWrite(this.#replica.store));
+    return this.#replica.whenReadable(() => this.#freeze());
+  }
+
+  #freeze(): SnapshotWriter {
+    const { server, store, runtime } = this.#replica;
     if (this.#sending.size >= MAX_SNAPSHOTS) {
       const what = `this node is already sending ${MAX_SNAPSHOTS} snapshots; try again when one has finished`;
       throw new EtcdError(Status.resourceExhausted, `kvraft: ${what}`);
     }
-    const writer = new SnapshotWriter(store, timeOfDay(runtime));
-    if (!memory.correctResponse(writer.heapBytes)) throw etcdError("tooManyRequests");
+    const { view: writer, signal } = server.freeze(() => new SnapshotWriter(store, timeOfDay(runtime)));
+    if (!this.#call.memory.correctResponse(writer.heapBytes)) throw etcdError("tooManyRequests");
     this.#sending.add(this);
-    this.#history = store.history;
+    this.#replaced = signal;
     return writer;
   }
 
@@ -126,8 +128,6 @@ class SnapshotStream implements Inbound<object> {
     signal.throwIfAborted();
     if (rights.login === undefined) rights.check("read", "\0", "\0");
     else rights.login.check();
-    // The heap may not hold two whole stores.
-    if (this.#replica.store.history !== this.#history)
-      throw interrupted("this node has replaced its state with the leader's");
+    if (this.#replaced?.aborted) throw interrupted("this node has replaced its state with the leader's");
   }
 }

@@ -1,5 +1,6 @@
 // The cluster version that each command and query needs.
 
+import { Internal } from "../runtime/index.js";
 import { SINCE } from "../service/internal.js";
 import { minClusterVersion } from "./command-table.js";
 import { ListQueryAt, QueryKind, type Query } from "./commands.js";
@@ -13,6 +14,6 @@ export function minVersionOfQuery(query: Query): number {
 /** Lets a client hold back the calls that the cluster version does not allow yet. */
 export const VERSION_GATE = {
   minRules: minClusterVersion,
-  minQueryRules: minVersionOfQuery,
+  [Internal.minQueryRules]: minVersionOfQuery,
   followsClusterVersion: true,
 } as const;

@@ -10,6 +10,7 @@ export const streamsRestore = Symbol.for("kvraft.key.streamsRestore");
 export const isQuick = Symbol.for("kvraft.key.isQuick");
 export const beginRestore = Symbol.for("kvraft.key.beginRestore");
 export const adopt = Symbol.for("kvraft.key.adopt");
+export const minQueryRules = Symbol.for("kvraft.key.minQueryRules");
 
 // Runtimes and clocks
 export const fake = Symbol.for("kvraft.key.fake");
@@ -19,9 +20,30 @@ export const applySlice = Symbol.for("kvraft.key.applySlice");
 // Persisters and engines
 export const paging = Symbol.for("kvraft.key.paging");
 export const withholdSnapshots = Symbol.for("kvraft.key.withholdSnapshots");
+export const confirmLeadership = Symbol.for("kvraft.key.confirmLeadership");
 
-// The users of a port, and the endpoints of a shard group
+// The users of a port, guards, and the endpoints of a shard group
 export const wasCurrent = Symbol.for("kvraft.key.wasCurrent");
 export const retiredKeys = Symbol.for("kvraft.key.retiredKeys");
+export const writers = Symbol.for("kvraft.key.writers");
 export const onRestored = Symbol.for("kvraft.key.onRestored");
 export const onDisconnected = Symbol.for("kvraft.key.onDisconnected");
+
+// Exported classes
+export const access = Symbol.for("kvraft.key.access");
+export const gate = Symbol.for("kvraft.key.gate");
+export const onApplied = Symbol.for("kvraft.key.onApplied");
+export const applying = Symbol.for("kvraft.key.applying");
+export const isRebuilding = Symbol.for("kvraft.key.isRebuilding");
+export const otherLeader = Symbol.for("kvraft.key.otherLeader");
+export const onCompare = Symbol.for("kvraft.key.onCompare");
+export const hooks = Symbol.for("kvraft.key.hooks");
+export const runMover = Symbol.for("kvraft.key.runMover");
+export const cutRecorder = Symbol.for("kvraft.key.cutRecorder");
+export const onHealed = Symbol.for("kvraft.key.onHealed");
+export const usedBytes = Symbol.for("kvraft.key.usedBytes");
+export const callEnds = Symbol.for("kvraft.key.callEnds");
+export const router = Symbol.for("kvraft.key.router");
+export const isBuffered = Symbol.for("kvraft.key.isBuffered");
+export const prefetch = Symbol.for("kvraft.key.prefetch");
+export const pauseIfLong = Symbol.for("kvraft.key.pauseIfLong");

@@ -139,7 +139,7 @@ export class KvClient implements AsyncDisposable {
         return keyring.secret;
       },
       ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
-      statuses: async () => (await this.statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
+      statuses: async () => (await this.#statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
       clientOf: (other) =>
         new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other }), keyring),
     });
@@ -215,7 +215,11 @@ export class KvClient implements AsyncDisposable {
   }
 
   /** @internal Returns the status of every member, also of those that the program has not named. */
-  async statusOfAll(timeoutMs: number): Promise<Sample[]> {
+  statusOfAll(timeoutMs: number): Promise<Sample[]> {
+    return this.#statusOfAll(timeoutMs);
+  }
+
+  async #statusOfAll(timeoutMs: number): Promise<Sample[]> {
     await this.#members(timeoutMs);
     return this.#statusOf(this.#discovery.members, timeoutMs);
   }
@@ -258,7 +262,7 @@ export class KvClient implements AsyncDisposable {
     checkOptions("canStop", options, CALL_OPTIONS);
     const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
     const { clock } = this.#runtime;
-    const readiness = checkReadiness(() => this.statusOfAll(timeoutMs), clock);
+    const readiness = checkReadiness(() => this.#statusOfAll(timeoutMs), clock);
     return stopVerdict(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
@@ -352,7 +356,7 @@ export class KvClient implements AsyncDisposable {
     const { clock } = this.#runtime;
     const leader = await poll(clock, { intervalMs: RETRY_MS, timeoutMs: deadline - clock.now() }, async (leftMs) => {
       if (leftMs <= 0) return undefined;
-      const answers = await this.statusOfAll(Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5));
+      const answers = await this.#statusOfAll(Math.min(leftMs, DEFAULT_TIMEOUT_MS / 5));
       for (const { id, status } of answers) {
         const group = status?.groups[this.#group];
         if (status !== null && group === undefined) this.#unknownGroup(id, status);

@@ -1,4 +1,11 @@
-import { SnapshotBlob, concatBytes, InvalidArgumentError, InvariantError, type Runtime } from "../runtime/index.js";
+import {
+  Internal,
+  SnapshotBlob,
+  concatBytes,
+  InvalidArgumentError,
+  InvariantError,
+  type Runtime,
+} from "../runtime/index.js";
 import { BlobReader } from "./blob-reader.js";
 
 /**
@@ -140,20 +147,23 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   }
 
   /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */
-  get isBuffered(): boolean {
+  get [Internal.isBuffered](): boolean {
     return this.#bytes.isBuffered;
   }
 
   /** @internal Reads the next chunk into memory, or with `isAll` all remaining ones. */
-  async prefetch(isAll = false): Promise<void> {
+  async [Internal.prefetch](isAll = false): Promise<void> {
     await this.#bytes.buffer(isAll || this.isOld ? Infinity : LENGTH_BYTES);
-    if (this.isBuffered) return;
+    if (this[Internal.isBuffered]) return;
     await this.#bytes.buffer(LENGTH_BYTES + sizeIn(this.#bytes.peek(LENGTH_BYTES)));
   }
 
   /** Whether the snapshot is large enough that a restore should use `for await`. */
   get areMany(): boolean {
-    return !this.isBuffered || (this.#runtime?.atTurnEnd !== undefined && this.#bytes.length > SMALL_SNAPSHOT_BYTES);
+    return (
+      !this[Internal.isBuffered] ||
+      (this.#runtime?.atTurnEnd !== undefined && this.#bytes.length > SMALL_SNAPSHOT_BYTES)
+    );
   }
 
   next(): IteratorResult<Uint8Array, undefined> {
@@ -182,15 +192,15 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   [Symbol.asyncIterator](): AsyncIterator<Uint8Array, undefined> {
     return {
       next: async () => {
-        await this.pauseIfLong();
-        if (!this.isBuffered) await this.prefetch();
+        await this[Internal.pauseIfLong]();
+        if (!this[Internal.isBuffered]) await this[Internal.prefetch]();
         return this.next();
       },
     };
   }
 
   /** @internal Yields to the event loop if the restore has used up its time slice. */
-  async pauseIfLong(): Promise<void> {
+  async [Internal.pauseIfLong](): Promise<void> {
     const { atTurnEnd, clock } = this.#runtime ?? {};
     if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
     await new Promise<void>((resolve) => atTurnEnd(resolve));

@@ -1,4 +1,12 @@
-import { CALL_OPTIONS, checkOptions, integer, InvalidArgumentError, KvraftError, poll } from "../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  integer,
+  Internal,
+  InvalidArgumentError,
+  KvraftError,
+  poll,
+} from "../runtime/index.js";
 import { within, type CallOptions } from "../runtime/index.js";
 import { randomToken } from "../service/internal.js";
 import { checkConfig, checkGroup, type ShardConfig, type ShardGroup } from "./config.js";
@@ -133,11 +141,11 @@ export class ShardController {
   async run(options: Omit<MoveOptions, "timeoutMs"> = {}): Promise<void> {
     checkOptions("run", options, ["signal", "onEvent"]);
     const { signal, onEvent } = options;
-    await this.runMover({ signal, onEvent });
+    await this[Internal.runMover]({ signal, onEvent });
   }
 
   /** @internal Like `run`, with the options that only a node uses. */
-  async runMover({ signal, onEvent, onState }: MoverOptions): Promise<void> {
+  async [Internal.runMover]({ signal, onEvent, onState }: MoverOptions): Promise<void> {
     await new Mover({ ...this.#options, signal, onEvent, onState }).run().catch((error: unknown) => {
       if (signal?.aborted !== true || !(error instanceof KvraftError)) throw error;
     });

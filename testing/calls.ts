@@ -1,7 +1,7 @@
 // Observes the methods of a Clerk. The page shows the calls, and `chaos` learns from them when and for how long a fault hurts.
 
 import { DEFAULT_TTL_MS, KVClerk, type HeldLock, type Lock } from "../kvraft/internal.js";
-import { hashString, type KvraftError } from "../runtime/index.js";
+import { hashString, Internal, type KvraftError } from "../runtime/index.js";
 import { describeData, type RunRecorder, type SimRuntime } from "../sim/internal.js";
 
 type Method = (...args: unknown[]) => unknown;
@@ -145,7 +145,7 @@ export class CallObserver {
   }
 
   #recordEnd(call: number, type: "ok" | "fail" | "info", text: string): void {
-    if (this.#inFlight.delete(call)) this.#context.recorder?.callEnds(call, type, text);
+    if (this.#inFlight.delete(call)) this.#context.recorder?.[Internal.callEnds](call, type, text);
   }
 }
 

@@ -3,7 +3,10 @@ import { clip, MAX_QUOTED_LENGTH } from "./text.js";
 
 type LogMethod = (details: object, message: string) => void;
 
-/** A structured logger. A pino logger satisfies this interface. */
+/**
+ * A structured logger. A pino logger satisfies this interface. If a logger has pino's `child` and `levels`, audit lines go through a
+ * child with the level "info".
+ */
 export interface Logger {
   debug: LogMethod;
   info: LogMethod;

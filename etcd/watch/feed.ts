@@ -4,7 +4,7 @@
 // are missing, because the backlog was full or a snapshot has replaced the state, the backlog holds a gap instead. A gap, or a
 // revision that is too large to collect, makes the watches fall behind, so that they read the history or end as compacted.
 
-import { chargeBytes, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
+import { chargeBytes, Internal, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {
   Dispatcher,
   type ByteString,
@@ -92,7 +92,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     this.subscribe(subscriber, subscriber);
     this.#subscribers.add(subscriber);
     this.#seen = this.#store.revision;
-    this.#store.listener = this;
+    this.#store[Internal.hooks].listener = this;
   }
 
   /** Removes a subscriber, if it is subscribed. */
@@ -100,12 +100,12 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
     if (!this.#subscribers.delete(subscriber)) return;
     this.unsubscribe(subscriber, subscriber);
     // A listener takes all writes off their fast path.
-    if (this.#subscribers.size === 0) this.#store.listener = undefined;
+    if (this.#subscribers.size === 0) this.#store[Internal.hooks].listener = undefined;
   }
 
   /** Stops listening and drops the backlog. */
   close(): void {
-    if (this.#store.listener === this) this.#store.listener = undefined;
+    if (this.#store[Internal.hooks].listener === this) this.#store[Internal.hooks].listener = undefined;
     this.#subscribers.clear();
     for (const pending of this.backlog) this.#charge(pending, -pending.bytes);
   }

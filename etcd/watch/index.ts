@@ -93,7 +93,8 @@ class Hub implements StreamHost {
 
   /** The streams and the feed get a slice each, so that neither can starve the other. */
   readonly #work = (): void => {
-    if (this.isClosed || this.replica.server.defersWhileApplying(this.#work)) return;
+    if (this.isClosed) return;
+    if (!this.replica.server.isReadable) return this.replica.server.whenReadable(this.#work);
     this.slice.renew();
     this.#serveStreams();
     this.slice.renew();

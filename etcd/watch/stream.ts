@@ -117,15 +117,13 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
 
   /** Works until the slice is over, and wakes the stream again if more is left. It yields only inside a page of the history. */
   *work(): Generator<void> {
-    const { replica, slice } = this.#host;
+    const { slice } = this.#host;
     const outbox = this.#outbox;
     let lagging: Iterator<Watch> | undefined;
     while (!this.#isClosed) {
       if (slice.isSpent) return this.#host.wake(this);
       if (this.#holdIfUnconfirmed()) return;
       if (outbox.canFlush) outbox.flush();
-      // The store is empty during a restore.
-      else if (replica.server.isRestoring) return this.#retryLater();
       else if (this.#inbox.isReady && outbox.hasRoom(0)) this.#handle(this.#inbox.shift());
       else if (!outbox.isIdle) return;
       else if (this.#round !== undefined) this.#notifyNext(this.#round);

@@ -8,7 +8,7 @@
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then.
 
 import { Internal, KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
-import { supports, type WallClocks } from "../../service/internal.js";
+import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { setsTtl, withStamp, type Stamp } from "../stamps.js";
@@ -29,8 +29,8 @@ export interface LeaseExpiryOptions {
   readonly readBarrier: () => Promise<unknown>;
   /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
   readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
-  /** See `ReplicatedService.defersWhileApplying`. Within a transaction, a lease may be missing that its rollback brings back. */
-  readonly defersWhileApplying?: (resume: () => void) => boolean;
+  /** Within a paused transaction, a lease may be missing that its rollback brings back. */
+  readonly replica: ReadableState;
   /** Undefined if the store has no users. */
   readonly writers?: Writers | undefined;
   /** Undefined if this server does not count downtime. */
@@ -71,7 +71,7 @@ export class LeaseExpiry implements LeaseListener {
     if (term !== (this.#expiry?.term ?? 0)) this.close();
     if (term === 0) return;
     if (this.#options.leases().size > 0) this.#expiry ??= new Expiry(this.#options, term);
-    else this.#options.defersWhileApplying?.(() => this.check());
+    else if (!this.#options.replica.isReadable) this.#options.replica.whenReadable(() => this.check());
   }
 
   /**
@@ -272,7 +272,10 @@ class Expiry {
   }
 
   #defers(resume: () => void): boolean {
-    return this.#options.defersWhileApplying?.(resume) === true;
+    const { replica } = this.#options;
+    if (replica.isReadable) return false;
+    replica.whenReadable(resume);
+    return true;
   }
 
   /** Resets a lease's deadline to its full TTL from now. */

@@ -6,6 +6,7 @@
 // gives no right, and users may share a lease. A lease that is dedicated to one key has no owner, so attaching to it takes the right
 // to that key.
 
+import { Internal } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
 import { stepsIn, usesLease } from "../command-table.js";
@@ -39,7 +40,7 @@ export interface KvGuard extends Guard<WriteOp, Query> {
    */
   operator?(caller: Caller): string | null;
   /** @internal With this, the leader ends the leases without keys whose owners may not write. */
-  readonly writers?: Writers;
+  readonly [Internal.writers]?: Writers;
 }
 
 /** The denial does not name the key, which the caller may have no right to see. */

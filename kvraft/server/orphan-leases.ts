@@ -5,7 +5,7 @@
 // the store's leader, which also finds what an earlier leader has missed and what has arrived with a shard.
 
 import { KvraftError, type Clock } from "../../runtime/index.js";
-import { supports } from "../../service/internal.js";
+import { supports, type ReadableState } from "../../service/internal.js";
 import { OpKind, type LeaderOp } from "../commands.js";
 import type { Granted, Leases } from "../store/leases.js";
 
@@ -22,8 +22,7 @@ export interface OrphanOptions {
   readonly leases: () => Leases;
   readonly clusterVersion: () => number;
   readonly propose: (op: LeaderOp) => Promise<unknown>;
-  /** See `ReplicatedService.defersWhileApplying`. */
-  readonly defersWhileApplying?: (resume: () => void) => boolean;
+  readonly replica: ReadableState;
   readonly writers: Writers;
   readonly term: number;
   /** The most leases that one entry may name. */
@@ -56,7 +55,7 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
 }
 
 async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]): Promise<void> {
-  const { clusterVersion, maxIds, propose, term, writers } = options;
+  const { clusterVersion, maxIds, propose, replica, term, writers } = options;
   const isEmpty = ({ keyCount, slot }: Granted): boolean => slot >= 0 && keyCount === 0;
   if (!suspects.some(isEmpty)) return;
   // A lease of a new user can arrive here before the user does.
@@ -64,7 +63,7 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
   const orphans = suspects.filter(({ owner = "" }) => !current.has(owner));
   for (let at = 0; at < orphans.length; at += maxIds) {
     // A paused transaction may have deleted keys that its rollback brings back.
-    for (let wait = endOfEntry(options); wait !== undefined; wait = endOfEntry(options)) await wait;
+    while (!replica.isReadable) await new Promise<void>((resolve) => replica.whenReadable(resolve));
     const ids = orphans.slice(at, at + maxIds).flatMap((lease) => (isEmpty(lease) ? lease.id : []));
     if (ids.length === 0) continue;
     // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted too.
@@ -72,11 +71,4 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
       !supports(clusterVersion(), "expireIfEmpty") ? [OpKind.expire, term, ids] : [OpKind.expire, term, ids, true],
     );
   }
-}
-
-/** Returns undefined unless the server has paused within an entry. */
-function endOfEntry({ defersWhileApplying }: OrphanOptions): Promise<void> | undefined {
-  let resume: () => void;
-  const ended = new Promise<void>((resolve) => (resume = resolve));
-  return defersWhileApplying?.(() => resume()) === true ? ended : undefined;
 }

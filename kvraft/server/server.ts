@@ -3,7 +3,7 @@
 //   Put, Append  RPC "Request" → the steps in handlers.ts → Raft → applyCh (rsm.ts) → dedup (sessions.ts) → `KvStore.apply`
 //   Get          RPC "Ask" → the steps in handlers.ts → read barrier (queries.ts) → `StoreHost.answer` → `KvStore.query`
 
-import { checkOptions } from "../../runtime/index.js";
+import { checkOptions, Internal } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
 import {
   HANDLERS,
@@ -141,7 +141,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options)),
     extension?: Extension,
   ) {
-    store.retention = options.retention;
+    store[Internal.hooks].retention = options.retention;
     const streams = new StreamHub({ ...options, store, totals: emptyTotals() });
     super(settingsOf(options, store, () => this.hasCaughtUpAsLeader, extension));
     this.store = store;
@@ -218,8 +218,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
-      defersWhileApplying: (resume) => this.defersWhileApplying(resume),
-      writers: options.guard?.writers,
+      replica: this,
+      writers: options.guard?.[Internal.writers],
       hasOwners: options.guard?.writablePrefix !== undefined,
       catchUp: () => (this.hasCaughtUpAsLeader ? null : this.#passBarrier()),
       begin: () => this[HANDLERS].beginLog(),

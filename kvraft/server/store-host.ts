@@ -1,7 +1,15 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
 // A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 
-import { SLICE_WORK, TimeSlicer, turnsOf, workDone, type Clock, type TimerHandle } from "../../runtime/index.js";
+import {
+  Internal,
+  SLICE_WORK,
+  TimeSlicer,
+  turnsOf,
+  workDone,
+  type Clock,
+  type TimerHandle,
+} from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { supports, type Host } from "../../service/internal.js";
 import {
@@ -77,9 +85,9 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     store.leases.listener = this.#expiry;
     this.#expiry.check();
     store.watchers.onFirst = () => this.#startIdleTimer();
-    streams.defersWhileApplying = log.defersWhileApplying;
-    store.onRestore = () => streams.reset();
-    store.onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
+    streams.replica = log.replica;
+    store[Internal.hooks].onRestore = () => streams.reset();
+    store[Internal.hooks].onWork = store.fanout.onBacklog = () => this.#slicer.defer(this.#work);
   }
 
   /** Call it whenever this server may have gained or lost leadership. */
@@ -217,7 +225,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   #indexHistory(): Promise<void> {
     return new Promise((resolve) => {
       const index = (): void => {
-        if (this.log.defersWhileApplying?.(index) === true) return;
+        if (!this.log.replica.isReadable) return this.log.replica.whenReadable(index);
         if (this.store.history.index(MAX_INDEXED_AT_ONCE)) return void this.#clock.setTimeout(index, 0);
         this.#indexing = undefined;
         resolve();
@@ -228,7 +236,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   readonly #work = (): void => {
-    if (this.log.defersWhileApplying?.(this.#work) === true) return;
+    if (!this.log.replica.isReadable) return this.log.replica.whenReadable(this.#work);
     if (this.store.work()) this.#slicer.defer(this.#work);
   };
 

@@ -18,6 +18,7 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
+import type { ReadableState } from "../../service/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
 import { QueryKind, type Query, type WriteOp } from "../commands.js";
@@ -85,8 +86,7 @@ interface Poll {
 
 export class StreamHub implements StreamHost {
   readonly store: KvStore;
-  /** See `ReplicatedService.defersWhileApplying`. */
-  defersWhileApplying: ((resume: () => void) => boolean) | undefined;
+  replica: ReadableState | undefined;
   readonly totals: StreamTotals;
   readonly #runtime: Runtime;
   readonly #clock: Clock;
@@ -294,7 +294,8 @@ export class StreamHub implements StreamHost {
   }
 
   readonly #work = (): void => {
-    if (this.#isStopped || this.defersWhileApplying?.(this.#work) === true) return;
+    if (this.#isStopped) return;
+    if (this.replica?.isReadable === false) return this.replica.whenReadable(this.#work);
     this.#detachClosed();
     for (const stream of this.#ready) {
       if (this.#slicer.isSpent) break;

@@ -43,6 +43,17 @@ export interface StoreListener {
   onReplaced(): void;
 }
 
+/** What a server sets on its store. */
+interface StoreHooks {
+  /** Called when there is deferred work for `work`. */
+  onWork?: () => void;
+  /** Called after a snapshot has replaced the state. */
+  onRestore?: () => void;
+  listener?: StoreListener | undefined;
+  /** Set it before the first restore. */
+  retention?: Retention | undefined;
+}
+
 /** One slice of deferred work handles this many keys, which takes a few milliseconds. */
 const SLICE_KEYS = 2048;
 
@@ -52,20 +63,17 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   /** @internal A subclass that overrides `restore` may read its chunks synchronously. */
   readonly [Internal.streamsRestore]: boolean = this.restore === KvStore.prototype.restore;
   readonly followsClusterVersion = true;
+  readonly #hooks: StoreHooks = {};
+  /** @internal */
+  readonly [Internal.hooks] = this.#hooks;
   /** @internal */
   readonly fanout: Fanout;
   /** @internal */
   readonly watchers: Watchers;
-  /** @internal Called when there is deferred work for `work`. */
-  onWork: (() => void) | undefined;
-  /** @internal Called after a snapshot has replaced the state. */
-  onRestore: (() => void) | undefined;
-  /** @internal */
-  listener: StoreListener | undefined;
-  /** @internal Set it before the first restore. */
-  retention: Retention | undefined;
-  /** @internal The revisions that a lasting history has lost before they were compacted. */
-  evictedRevisions = 0;
+  // This class uses its internal members by private names, because a subclass may have taken the public ones.
+  readonly #fanout: Fanout;
+  readonly #watchers: Watchers;
+  #evictedRevisions = 0;
   /** The history's limit at the last compaction. So much stays in any case, because Compact does not bind the Clerk. */
   #minHistoryBytes = Infinity;
   #keys = new Keyspace();
@@ -81,8 +89,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   constructor(savedHistoryBytes: number | (() => number) = Infinity, maxReplyBytes = DEFAULT_MAX_REPLY_BYTES) {
     this.#savedHistoryBytes = savedHistoryBytes;
     this.#maxReplyBytes = maxReplyBytes;
-    this.fanout = new Fanout(maxReplyBytes);
-    this.watchers = new Watchers(this.fanout);
+    this.fanout = this.#fanout = new Fanout(maxReplyBytes);
+    this.watchers = this.#watchers = new Watchers(this.#fanout);
   }
 
   /** The number of writes that have changed the store. A transaction counts once; a failed putIf or a no-op delete does not. */
@@ -114,6 +122,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#history;
   }
 
+  /** @internal The revisions that a lasting history has lost before they were compacted. */
+  get evictedRevisions(): number {
+    return this.#evictedRevisions;
+  }
+
   /** @internal */
   get queues(): LockQueues {
     return this.#keys.queues;
@@ -140,7 +153,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
   work(): boolean {
-    return [this.fanout.work(), this.#workOnHistory(), this.#keys.collect(SLICE_KEYS)].includes(true);
+    return [this.#fanout.work(), this.#workOnHistory(), this.#keys.collect(SLICE_KEYS)].includes(true);
   }
 
   #workOnHistory(): boolean {
@@ -154,15 +167,15 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Below cluster version 2 there is no Compact. */
   get #isHistoryLasting(): boolean {
-    return this.retention?.lastsUntilCompacted === true && supports(this.#clusterVersion, "etcdApi");
+    return this.#hooks.retention?.lastsUntilCompacted === true && supports(this.#clusterVersion, "etcdApi");
   }
 
   /** Counts the revisions from `oldest` on that the history has lost although they were not compacted. */
   #countEvictions(oldest: number): void {
     const evicted = this.#history.oldest - Math.max(oldest, this.#keys.compacted);
     if (evicted <= 0 || !this.#isHistoryLasting) return;
-    this.evictedRevisions += evicted;
-    this.retention?.onEvicted(this.#history.oldest);
+    this.#evictedRevisions += evicted;
+    this.#hooks.retention?.onEvicted(this.#history.oldest);
   }
 
   /** @internal Frees all deleted items at once, after which `bytes` is the same on every replica. */
@@ -207,9 +220,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
     switch (query[0]) {
       case QueryKind.entry:
-        return entryAt(this.view, query[EntryQueryAt.key], query[EntryQueryAt.at]);
+        return entryAt(this.#view, query[EntryQueryAt.key], query[EntryQueryAt.at]);
       case QueryKind.list:
-        return list(this.view, query);
+        return list(this.#view, query);
       case QueryKind.changes:
         return this.#changes(query[ChangesQueryAt.prefix], query[ChangesQueryAt.from]);
       case QueryKind.readIndex:
@@ -238,6 +251,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal */
   get view(): StoreView {
+    return this.#view;
+  }
+
+  get #view(): StoreView {
     const history = this.#history;
     const revision = this.#revision;
     const maxReplyBytes = this.#maxReplyBytes;
@@ -249,9 +266,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   #changes(prefix: string, from: number): QueryResult | Promise<QueryResult> {
     if (from === 0) return [this.#revision + 1, []];
-    if (from > this.#revision) return this.watchers.wait(prefix, from);
-    const page = changesFrom(this.view, prefix, from);
-    return page[ChangesResultAt.changes]?.length === 0 ? this.watchers.wait(prefix, page[0]) : page;
+    if (from > this.#revision) return this.#watchers.wait(prefix, from);
+    const page = changesFrom(this.#view, prefix, from);
+    return page[ChangesResultAt.changes]?.length === 0 ? this.#watchers.wait(prefix, page[0]) : page;
   }
 
   // ---- commands -----------------------------------------------------------------------------------------------------------
@@ -284,24 +301,24 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#revision = this.#writer.revision;
     if (op[0] === OpKind.compact && this.#isHistoryLasting) {
       this.#minHistoryBytes = context.limits.historyBytes ?? 0;
-      this.onWork?.();
+      this.#hooks.onWork?.();
     }
     return result;
   }
 
   #writerAt(revision: number): Writer {
     return new Writer(this.#keys, revision, {
-      onGarbage: () => this.onWork?.(),
+      onGarbage: () => this.#hooks.onWork?.(),
       onRevision: (steps, context) => this.#commit(steps, context),
     });
   }
 
   /** Hands a revision to the history and the watches, and empties `steps`. Returns the rest of that work, if any. */
   #commit(steps: Step[], { limits }: WriteContext): Steps | undefined {
-    const spare = this.#isHistoryLasting ? spareBytes(this.retention as Retention, this, this.#history) : 0;
+    const spare = this.#isHistoryLasting ? spareBytes(this.#hooks.retention as Retention, this, this.#history) : 0;
     const historyBytes = (limits.historyBytes ?? 0) + spare;
     const first = steps[0] as Step;
-    if (steps.length > 1 || isRemoval(first) || this.fanout.size > 0 || this.listener !== undefined)
+    if (steps.length > 1 || isRemoval(first) || this.#fanout.size > 0 || this.#hooks.listener !== undefined)
       return this.#commitAll(steps.splice(0), historyBytes);
     // Most writes change one key that is not watched.
     const { oldest } = this.#history;
@@ -313,7 +330,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   *#commitAll(steps: readonly Step[], historyBytes: number): Steps {
-    const { fanout, view } = this;
+    const fanout = this.#fanout;
+    const view = this.#view;
     const changes = new Changeset(this.#writer.revision);
     for (const step of steps) {
       changes.add(step);
@@ -325,11 +343,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       changes,
       view,
       historyBytes,
-      supports(this.#clusterVersion, "boundedWork") && this.onWork !== undefined,
+      supports(this.#clusterVersion, "boundedWork") && this.#hooks.onWork !== undefined,
     );
     this.#countEvictions(oldest);
     const rows = fanout.size === 0 ? undefined : yield* rowsOf(changes, fanout, view);
-    if (this.listener !== undefined) yield* this.listener.onChanges(changes);
+    if (this.#hooks.listener !== undefined) yield* this.#hooks.listener.onChanges(changes);
     // No pause may come between these two, or a long poll that times out would skip the revision.
     this.#endRevision();
     if (rows !== undefined) fanout.publish(changes.revision, rows);
@@ -338,7 +356,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   #endRevision(): void {
     this.#revision = this.#writer.revision;
     // Without a server that calls `work`, the writes themselves collect the garbage.
-    if (this.onWork === undefined) this.#keys.collect(1);
+    if (this.#hooks.onWork === undefined) this.#keys.collect(1);
   }
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
@@ -346,11 +364,15 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
   snapshot(): Iterable<Uint8Array> {
     const saved = this.#savedHistoryBytes;
-    return this.snapshotWith(typeof saved === "number" ? saved : saved());
+    return this.#snapshotWith(typeof saved === "number" ? saved : saved());
   }
 
   /** @internal Like `snapshot`, with at most this many bytes of history. */
   snapshotWith(historyBytes: number): Iterable<Uint8Array> {
+    return this.#snapshotWith(historyBytes);
+  }
+
+  #snapshotWith(historyBytes: number): Iterable<Uint8Array> {
     const { items, leases } = this.#keys;
     const { oldest, changes } = this.#history.newest(historyBytes);
     const header = headerOf(this.#keys, this.#revision, oldest, this.#clusterVersion);
@@ -364,7 +386,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   restore(chunks: Iterable<Uint8Array>): void | Promise<void> {
     const restored = this[Internal.beginRestore]();
-    restored.retention = this.retention;
+    restored.retention = this.#hooks.retention;
     if (chunks instanceof SnapshotChunks && chunks.areMany) return this.#restoreInSlices(chunks, restored);
     for (const chunk of chunks) restored.add(chunk);
     while (restored.finish());
@@ -379,7 +401,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#writer = this.#writerAt(this.#revision);
     this.leases.listener = listener;
     for await (const chunk of chunks) restored.add(chunk);
-    while (restored.finish()) await chunks.pauseIfLong();
+    while (restored.finish()) await chunks[Internal.pauseIfLong]();
     this[Internal.adopt](restored);
   }
 
@@ -398,8 +420,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#clusterVersion = restored.clusterVersion;
     this.leases.listener = listener;
     listener?.onReplaced();
-    this.onRestore?.();
-    this.listener?.onReplaced();
-    this.watchers.askAgain((prefix, from) => this.#changes(prefix, from));
+    this.#hooks.onRestore?.();
+    this.#hooks.listener?.onReplaced();
+    this.#watchers.askAgain((prefix, from) => this.#changes(prefix, from));
   }
 }

@@ -324,10 +324,7 @@ export class Assembly implements NodeParts {
     return {
       onElection: (...args) => void (isListed && events.onElection(...args)),
       onLeader: (...args) => void (isListed && events.onLeader(...args)),
-      onSnapshot: (group, index, bytes, isInstalled) => {
-        if (isInstalled) this.backups.releaseGroup(group);
-        if (isListed) events.onSnapshot(group, index, bytes, isInstalled);
-      },
+      onSnapshot: (...args) => void (isListed && events.onSnapshot(...args)),
       // A failure of the whole node is reported once for each group that the program knows.
       onFailure: (group, error) => {
         if (isListed || ![...this.listed.values()].some(({ failure }) => failure === error))

@@ -3,7 +3,7 @@
 
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
-import { concatBytes, decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
+import { concatBytes, decode, encode, Internal, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SINCE, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import { clusterTag, FIRST_RULES } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
@@ -113,7 +113,7 @@ const NO_HISTORY: Retention = {
 
 export async function replayStore(group: BackupGroup, retention = NO_HISTORY): Promise<LoadedStore> {
   const store = new GroupStore(0);
-  store.retention = retention;
+  store[Internal.hooks].retention = retention;
   const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
   const end = endOf(group);
   return {

@@ -5,9 +5,9 @@
 // number and their idle time are bounded.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
+import { InvalidArgumentError, isCount, KvraftError, onAbort } from "../../runtime/index.js";
 import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
-import { StateMachineError } from "../../service/internal.js";
+import { StateMachineError, type ReadableState } from "../../service/internal.js";
 import { MAP_SHARD, NodeShardServer } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { GroupStatus } from "../protocol/status.js";
@@ -31,7 +31,7 @@ export interface SendingGroup {
   readonly leader: number | null;
   readonly kv?: object | null;
   readonly raft: { getState(): { readonly term: number } };
-  readonly service: {
+  readonly service: ReadableState & {
     readonly state: Capturable;
     readonly lastApplied: number;
     read<T>(query: () => T, options?: CallOptions): Promise<T>;
@@ -58,6 +58,7 @@ interface Transfer {
   readonly group: string;
   readonly opened: Opened;
   readonly capture: Capture;
+  readonly stopListening: () => void;
   /** The last piece and its number, for a client that did not get the reply. */
   piece: Piece | null;
   number: number;
@@ -104,11 +105,6 @@ export class BackupSender {
     return this.#transfers.size;
   }
 
-  /** Releases a group's captures when it installs a leader's snapshot, because the heap may not hold two whole states. */
-  releaseGroup(name: string): void {
-    for (const [key, { group }] of this.#transfers) if (group === name) this.#release(key);
-  }
-
   close(): void {
     this.#isClosed = true;
     for (const key of this.#transfers.keys()) this.#release(key);
@@ -153,14 +149,21 @@ export class BackupSender {
     if (this.#isClosed) throw new KvraftError("STOPPED", `node ${config.myid} is closing`);
     this.#makeRoom();
     const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
-    const capture = new Capture(
-      freezeForEtcd?.() ?? ofMachine(name, () => buffersOf(service.state)),
-      clock,
-      pieceBytes,
-    );
+    const { view, signal } = service.freeze(freezeForEtcd ?? (() => ofMachine(name, () => buffersOf(service.state))));
+    const capture = new Capture(view, clock, pieceBytes);
+    const stopListening = onAbort(signal, () => this.#release(key));
     const format = freezeForEtcd && ({ format: "etcd" } as const);
     const opened = { index: service.lastApplied, term: raft.getState().term, ...format, ...roleOf(kv) };
-    const transfer: Transfer = { group: name, opened, capture, piece: null, number: -1, usedAtMs: 0, timer: null };
+    const transfer: Transfer = {
+      group: name,
+      opened,
+      capture,
+      stopListening,
+      piece: null,
+      number: -1,
+      usedAtMs: 0,
+      timer: null,
+    };
     this.#transfers.set(key, transfer);
     this.#touch(key, transfer);
     return transfer;
@@ -179,7 +182,7 @@ export class BackupSender {
   #pull(key: string, number: unknown): Piece {
     const transfer = this.#transfers.get(key);
     if (transfer === undefined) {
-      const why = "it restarted, it replaced its state with a leader's snapshot, or the reader stalled for too long";
+      const why = "it restarted, it replaced its state with another node's, or the reader stalled for too long";
       const what = `node ${this.#options.config.myid} has dropped this backup: ${why}; take the backup again`;
       throw new BackupError("BACKUP_INTERRUPTED", what);
     }
@@ -209,6 +212,7 @@ export class BackupSender {
   #release(key: string): null {
     const transfer = this.#transfers.get(key);
     this.#transfers.delete(key);
+    transfer?.stopListening();
     if (transfer?.timer) this.#options.clock.clearTimeout(transfer.timer);
     try {
       transfer?.capture.close();

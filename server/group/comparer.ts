@@ -5,7 +5,7 @@
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { InvalidArgumentError, isCount, KvraftError, withDeadline } from "../../runtime/index.js";
+import { Internal, InvalidArgumentError, isCount, KvraftError, onAbort, withDeadline } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { supports, type ReplicatedService } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -74,7 +74,7 @@ export class Comparer {
   constructor(options: ComparerOptions) {
     this.#options = options;
     this.#log = options.replica.raft;
-    options.replica.state.onCompare = (index, isUrgent) => this.#onEntry(index, isUrgent);
+    options.replica.state[Internal.onCompare] = (index, isUrgent) => this.#onEntry(index, isUrgent);
     this.service = makeService(REPLICA_SERVICE, {
       Compare: async () => [await this.#propose(true)],
       Digest: (args) => {
@@ -207,14 +207,12 @@ export class Comparer {
 
   async #hash(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<string> {
     const { clock, replica } = this.#options;
-    const onProgress = (bytes: number): void => {
-      comparison.bytes = bytes;
-      // The heap may not hold the view of the old state beside a new one.
-      if (replica.isRestoring) this.#cancel.abort();
-    };
+    const onProgress = (bytes: number): number => (comparison.bytes = bytes);
     const paced = isUrgent ? URGENT_SHARE : BACKGROUND_SHARE;
     const share = replica.state.hasStableSnapshots ? paced : 1;
-    const digest = await digestOf(replica.state.canonicalSnapshot(), { clock, signal, share, onProgress });
+    const frozen = replica.freeze(() => replica.state.canonicalSnapshot());
+    const stopListening = onAbort(frozen.signal, () => this.#cancel.abort());
+    const digest = await digestOf(frozen.view, { clock, signal, share, onProgress }).finally(stopListening);
     comparison.digest = digest;
     this.#digests.set(comparison.index, digest);
     if (this.#digests.size > KEPT_DIGESTS) this.#digests.delete(Math.min(...this.#digests.keys()));

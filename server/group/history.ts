@@ -1,7 +1,7 @@
 // How much of a key/value group's history a node keeps in memory and in its snapshots.
 
 import type { KVServer, Retention } from "../../kvraft/internal.js";
-import type { Clock } from "../../runtime/index.js";
+import { Internal, type Clock } from "../../runtime/index.js";
 import type { Logger } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import type { ResolvedNode } from "../config/config.js";
@@ -38,7 +38,7 @@ function evictionWarning(group: string, clock: Clock, logger: Logger): Retention
 /** Returns how many bytes of history the next snapshot may hold: all, the part within the cluster's limit, or none. */
 export function savedHistoryBytes(server: KVServer, space: GroupSpaceGate): number {
   const { historyBytes, limits } = server.status();
-  const isLasting = server.store.retention?.lastsUntilCompacted === true;
+  const isLasting = server.store[Internal.hooks].retention?.lastsUntilCompacted === true;
   // Release 0.2.0 restores all the history in a snapshot, whether or not it has the memory.
   const maySaveAll = !isLasting || supports(server.versions.cluster, "memoryBudget");
   if (maySaveAll && space.hasRoomForHistory(historyBytes)) return Infinity;

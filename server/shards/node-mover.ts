@@ -1,4 +1,4 @@
-import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { MoveEvent, ShardMapState } from "../../shards/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
@@ -98,7 +98,7 @@ export class NodeMover {
       abandonKeeper.notice(state);
     };
     const userKeeper = accounts && new UserKeeper({ ...accounts, routes: routes(), clock, logger });
-    const moving = routes().controller().runMover({ signal, onEvent, onState });
+    const moving = routes().controller()[Internal.runMover]({ signal, onEvent, onState });
     Promise.all([moving, keeper.run(signal), userKeeper?.run(signal)]).catch((err: unknown) => {
       if (signal.aborted) return;
       // A damaged map must not stop the node, which may also serve shards.

@@ -8,7 +8,7 @@ import {
   type Touched,
 } from "../../kvraft/internal.js";
 import type { Caller } from "../../labrpc/internal.js";
-import { errorOf, KvraftError, poll, type Clock } from "../../runtime/index.js";
+import { errorOf, Internal, KvraftError, poll, type Clock } from "../../runtime/index.js";
 import { NotPermittedError } from "../../service/internal.js";
 import { quote, type Logger } from "../../transport/index.js";
 import { AuditLog } from "../audit/audit-log.js";
@@ -42,7 +42,7 @@ export class Access {
       this.logDenial(caller, "manage shards");
       return `${nameOf(caller)} may not manage shards: that requires the operator role`;
     },
-    writers: {
+    [Internal.writers]: {
       has: (name) => mayWrite(this.users.find(name)),
       read: async () => new Set((await this.#readUsers()).filter(mayWrite).map(({ name }) => name)),
     },

@@ -1,4 +1,4 @@
-import type { Clock, LastReply, Random, Runtime } from "../../runtime/index.js";
+import { Internal, type Clock, type LastReply, type Random, type Runtime } from "../../runtime/index.js";
 import type { Call } from "./call.js";
 import type { Servers } from "./copy.js";
 import type { Method } from "../messages.js";
@@ -31,7 +31,7 @@ export interface BatcherOptions {
 /** The part of a state machine that tells which version a command needs. */
 export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
   /** @internal Like `minRules`, for a query. */
-  minQueryRules?(query: never): number;
+  [Internal.minQueryRules]?(query: never): number;
   /** The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own. */
   localRules?(): number;
 }

@@ -1,4 +1,11 @@
-import { forkRandom, getOrMake, InvalidArgumentError, realClockOf, type Runtime } from "../../runtime/index.js";
+import {
+  forkRandom,
+  getOrMake,
+  Internal,
+  InvalidArgumentError,
+  realClockOf,
+  type Runtime,
+} from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { bytesOf, type Call, type CallOwner, type CallRouter } from "./call.js";
 import { CommandBatcher } from "./command-batcher.js";
@@ -77,12 +84,13 @@ export class BatcherPool {
   readonly #idlePollers: LongPoller[] = [];
   #roundRobin = 0;
   /** @internal Once it is set, the pool's clients send all calls through it. */
-  router: CallRouter | undefined;
+  [Internal.router]: CallRouter | undefined;
 
   constructor(options: BatcherPoolOptions, targetSize: number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
-    if (servers.length === 0) this.router = options.makeRouter?.();
-    if (servers.length === 0 && !this.router) throw new InvalidArgumentError("a client needs at least one server");
+    if (servers.length === 0) this[Internal.router] = options.makeRouter?.();
+    if (servers.length === 0 && !this[Internal.router])
+      throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
     const clock = realClockOf(runtime.clock);
     this.#targetSize = targetSize;
@@ -166,7 +174,7 @@ export class BatcherPool {
   async close(): Promise<void> {
     try {
       const closing = this.#commands.map((batcher) => batcher.leave());
-      await Promise.all(this.router === undefined ? closing : [...closing, this.router.close()]);
+      await Promise.all(this[Internal.router] === undefined ? closing : [...closing, this[Internal.router].close()]);
     } finally {
       for (const batcher of [...this.#commands, ...this.#queries, ...this.#urgent, ...this.#idlePollers.splice(0)])
         batcher.close();
@@ -180,7 +188,7 @@ export class BatcherPool {
    * applies none of the copies that are still in flight. Each long poll follows when it is redirected itself.
    */
   #redirect(denied: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
-    const router = (this.router ??= makeRouter?.());
+    const router = (this[Internal.router] ??= makeRouter?.());
     if (router === undefined) return false;
     const batchers = [...this.#commands, ...this.#queries, ...this.#urgent, denied];
     for (const call of batchers.flatMap((batcher) => batcher.takeAll())) router.add(call);

@@ -1,4 +1,12 @@
-import { closeWithin, decode, encode, EncodeError, InvalidArgumentError, refusal } from "../../runtime/index.js";
+import {
+  closeWithin,
+  decode,
+  encode,
+  EncodeError,
+  Internal,
+  InvalidArgumentError,
+  refusal,
+} from "../../runtime/index.js";
 import {
   CALL_OPTIONS,
   checkOptions,
@@ -175,7 +183,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** @internal The router that relays this client's calls, if the service has turned out to be sharded. */
   get router(): CallRouter | undefined {
-    return this.#pool.router;
+    return this.#pool[Internal.router];
   }
 
   /** Submits a command, and resolves to the result of applying it. */
@@ -352,9 +360,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    */
   #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
     const pool = this.#pool;
-    if (pool.router !== undefined) {
+    if (pool[Internal.router] !== undefined) {
       if (isCommand) this.#commands++;
-      return pool.router;
+      return pool[Internal.router];
     }
     if (!isCommand) {
       if (isUrgent === true) return pool.forUrgent(bytes);
@@ -373,11 +381,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
-    if (this.#order.enter(call)) (this.#pool.router ?? call.carrier).add(call);
+    if (this.#order.enter(call)) (this.#pool[Internal.router] ?? call.carrier).add(call);
   }
 
   readonly #sendAll = (calls: readonly Call[]): void => {
-    for (const call of calls) (this.#pool.router ?? call.carrier).add(call);
+    for (const call of calls) (this.#pool[Internal.router] ?? call.carrier).add(call);
   };
 
   readonly #owner: CallOwner = {
@@ -399,7 +407,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block that command.
       this.#sendAll(this.#order.leave(call));
       call.key = undefined;
-      call.carrier = this.#pool.router ?? this.#pool.forLongPoll();
+      call.carrier = this.#pool[Internal.router] ?? this.#pool.forLongPoll();
       call.carrier.add(call);
     },
     onRouted: () => this.#openBarrier(),

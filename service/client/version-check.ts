@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from "../../runtime/index.js";
+import { Internal, InvalidArgumentError } from "../../runtime/index.js";
 import { VersionError } from "../errors.js";
 import { OkReplyAt, Status } from "../messages.js";
 import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
@@ -38,7 +38,11 @@ export class VersionCheck {
     const { gate } = this.#options;
     if (call.isOver) return 0;
     try {
-      return (call.isCommand ? gate?.minRules?.(call.what as never) : gate?.minQueryRules?.(call.what as never)) ?? 0;
+      return (
+        (call.isCommand
+          ? gate?.minRules?.(call.what as never)
+          : gate?.[Internal.minQueryRules]?.(call.what as never)) ?? 0
+      );
     } catch (cause) {
       fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
       return 0;

@@ -5,9 +5,10 @@
 // the next chunks only, not for the end of the snapshot, so writers slow down but do not stall.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
-import type { Runtime } from "../../runtime/index.js";
+import { Internal, type Runtime } from "../../runtime/index.js";
 import { joinChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
+import type { ReadableState } from "./state-access.js";
 
 /** A snapshot starts at this fraction of the target log size, leaving room for unapplied entries, which cannot be compacted. */
 const SNAPSHOT_AT = 0.75;
@@ -17,7 +18,6 @@ const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
 const UNTHROTTLED_GAIN = 1 / 4;
 /** New entries wait if the log gains more than this for each byte, beyond a burst of this fraction of `maxRaftState`. */
 const MAX_GAIN = 1 / 2;
-const SUPERSEDED = new Error("a newer snapshot has replaced the state");
 
 /** The settings are those of `ServerOptions`. */
 interface CompactionOptions {
@@ -30,10 +30,11 @@ interface CompactionOptions {
 /** The server whose log is compacted. */
 interface Compacted {
   readonly log: ReplicatedLog;
-  readonly applying: Promise<void> | null;
+  readonly [Internal.access]: ReadableState;
+  readonly [Internal.applying]: Promise<void> | null;
   readonly lastApplied: number;
   readonly isRestoring: boolean;
-  readonly isRebuilding: boolean;
+  readonly [Internal.isRebuilding]: boolean;
 }
 
 export class Compaction {
@@ -53,8 +54,6 @@ export class Compaction {
   #gainFrom = 0;
   /** The bytes that the snapshot in progress has written. */
   #writtenBytes = 0;
-  /** Whether a restore has begun since that snapshot did. The snapshot then ends, because it keeps the old state in memory. */
-  #isSuperseded = false;
 
   /** `begin` is called when a snapshot is due, and must call `snapshot`. */
   constructor(server: Compacted, machine: Replicated<never, unknown>, options: CompactionOptions, begin: () => void) {
@@ -80,7 +79,7 @@ export class Compaction {
     if (this.#saving !== null && this.#gain() > MAX_GAIN * (maxRaftState + this.#writtenBytes)) return true;
     // No snapshot can compact entries that are not applied yet. A rebuild applies nothing until the group has committed more.
     const usualBytes = 2 * this.#targetBytes + maxRaftState;
-    if (this.#log.stateSize() <= usualBytes || this.#server.isRebuilding) return false;
+    if (this.#log.stateSize() <= usualBytes || this.#server[Internal.isRebuilding]) return false;
     const { appliedIndex, commitIndex } = this.#log.status();
     return appliedIndex < commitIndex;
   };
@@ -94,7 +93,7 @@ export class Compaction {
     const index = this.#server.lastApplied;
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
-    while (this.#server.applying !== null) await this.#server.applying;
+    while (this.#server[Internal.applying] !== null) await this.#server[Internal.applying];
     // The last snapshot already covers everything applied, so a new one is not needed. One follows each rebuild, too.
     if (index <= this.#log.status().lastIncludedIndex || this.#server.isRestoring) return;
     this.#saving ??= this.#save().finally(() => (this.#saving = null));
@@ -107,18 +106,17 @@ export class Compaction {
     this.#newEntries = 0;
     const index = this.#server.lastApplied;
     const machine = this.#machine;
-    const chunks = machine.snapshot();
+    const { view: chunks, signal } = this.#server[Internal.access].freeze(() => machine.snapshot());
     this.#gainFrom = Math.max(this.#log.stateSize(), this.#targetBytes);
     this.#writtenBytes = 0;
     const isBehind = (): boolean => this.#gain() > UNTHROTTLED_GAIN * this.#writtenBytes;
     const stream = machine.hasStableSnapshots
       ? streamChunks(chunks, this.#options.runtime, machine.pieceBytes, isBehind)
       : joinChunks(chunks);
-    this.#isSuperseded = false;
     try {
-      await this.#log.saveSnapshot(index, this.#counted(stream));
+      await this.#log.saveSnapshot(index, this.#counted(stream, signal));
     } catch (error) {
-      if (error === SUPERSEDED) return;
+      if (signal.aborted && error === signal.reason) return;
       throw error;
     }
     this.#snapshotBytes = this.#writtenBytes;
@@ -126,9 +124,12 @@ export class Compaction {
     if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.#log.status().lastIndex;
   }
 
-  async *#counted(buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *#counted(
+    buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
     for await (const buffer of buffers) {
-      if (this.#isSuperseded) throw SUPERSEDED;
+      signal.throwIfAborted();
       this.#writtenBytes += buffer.length;
       yield buffer;
     }
@@ -137,7 +138,6 @@ export class Compaction {
   /** Notes that the state is being restored from a snapshot of this size. */
   onRestore(index: number, bytes: number): void {
     this.#snapshotBytes = bytes;
-    this.#isSuperseded = true;
     if (this.#backlogEnd <= index) this.#backlogEnd = Infinity;
   }
 

@@ -1,7 +1,7 @@
 // The RPC handlers of a replicated service. A request is parsed once, and then passes the steps that `serve` lists. A write ends
 // in the log (proposal-batcher.ts, proposer.ts), and a read in the local state, after a read barrier (queries.ts).
 
-import { RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { Internal, RingMap, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { END_SESSION, EntryKind, NO_SESSION, parseFields, REGISTER } from "../entries.js";
 import type { Entry, Proof, Slot } from "../entries.js";
@@ -205,13 +205,13 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   // ---- the leader, as queries.ts needs it ---------------------------------------------------------------------------------
 
-  readonly isApplying = (): boolean => this.#rsm.applying !== null;
+  readonly isApplying = (): boolean => this.#rsm[Internal.applying] !== null;
   readonly isReady = (): boolean => !this.#rsm.isRestoring && this.#rsm.failure === null;
-  readonly confirmLeadership = (): Promise<void> | undefined => this.#rsm.log.confirmLeadership?.();
+  readonly confirmLeadership = (): Promise<void> | undefined => this.#rsm.log[Internal.confirmLeadership]?.();
   readonly #onError = (error: unknown): Reply => replyToError(this.#rsm.log, error);
 
   afterEntry(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
-    return this.#rsm.applying?.then(() => this.afterEntry(reply), this.#onError) ?? reply();
+    return this.#rsm[Internal.applying]?.then(() => this.afterEntry(reply), this.#onError) ?? reply();
   }
 
   confirm(): Promise<Reply | null> {

@@ -1,7 +1,7 @@
 // The leader's way into the log: it proposes entries, turns their outcomes into replies, and keeps the log's time and size limits
 // up to date.
 
-import type { Clock } from "../../runtime/index.js";
+import { Internal, type Clock } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
 import { EntryKind } from "../entries.js";
@@ -73,7 +73,7 @@ export class Proposer<C, R> {
 
   /** Like `propose`, for the commands of clients, which also wait while the log is at its bound. Other entries overtake them. */
   proposeCommands<T>(entry: Entry<C>, onResults: (results: Results) => T): Promise<T | Reply> {
-    const { gate } = this.#rsm;
+    const gate = this.#rsm[Internal.gate];
     return gate.isOpen ? this.propose(entry, onResults) : gate.hold(() => this.propose(entry, onResults));
   }
 
@@ -126,7 +126,7 @@ export class Proposer<C, R> {
   refuseUnlessLeader(): Reply | null {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.#log, failure);
-    if (this.#rsm.isRebuilding) return [Status.notLeader, this.#log.id, this.#rsm.otherLeader];
+    if (this.#rsm[Internal.isRebuilding]) return [Status.notLeader, this.#log.id, this.#rsm[Internal.otherLeader]];
     return this.#log.getState().isLeader ? null : [Status.notLeader, this.#log.id, this.#log.leaderHint()];
   }
 }

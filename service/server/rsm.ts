@@ -29,6 +29,7 @@ import { ApplySlices } from "./apply-slices.js";
 import { Compaction } from "./compaction.js";
 import { Rebuild, type RebuildSource, type StateCopy } from "./rebuild.js";
 import type { MakeLog, ServerOptions } from "./rsm-options.js";
+import { StateAccess } from "./state-access.js";
 
 export type { MakeLog, ServerOptions };
 
@@ -51,7 +52,9 @@ export class Rsm<E, R> {
   /** The consensus log. The caller must register its service with the server's RPC layer. */
   readonly log: ReplicatedLog;
   /** @internal Holds the writes of clients while this server leads and its log has reached its bound. */
-  readonly gate: Gate;
+  readonly [Internal.gate]: Gate;
+  /** @internal */
+  readonly [Internal.access] = new StateAccess(() => this.#change ?? this.#rebuild?.done ?? null);
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
   readonly #rejections: TimeSlicer;
@@ -71,7 +74,7 @@ export class Rsm<E, R> {
   readonly #drainWaiters = new Queue<() => void>();
   #lastApplied = 0;
   /** @internal Called after each run of applied entries, and after a snapshot was installed. */
-  onApplied: (() => void) | undefined;
+  [Internal.onApplied]: (() => void) | undefined;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
   #rebuild: Rebuild | null = null;
@@ -94,7 +97,7 @@ export class Rsm<E, R> {
     this.#rejections = new TimeSlicer(REJECT_SLICE, turnsOf(this.#runtime.clock));
     this.#compaction = new Compaction(this, machine, options, () => this.#beginSnapshot());
     const { isFull } = this.#compaction;
-    this.gate = new Gate(this.#runtime.clock, () => isFull() && this.log.getState().isLeader);
+    this[Internal.gate] = new Gate(this.#runtime.clock, () => isFull() && this.log.getState().isLeader);
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
     this.#onFailure = options.onFailure;
     const { snapshot } = persister.load();
@@ -125,8 +128,13 @@ export class Rsm<E, R> {
     return this.#restoring !== null || this.#rebuild !== null;
   }
 
+  /** The end of the restore or the paused entry in progress, if there is one. */
+  get #change(): Promise<void> | null {
+    return this.#restoring ?? this.#slices.applying;
+  }
+
   /** @internal See `ApplySlices.applying`. The state machine must not be read while this is not null. */
-  get applying(): Promise<void> | null {
+  get [Internal.applying](): Promise<void> | null {
     return this.#slices.applying;
   }
 
@@ -136,12 +144,12 @@ export class Rsm<E, R> {
   }
 
   /** @internal See `rebuild`. */
-  get isRebuilding(): boolean {
+  get [Internal.isRebuilding](): boolean {
     return this.#rebuild !== null;
   }
 
   /** @internal The leader, unless that is this server. A server that is being rebuilt may lead for a moment, but serves nothing. */
-  get otherLeader(): number | null {
+  get [Internal.otherLeader](): number | null {
     const leader = this.log.leaderHint();
     return leader === this.log.id ? null : leader;
   }
@@ -160,7 +168,7 @@ export class Rsm<E, R> {
    */
   submit(entry: E): Promise<R> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
-    if (this.#rebuild !== null) return Promise.reject(new NotLeaderError(this.otherLeader));
+    if (this.#rebuild !== null) return Promise.reject(new NotLeaderError(this[Internal.otherLeader]));
     if (this.#isOverloaded()) return Promise.reject(new OverloadedError(this.#pendingBytes, this.#maxPendingBytes));
     return new Promise((resolve, reject) => {
       try {
@@ -186,9 +194,9 @@ export class Rsm<E, R> {
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
     checkOptions("read", options, CALL_OPTIONS);
     if (this.#rebuild === null) await this.log.readBarrier(options);
-    while ((this.#restoring ?? this.applying) !== null) await (this.#restoring ?? this.applying);
+    while (this.#change !== null) await this.#change;
     if (this.#failure) throw this.#failure;
-    if (this.#rebuild !== null) throw new NotLeaderError(this.otherLeader);
+    if (this.#rebuild !== null) throw new NotLeaderError(this[Internal.otherLeader]);
     return query();
   }
 
@@ -219,6 +227,7 @@ export class Rsm<E, R> {
   rebuild(source: RebuildSource): Promise<void> {
     this.#rebuild ??= new Rebuild(this.#replaceState(source), () => (this.#rebuild = null));
     for (const [index] of this.#waiters) this.#reject(index, true);
+    this[Internal.access].endViews();
     return this.#rebuild.done;
   }
 
@@ -227,7 +236,7 @@ export class Rsm<E, R> {
     try {
       withhold();
       // A restore or an entry in progress must end first, and the apply loop must have seen that.
-      while ((this.#restoring ?? this.applying) !== null) await (this.#restoring ?? this.applying);
+      while (this.#change !== null) await this.#change;
       withhold();
       const copy = await source(this.#lastApplied);
       if (copy !== null) await this.#install(copy);
@@ -293,14 +302,14 @@ export class Rsm<E, R> {
   }
 
   #pause(): Promise<void> {
-    this.onApplied?.();
+    this[Internal.onApplied]?.();
     return this.#slices.pause();
   }
 
   #onRunEnded(): void {
     this.#slices.onRunEnded(this.#lastApplied);
     this.#compaction.snapshotIfCaughtUp();
-    this.onApplied?.();
+    this[Internal.onApplied]?.();
   }
 
   async #install({ index: last, data }: StateCopy): Promise<void> {
@@ -317,6 +326,7 @@ export class Rsm<E, R> {
     const fail = (cause: unknown): never => {
       throw failed(`restore ${name}`, cause);
     };
+    this[Internal.access].endViews();
     this.#compaction.onRestore(index, data.length);
     const restore = (chunks: SnapshotChunks): void | Promise<void> => this.#machine.restore(chunks, index);
     if (!data.isInMemory) {
@@ -410,7 +420,7 @@ export class Rsm<E, R> {
     this.#waiters.clear();
     this.#pendingBytes = 0;
     this.#wakeDrained();
-    this.gate.flush();
+    this[Internal.gate].flush();
   }
 
   /** Stops the server for good. Applying entries after a failed apply or restore would make this replica diverge. */

@@ -2,7 +2,7 @@
 // sessions (sessions.ts), which deduplicate retries, on their way to the state machine. The leader also writes versions, its clock
 // and its size limits into the log, so that all replicas agree.
 
-import type { CallOptions } from "../../runtime/index.js";
+import { Internal, type CallOptions } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { needsUniqueIndexes } from "../deprecated-machine.js";
@@ -14,6 +14,7 @@ import { handlerOptionsOf, maxVersionsOf, type ServiceOptions } from "./options.
 import type { RebuildSource } from "./rebuild.js";
 import { Rsm } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
+import type { Frozen } from "./state-access.js";
 import { NO_LIMITS, type StateLimits } from "../state-machine.js";
 import { FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
 import type { Versions } from "../versions.js";
@@ -26,7 +27,7 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 /** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
 const MIN_LAG_LIMIT_MS = 1000;
 
-type StateView = "snapshot" | "hasStableSnapshots" | "canonicalSnapshot" | "isComparable" | "onCompare";
+type StateView = "snapshot" | "hasStableSnapshots" | "canonicalSnapshot" | "isComparable" | typeof Internal.onCompare;
 
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {
@@ -55,13 +56,14 @@ export class ReplicatedService<C, R, Q, A> {
     this.raft = this.#rsm.log;
     const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
     this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
-    this.isBatching = !needsUniqueIndexes(stateMachine);
+    const isBatching = !needsUniqueIndexes(stateMachine);
+    this.isBatching = isBatching;
     const parts = {
       state: this.#state,
       rsm: this.#rsm,
       upgrader: this.#startUpgrader(options, max, electionTimeoutMaxMs),
     };
-    this[HANDLERS] = new Handlers(checked, { ...parts, clock: runtime.clock, limits, idleMs }, this.isBatching);
+    this[HANDLERS] = new Handlers(checked, { ...parts, clock: runtime.clock, limits, idleMs }, isBatching);
     this.service = this[HANDLERS].serve();
   }
 
@@ -103,7 +105,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal Whether the state may be read: no snapshot is being restored, and no entry is half applied. */
   get isReadable(): boolean {
-    return !this.#rsm.isRestoring && this.#rsm.applying === null;
+    return this.#rsm[Internal.access].isReadable;
   }
 
   /** @internal See `ApplySlices.isBacklogged`. */
@@ -111,10 +113,14 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.isBacklogged;
   }
 
-  /** @internal If an entry is half applied, returns true and calls `resume` after it, unless the server stops first. */
-  defersWhileApplying(resume: () => void): boolean {
-    this.#rsm.applying?.then(resume, () => {});
-    return this.#rsm.applying !== null;
+  /** @internal See `StateAccess.whenReadable`. */
+  whenReadable(read: () => void): void {
+    this.#rsm[Internal.access].whenReadable(read);
+  }
+
+  /** @internal See `StateAccess.freeze`. */
+  freeze<T>(capture: () => T): Frozen<T> {
+    return this.#rsm[Internal.access].freeze(capture);
   }
 
   /** Entries that were submitted here and are not applied yet, and their bytes. */
@@ -135,7 +141,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal See `Rsm.rebuild`. */
   get isRebuilding(): boolean {
-    return this.#rsm.isRebuilding;
+    return this.#rsm[Internal.isRebuilding];
   }
 
   /** @internal See `Rsm.rebuild`. */
@@ -145,7 +151,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal See `Rsm.onApplied`. */
   set onApplied(listener: (() => void) | undefined) {
-    this.#rsm.onApplied = listener;
+    this.#rsm[Internal.onApplied] = listener;
   }
 
   /** See `Rsm.read`. */

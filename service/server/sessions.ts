@@ -95,7 +95,7 @@ const MAX_ENTRY_RESULT_BYTES = 16 << 20;
  */
 export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   /** @internal Called while an entry is applied that asks the replicas to compare their states. */
-  onCompare: ((index: number, isUrgent: boolean) => void) | undefined;
+  [Internal.onCompare]: ((index: number, isUrgent: boolean) => void) | undefined;
   readonly #machine: StateMachine<C, R>;
   readonly #newestVersion: number;
   readonly #old: OldFormat<C>;
@@ -178,7 +178,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.pass:
         return [];
       case EntryKind.compare:
-        this.onCompare?.(index, entry[CompareEntryAt.isUrgent]);
+        this[Internal.onCompare]?.(index, entry[CompareEntryAt.isUrgent]);
         return [index];
       case EntryKind.plain: {
         const steps = this.#machine[Internal.stepsOf]?.(entry[PlainEntryAt.command], context);
@@ -341,12 +341,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   readonly [Internal.streamsRestore] = true;
 
   restore(chunks: SnapshotChunks): void | Promise<void> {
-    return chunks.isBuffered ? this.#restore(chunks, () => chunks.take()) : this.#restoreFromDisk(chunks);
+    return chunks[Internal.isBuffered] ? this.#restore(chunks, () => chunks.take()) : this.#restoreFromDisk(chunks);
   }
 
   async #restoreFromDisk(chunks: SnapshotChunks): Promise<void> {
     const own = await takeSessionChunks(chunks);
-    if (this.#machine[Internal.streamsRestore] !== true) await chunks.prefetch(true);
+    if (this.#machine[Internal.streamsRestore] !== true) await chunks[Internal.prefetch](true);
     return this.#restore(chunks, () => own.shift() as Uint8Array);
   }
 

@@ -16,7 +16,7 @@ const BATCHERS = 2;
 /** The version gate of routed calls. A group with shards has cluster version 2 at least, so only later versions need a check. */
 export const ROUTED_GATE: ClientOptions["gate"] = {
   minRules: (command: Routed<WriteOp>) => minVersionOfShardCommand(command),
-  minQueryRules: (query: Routed<Query>) => minVersionOfQuery(query[RoutedAt.inner]),
+  [Internal.minQueryRules]: (query: Routed<Query>) => minVersionOfQuery(query[RoutedAt.inner]),
   followsClusterVersion: true,
 };
 

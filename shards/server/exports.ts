@@ -5,7 +5,7 @@
 // request is delayed in proportion to the debt and to its own size. The delay grows until the writers are slow enough.
 
 import { encodeBriefly, type Runtime } from "../../runtime/index.js";
-import { randomToken } from "../../service/internal.js";
+import { randomToken, type ReadableState } from "../../service/internal.js";
 import type { KvStore, WriteContext, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
 import type { Slot } from "./slot.js";
@@ -29,11 +29,13 @@ interface Running {
 }
 
 export class Exports {
+  readonly #replica: ReadableState;
   readonly #runtime: Runtime;
   readonly #partBytes: number;
   readonly #running = new Map<KvStore, Running>();
 
-  constructor(runtime: Runtime, partBytes: number) {
+  constructor(replica: ReadableState, runtime: Runtime, partBytes: number) {
+    this.#replica = replica;
     this.#runtime = runtime;
     this.#partBytes = partBytes;
   }
@@ -48,7 +50,9 @@ export class Exports {
     if (offset > (running?.stream.readBytes ?? 0)) return Outcome.superseded;
     if (running === undefined) {
       // The export has the whole history, so that watches can resume at the new owner.
-      running = { stream: new Export(randomToken(this.#runtime), store.snapshotWith(Infinity)), readAtMs: 0 };
+      const { view, signal } = this.#replica.freeze(() => store.snapshotWith(Infinity));
+      signal.addEventListener("abort", this.clear);
+      running = { stream: new Export(randomToken(this.#runtime), view), readAtMs: 0 };
       this.#running.set(store, running);
     }
     running.readAtMs = this.#runtime.clock.now();
@@ -84,9 +88,7 @@ export class Exports {
     this.#running.delete(store);
   }
 
-  clear(): void {
-    this.#running.clear();
-  }
+  readonly clear = (): void => this.#running.clear();
 
   get #unitBytes(): number {
     return UNIT_PARTS * this.#partBytes;

@@ -1,7 +1,7 @@
 // The host of a group with shards. It passes a routed call to the `StoreHost` of its shard, and any other call to the plain host
 // that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
 
-import { SLICE_WORK, workDone } from "../../runtime/index.js";
+import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { supports, type Denial, type Host } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
@@ -48,7 +48,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     this.#options = options;
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
-    this.#exports = new Exports(options.runtime, this.partBytes);
+    this.#exports = new Exports(plain.log.replica, options.runtime, this.partBytes);
     group.onWrite = (store, op, context) => this.#exports.onWrite(store, op, context);
   }
 
@@ -67,8 +67,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   onSlots(changed?: Slot, old?: Slot): void {
     const { slots, isSharded } = this.#group;
-    if (changed === undefined) this.#exports.clear();
-    else if (old?.store !== undefined && changed.state !== "frozen") this.#exports.delete(old.store);
+    if (old?.store !== undefined && changed?.state !== "frozen") this.#exports.delete(old.store);
     for (const [shard, { host, epoch }] of this.hosted) {
       if (this.#group.serving(shard, epoch) === host.store) continue;
       // A frozen shard's leases must not expire here. Its watches ask again, and learn that it has moved.
@@ -91,7 +90,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const propose = (op: unknown): Promise<unknown> => log.propose([ShardKind.routed, shard, epoch, op] as never);
     const host = new StoreHost(hub, { ...log, propose, readIndex: undefined });
     // The writes of a live move, or those before a cancelled one, may have left deferred work.
-    if (epoch > 1) store.onWork?.();
+    if (epoch > 1) store[Internal.hooks].onWork?.();
     return host;
   }
 

@@ -1,5 +1,5 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { checkOptions, emitWarning, type Runtime } from "../../runtime/index.js";
+import { checkOptions, emitWarning, Internal, type Runtime } from "../../runtime/index.js";
 import { describeData } from "../describe.js";
 import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserver } from "../net/index.js";
 import { CutRecorder, MessageRecorder, replicaRecording, type RunRecorder } from "../record/index.js";
@@ -15,7 +15,7 @@ export class Cluster<M extends Machine = Machine> {
   readonly network: LinkNetwork;
   readonly machines: readonly M[];
   /** @internal */
-  cutRecorder: CutRecorder | undefined;
+  [Internal.cutRecorder]: CutRecorder | undefined;
 
   constructor(network: LinkNetwork, servers: number, makeMachine: (server: number) => M) {
     this.network = network;
@@ -35,11 +35,11 @@ export class Cluster<M extends Machine = Machine> {
   cut(ways: readonly Direction[]): void {
     const all = [...ways];
     for (const link of this.#linksAlong("cut", all)) link.cut();
-    const { cutRecorder } = this;
+    const cutRecorder = this[Internal.cutRecorder];
     if (cutRecorder === undefined) return;
     const known = all.filter((way) => this.#isDirection(way));
     cutRecorder.cut(known);
-    for (const way of known) this.link(...way).onHealed = () => cutRecorder.heal(way);
+    for (const way of known) this.link(...way)[Internal.onHealed] = () => cutRecorder.heal(way);
   }
 
   heal(ways: readonly Direction[]): void {
@@ -131,7 +131,7 @@ export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster
   const network = new LinkNetwork(runtime, { conditions, observer });
   const context = { runtime, network, servers, disk, processor };
   const cluster = new Cluster(network, servers, (server) => new ProgramMachine(server, context, run, recorder));
-  if (recorder) cluster.cutRecorder = new CutRecorder(recorder);
+  if (recorder) cluster[Internal.cutRecorder] = new CutRecorder(recorder);
   for (const machine of cluster.machines) machine.start();
   return cluster;
 }

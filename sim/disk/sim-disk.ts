@@ -2,6 +2,7 @@ import {
   checkOptions,
   DirectoryLockedError,
   forkRandom,
+  Internal,
   InvalidArgumentError,
   type Disk,
   type DiskFile,
@@ -195,7 +196,7 @@ export class SimDisk {
       rename: (from, to) => act(() => this.#rename(from, to)),
       remove: (path) => act(() => this.#remove(path)),
       syncDirectory: (path) => this.#syncDirectory(path, boot),
-      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this.usedBytes)),
+      freeBytes: () => Promise.resolve(Math.max(0, this.faults.capacityBytes - this[Internal.usedBytes])),
       lock: (directory) => act(() => this.#lock(directory, boot)),
     };
   }
@@ -309,7 +310,7 @@ export class SimDisk {
     if (writeErrorRate > 0 && this.#random.next() < writeErrorRate) throw fault("EIO", "i/o error, write");
     let count = bytes.length;
     if (capacityBytes < Infinity) {
-      const freeBytes = capacityBytes - this.usedBytes + Math.max(0, inode.seen.size - position);
+      const freeBytes = capacityBytes - this[Internal.usedBytes] + Math.max(0, inode.seen.size - position);
       if (freeBytes <= 0) throw fault("ENOSPC", "no space left on device, write");
       count = Math.min(count, freeBytes);
     }
@@ -342,7 +343,7 @@ export class SimDisk {
   }
 
   /** @internal The size of all files. */
-  get usedBytes(): number {
+  get [Internal.usedBytes](): number {
     let bytes = 0;
     for (const { seen } of this.#directories.values()) for (const inode of seen.values()) bytes += inode.seen.size;
     return bytes;

@@ -1,4 +1,4 @@
-import { forkRandom, type Clock, type Random } from "../../runtime/index.js";
+import { forkRandom, Internal, type Clock, type Random } from "../../runtime/index.js";
 import type { ClientEnd, Server } from "../../labrpc/internal.js";
 import type { Delivery, LinkConditions } from "./conditions.js";
 import type { NetObserver } from "./message.js";
@@ -62,7 +62,7 @@ export class Link {
   /** Whether the user has cut the link manually. This is independent of `cut` and `heal`. */
   isBlocked = false;
   /** @internal Called when the last cut of the link has been healed. */
-  onHealed: (() => void) | null = null;
+  [Internal.onHealed]: (() => void) | null = null;
   #cuts = 0;
   /** For each ordering key, the FIFO queue of callbacks that wait for their predecessors. */
   readonly #lines = new Map<string, (() => void)[]>();
@@ -101,14 +101,14 @@ export class Link {
 
   heal(): void {
     if (this.#cuts > 0) this.#cuts--;
-    if (!this.isCut) this.onHealed?.();
+    if (!this.isCut) this[Internal.onHealed]?.();
   }
 
   /** Heals all cuts of this link. */
   healAll(): void {
     this.#cuts = 0;
     this.isBlocked = false;
-    this.onHealed?.();
+    this[Internal.onHealed]?.();
   }
 }
 

@@ -1,4 +1,4 @@
-import { checkOptions, concatBytes } from "../../runtime/index.js";
+import { checkOptions, concatBytes, Internal } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
 import { checkLinearizable } from "../checker/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
@@ -258,7 +258,7 @@ export class RunRecorder {
 
   /** Records the completion of an operation. "info" means that its outcome is unknown. */
   return(operation: number, type: "ok" | "fail" | "info", value?: HistoryValue): void {
-    this.callEnds(operation, type, type === "ok" ? describeValue(value, LONGEST_VALUE) : "");
+    this[Internal.callEnds](operation, type, type === "ok" ? describeValue(value, LONGEST_VALUE) : "");
   }
 
   /** @internal Records the start of any call of a client, even one that is no operation of a history. */
@@ -268,7 +268,7 @@ export class RunRecorder {
   }
 
   /** @internal Records the end of a call, with a description of its result. */
-  callEnds(operation: number, type: "ok" | "fail" | "info", text: string): void {
+  [Internal.callEnds](operation: number, type: "ok" | "fail" | "info", text: string): void {
     this.#add(EventKind.return, operation, ["ok", "fail", "info"].indexOf(type), this.#interner.text(text));
   }
 

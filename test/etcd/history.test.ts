@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { Internal } from "../../runtime/index.js";
 import type { Services } from "../../etcd/rpc.js";
 import { OpKind } from "../../kvraft/index.js";
 import { KvStore } from "../../kvraft/store/kv-store.js";
@@ -173,7 +174,13 @@ describe("with the etcd port, the history", () => {
 describe("a lasting history of short values", () => {
   function storeWith(heapBytes: number) {
     const store = new KvStore();
-    store.retention = { bytes: Infinity, heapBytes, historyBytes: 0, lastsUntilCompacted: true, onEvicted() {} };
+    store[Internal.hooks].retention = {
+      bytes: Infinity,
+      heapBytes,
+      historyBytes: 0,
+      lastsUntilCompacted: true,
+      onEvicted() {},
+    };
     const context = { index: 1, term: 1, rules: 3, limits: NO_LIMITS };
     for (let i = 0; i < 10_000; i++) store.apply([OpKind.put, "k", "v"], context);
     return { store, context };

@@ -140,7 +140,12 @@ describe("the Lease service", () => {
       store.apply([OpKind.etcdGrant, id, 5000, ""], context);
       store.apply([OpKind.etcdTxn, [], [[StepKind.put, `k${id}`, "", 1, 0]], []], context);
     }
-    const stubs = { server: { isReadable: true }, header: () => ({}), linearize: () => {}, query: () => [5000, 5000] };
+    const stubs = {
+      whenReadable: (read) => read(),
+      header: () => ({}),
+      linearize: () => {},
+      query: () => [5000, 5000],
+    };
     const leases = leaseService({ store, pause, ...stubs } as unknown as Replica);
     expect((await leases.leaseLeases({}, call)).leases.length).toBe(count);
     const { keys = [] } = await leases.leaseTimeToLive({ id: 1, keys: true }, call);

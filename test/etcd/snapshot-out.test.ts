@@ -144,7 +144,7 @@ describe("Maintenance.Snapshot", () => {
   );
 
   test(
-    "ends when the caller's login does, or a snapshot replaces the store",
+    "ends when the caller's login does, or the store is being replaced",
     etcdStory(async (scene) => {
       const open = await served(scene);
       const login = { confirmation: { isConfirmed: () => true }, check: vi.fn<() => void>() };
@@ -156,8 +156,7 @@ describe("Maintenance.Snapshot", () => {
       await ofUser.read();
       expect(ofUser.outcome).toContain("invalid auth token");
 
-      const { store } = scene.replica(0);
-      await store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
+      void scene.replica(0).server.rebuild(async () => null);
       await scene.runtime.clock.sleep(2000);
       expect(ofRoot.outcome).toContain("replaced its state");
     }),

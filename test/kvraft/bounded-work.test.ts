@@ -116,7 +116,8 @@ const CASES: Record<Exclude<keyof typeof OpKind, "read" | "get">, Record<string,
 
 /** A store that cleans up only when `work` is called. */
 function storeAfter(ops: readonly WriteOp[], rules: number): KvStore {
-  const store = Object.assign(new KvStore(), { onWork: () => {} });
+  const store = new KvStore();
+  store[Internal.hooks].onWork = () => {};
   for (const op of ops) store.apply(op, contextOf(rules));
   return store;
 }

@@ -5,7 +5,7 @@ import type { ChangeRow, ChangesResult, ListResult, RevisionRow, Span } from "..
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { StepKind } from "../../kvraft/internal.js";
 import { changesFrom } from "../../kvraft/store/reads.js";
-import { SeededRandom } from "../../runtime/index.js";
+import { Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import type { Size } from "../harness/runner/size.js";
@@ -97,7 +97,7 @@ export function sizedTests(size: Size): void {
     const model = new Model();
     // The first store never collects its garbage. The second is often replaced by its own snapshot.
     const stores = [new KvStore(), new KvStore()];
-    stores[0]!.onWork = () => {};
+    stores[0]![Internal.hooks].onWork = () => {};
     const watches = ["", "，", "😀", "\u{10feff}"].map((prefix) => {
       const seen: RevisionRow[] = [];
       stores[0]!.fanout.add({

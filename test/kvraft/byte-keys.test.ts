@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 
 import { KvStore, OpKind } from "../../kvraft/index.js";
 import { rebasedSnapshot } from "../../kvraft/internal.js";
-import { decode } from "../../runtime/index.js";
+import { decode, Internal } from "../../runtime/index.js";
 import { SMALL } from "../harness/runner/size.js";
 import { chunksOf, contextOf, etcdPut, restored, sizedTests } from "./byte-keys.shared.js";
 
@@ -13,7 +13,7 @@ const keysOf = (store: KvStore): string[] => Array.from(store.entries(), ({ key 
 
 test("the upgrade keeps dedicated and large leases, wait queues, and a snapshot that is being read", () => {
   const store = new KvStore();
-  store.onWork = () => {};
+  store[Internal.hooks].onWork = () => {};
   store.apply([OpKind.grant, 1, 1000], V1);
   for (let i = 0; i < 2048; i++) store.apply([OpKind.put, `，${i}`, "", 1], V1);
   store.apply([OpKind.putFor, "locks/，/a", "", 2, 1000, "locks/，/"], V1);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { OpKind } from "../../kvraft/commands.js";
 import { KvStore } from "../../kvraft/index.js";
 import { LARGE_LEASE_KEYS } from "../../kvraft/store/leases.js";
-import { SeededRandom } from "../../runtime/index.js";
+import { Internal, SeededRandom } from "../../runtime/index.js";
 
 const context = { rules: 3, limits: { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 1e5 } };
 const SHARED_LEASE = 1;
@@ -22,7 +22,7 @@ test.each([1, 2])("replicas have the same bytes, however much garbage and histor
   const random = new SeededRandom(seed);
   const stores = [new KvStore(), new KvStore(0)];
   const [lazy, eager] = stores;
-  lazy.onWork = () => {};
+  lazy[Internal.hooks].onWork = () => {};
   const apply = (op) => {
     for (const store of stores) store.apply(op, context);
     eager.collectAll();

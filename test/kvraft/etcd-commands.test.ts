@@ -5,7 +5,7 @@ import { isWriteOp } from "../../kvraft/command-checks.js";
 import { CompareResult, CompareTarget, Failure, OpKind, PutFlag } from "../../kvraft/internal.js";
 import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortTarget } from "../../kvraft/internal.js";
 import { StepKind, type EtcdStep, type WriteOp } from "../../kvraft/internal.js";
-import { decode, encode, WorkBudget } from "../../runtime/index.js";
+import { decode, encode, Internal, WorkBudget } from "../../runtime/index.js";
 import { filled, put, range, remove, Store } from "./etcd-commands.shared.js";
 
 describe("etcd's commands in the store", () => {
@@ -105,7 +105,7 @@ describe("large ranges", () => {
     ).toEqual(refused);
     expect(filled(5, "x".repeat(1 << 20)).txn(put("a"), range("k", "l"))).toEqual(refused);
     let largeDeletes = 0;
-    store.onWork = () => void largeDeletes++;
+    store[Internal.hooks].onWork = () => void largeDeletes++;
     expect(store.txn(remove("k000000", "k001000"), range("k001", "l"))).toEqual(refused);
     expect(store.txn(remove("k", "\0"), put("k000001", "", 0, PutFlag.ignoreValue))).toEqual({
       failure: Failure.keyNotFound,
@@ -150,7 +150,7 @@ describe("work that is bounded per step", () => {
   test("the history records a bulk delete in slices, and reads see all of it meanwhile", () => {
     const eager = filled(5000);
     const deferred = filled(5000);
-    deferred.onWork = () => {};
+    deferred[Internal.hooks].onWork = () => {};
     for (const store of [eager, deferred]) {
       store.txn(put(keyOf(1), "new"), remove("k", "\0"), put(keyOf(2), "again"));
       store.txn(put(keyOf(3)));
@@ -178,7 +178,7 @@ describe("work that is bounded per step", () => {
 
   test("a read counts the tombstones of a revoked lease as work", () => {
     const store = new Store();
-    store.onWork = () => {};
+    store[Internal.hooks].onWork = () => {};
     store.run([OpKind.etcdGrant, 1, 1000, ""]);
     store.txn(...Array.from({ length: 2200 }, (_, i) => put(keyOf(i), "v", i % 50 === 0 ? 0 : 1)));
     store.run([OpKind.etcdRevoke, 1]);

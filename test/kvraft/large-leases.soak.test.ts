@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { LARGE_LEASE_KEYS } from "../../kvraft/store/leases.js";
-import { SeededRandom } from "../../runtime/index.js";
+import { Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e5 } };
@@ -11,7 +11,9 @@ const chunksOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), 
 
 /** A store that cleans up only when `work` is called. */
 function lazyStore(): KvStore {
-  return Object.assign(new KvStore(), { onWork: () => {} });
+  const store = new KvStore();
+  store[Internal.hooks].onWork = () => {};
+  return store;
 }
 
 test.each([1])("replicas that purge at different times agree with one that deletes at once (seed %i)", async (seed) => {

@@ -1,6 +1,7 @@
 // A large lease or range is deleted in one revision without visiting its keys, and no result depends on the clean-up that follows.
 import { expect, test } from "vitest";
 
+import { Internal } from "../../runtime/index.js";
 import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 
@@ -8,7 +9,9 @@ const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e
 
 /** A store that cleans up only when `work` is called. */
 function lazyStore(): KvStore {
-  return Object.assign(new KvStore(), { onWork: () => {} });
+  const store = new KvStore();
+  store[Internal.hooks].onWork = () => {};
+  return store;
 }
 
 /** Puts `count` keys with lease 7, and counts how often their items are read from then on. */

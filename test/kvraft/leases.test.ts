@@ -17,7 +17,7 @@ function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry
   const ended: number[] = [];
   const propose = (op: readonly unknown[]) => new Promise(() => ended.push(op[1] as number));
   const state = { leadingTerm: () => 1, clusterVersion: () => 1, readBarrier: async () => {} };
-  const expiry = new LeaseExpiry({ clock, leases, ...state, propose });
+  const expiry = new LeaseExpiry({ clock, leases, ...state, propose, replica: { isReadable: true } });
   leases().listener = expiry;
   expiry.check();
   return { ended, expiry };

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 
 import { KvStore, OpKind, QueryKind, type Query } from "../../kvraft/index.js";
-import { SeededRandom } from "../../runtime/index.js";
+import { Internal, SeededRandom } from "../../runtime/index.js";
 import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { BY, byKey, sorted, watch } from "./scale.shared.js";
@@ -13,7 +13,7 @@ test.each([1, 2, 3])(
     const random = new SeededRandom(seed);
     const store = new KvStore();
     const model = new ModelStore();
-    store.onWork = () => {};
+    store[Internal.hooks].onWork = () => {};
     for (let round = 1; round <= 900; round++) {
       const waiting = watch(store, "a/");
       const before = model.revision;

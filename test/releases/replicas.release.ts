@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 
 import { KvStore } from "../../kvraft/index.js";
 import { QueryKind, type Query } from "../../kvraft/internal.js";
-import { SeededRandom } from "../../runtime/index.js";
+import { Internal, SeededRandom } from "../../runtime/index.js";
 import type { Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
@@ -38,7 +38,8 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3), 
     const random = new SeededRandom(seed);
     const stores = [await releasedStore(release), new KvStore()] as const;
     // From 0.2.0 on, a server lets its store defer work.
-    for (const store of stores) store.onWork = () => {};
+    // Releases have their hooks on the store itself.
+    for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
     const limits = {
       valueBytes: 200,
       stateBytes: seed % 2 === 0 ? 200_000 : Infinity,

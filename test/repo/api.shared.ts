@@ -18,7 +18,7 @@ export const { options } = ts.convertCompilerOptionsFromJson(
   ROOT,
 );
 // Loading libraries takes most of the time. This one has the promises, collections and iterators that lead to other types.
-const program = ts.createProgram(
+export const program = ts.createProgram(
   ENTRY_POINTS.map(({ file }) => ROOT + file),
   { ...options, lib: ["lib.es2018.d.ts"], types: [] },
 );
@@ -33,6 +33,12 @@ export function exportsOf(file: string): ts.Symbol[] {
 export function aliasChainOf(symbol: ts.Symbol): ts.Symbol[] {
   const next = symbol.flags & ts.SymbolFlags.Alias ? checker.getImmediateAliasedSymbol(symbol) : undefined;
   return next === undefined ? [symbol] : [symbol, ...aliasChainOf(next)];
+}
+
+export function isValue(symbol: ts.Symbol): boolean {
+  const chain = aliasChainOf(symbol);
+  const isTypeOnly = chain.some(({ declarations }) => declarations?.some(ts.isTypeOnlyImportOrExportDeclaration));
+  return !isTypeOnly && chain.some(({ flags }) => flags & ts.SymbolFlags.Value);
 }
 
 /** A function with overloads counts as deprecated only if all of them are. */

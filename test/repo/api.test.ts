@@ -4,14 +4,8 @@
 import ts from "@typescript/typescript6";
 import { describe, expect, test } from "vitest";
 
-import { aliasChainOf, checker, ENTRY_POINTS, examplesOf, exportsOf, isDeprecated } from "./api.shared.js";
+import { checker, ENTRY_POINTS, examplesOf, exportsOf, isDeprecated, isValue } from "./api.shared.js";
 import { reachableClasses } from "./reachable-classes.js";
-
-function isValue(symbol: ts.Symbol): boolean {
-  const chain = aliasChainOf(symbol);
-  const isTypeOnly = chain.some(({ declarations }) => declarations?.some(ts.isTypeOnlyImportOrExportDeclaration));
-  return !isTypeOnly && chain.some(({ flags }) => flags & ts.SymbolFlags.Value);
-}
 
 describe("exports", () => {
   test("each import path exports exactly the names in exports.txt", async () => {

@@ -300,7 +300,6 @@ export const EXEMPT: readonly string[] = [
   // Only a node calls these.
   "ShardController.readdress",
   "ShardController.identify",
-  "ShardController.runMover",
   // The parameter is data, or a runtime.
   "SortedList.add",
   "SortedList.replace",

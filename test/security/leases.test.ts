@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { Internal } from "../../runtime/index.js";
 import { OpKind } from "../../kvraft/internal.js";
 import { makeRaft } from "../../raft/index.js";
 import type { KvClient } from "../../server/index.js";
@@ -72,7 +73,7 @@ describe("a removed user's leases expire at their TTL, or at once if they have n
     const guard = {
       command: () => null,
       question: () => null,
-      writers: { has: (user: string) => writers.has(user), read: async () => writers },
+      [Internal.writers]: { has: (user: string) => writers.has(user), read: async () => writers },
     };
     return withServer(
       makeRaft,

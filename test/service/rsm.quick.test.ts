@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
 import { NotLeaderError } from "../../raft/index.js";
-import { decode, encode, InvalidArgumentError } from "../../runtime/index.js";
+import { decode, encode, Internal, InvalidArgumentError, SnapshotBlob } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { Replicated } from "../../service/index.js";
-import { type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
+import { joinChunks, type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
 import { FakeLog, rsmOn } from "../harness/sim/fake-log.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 import { track } from "../harness/waiting.js";
@@ -47,6 +47,44 @@ async function byHand(
     await story({ runtime, log, counter, rsm });
   });
 }
+
+describe.each(["an installed snapshot", "a rebuild"])("rsm: %s", (cause) => {
+  /** Replaces the state by one with the value 7, which takes 100 ms. */
+  function replace({ runtime, log, counter, rsm }): void {
+    const data = new SnapshotBlob(joinChunks([encode(7)]));
+    counter.restore = () => runtime.clock.sleep(100).then(() => (counter.value = 7));
+    if (cause === "a rebuild") void rsm.rebuild(async () => ({ index: 5, data }));
+    log.deliver({ type: "snapshot", index: 5, term: 1, data });
+  }
+
+  test("holds readers until the new state is in place", () =>
+    byHand(async (scene) => {
+      const seen: number[] = [];
+      const read = () => scene.rsm[Internal.access].whenReadable(() => seen.push(scene.counter.value));
+      read();
+      replace(scene);
+      await scene.runtime.clock.sleep(1);
+      read();
+      expect(seen).toEqual([0]);
+      await scene.runtime.clock.sleep(200);
+      expect(seen).toEqual([0, 7]);
+    }));
+
+  test("ends frozen views as it begins, while an entry does not", () =>
+    byHand(async (scene) => {
+      const freeze = () => scene.rsm[Internal.access].freeze(() => scene.counter.value);
+      const old = freeze();
+      scene.log.deliver({ type: "command", index: 1, term: 1, command: "inc" });
+      await scene.runtime.clock.sleep(1);
+      expect(old.signal.aborted).toBe(false);
+      replace(scene);
+      await scene.runtime.clock.sleep(1);
+      expect(old.signal.aborted).toBe(true);
+      await scene.runtime.clock.sleep(200);
+      const { view, signal } = freeze();
+      expect([view, signal.aborted]).toEqual([7, false]);
+    }));
+});
 
 describe("rsm: waiters", () => {
   test("a submit resolves to the result of its own entry", () =>

@@ -5,7 +5,8 @@ import { watchService, type Watches } from "../../../etcd/watch/index.js";
 import type { WriteOp } from "../../../kvraft/commands.js";
 import { KvStore, OpKind, StepKind } from "../../../kvraft/internal.js";
 import type { EtcdOp, EtcdStep, Int64, KVServer, StoreClient, Value } from "../../../kvraft/internal.js";
-import type { Runtime } from "../../../runtime/index.js";
+import { Internal, type Runtime } from "../../../runtime/index.js";
+import { StateAccess } from "../../../service/server/state-access.js";
 import { NO_LIMITS } from "../../../service/index.js";
 import { Memory } from "../../../transport/index.js";
 import { callOf } from "../../harness/sim/etcd-story.js";
@@ -98,17 +99,14 @@ export interface NodeOptions {
 /** The Watch service on a store without a log, to which a test applies commands directly. The store begins at revision 1. */
 export class Node {
   readonly store = new KvStore();
-  readonly server = {
+  /** The end of the restore in progress. */
+  restoring: Promise<void> | null = null;
+  readonly server = Object.assign(new StateAccess(() => this.restoring), {
     store: this.store,
-    isRestoring: false,
-    get isReadable() {
-      return !this.isRestoring;
-    },
-    defersWhileApplying: () => false,
     lastApplied: 0,
     versions: { cluster: 2 },
     raft: { getState: () => ({ term: 1 }) },
-  };
+  });
   readonly runtime: Runtime;
   readonly memory: Memory;
   readonly replica: Replica;
@@ -162,5 +160,5 @@ export const nodeStory =
       await tell(node);
       node.service.close();
       if (node.memory.bytes !== 0) throw new Error(`${node.memory.bytes} bytes are still charged`);
-      if (node.store.listener !== undefined) throw new Error("the store still has a listener");
+      if (node.store[Internal.hooks].listener !== undefined) throw new Error("the store still has a listener");
     });

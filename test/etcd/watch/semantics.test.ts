@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { Internal } from "../../../runtime/index.js";
 import { Confirmation } from "../../../etcd/confirmation.js";
 import { etcdError } from "../../../etcd/errors.js";
 import { FilterType } from "../../../etcd/messages.js";
@@ -107,16 +108,16 @@ describe("a watch stream", () => {
   test(
     "cancels a watch, ignores an unknown id, and listens to the store only while it has watches",
     nodeStory(async (node) => {
-      expect(node.store.listener).toBeUndefined();
+      expect(node.store[Internal.hooks].listener).toBeUndefined();
       const client = await node.watch({ key: "a" });
       for (const id of [5, 0, 0]) client.cancel(id);
       await node.settle();
       node.apply(put("a"));
       await node.settle();
-      expect([client.lines(), node.store.listener]).toEqual([["0 @1 canceled"], undefined]);
+      expect([client.lines(), node.store[Internal.hooks].listener]).toEqual([["0 @1 canceled"], undefined]);
       (await node.watch({ key: "a" })).stream.onClose();
       await node.settle();
-      expect([node.service.size, node.store.listener]).toEqual([0, undefined]);
+      expect([node.service.size, node.store[Internal.hooks].listener]).toEqual([0, undefined]);
     }),
   );
 
@@ -313,11 +314,11 @@ describe("a snapshot", () => {
       client.credit = 1;
       client.create({ key: "k", startRevision: 1 });
       await node.settle();
-      node.server.isRestoring = true;
+      node.restoring = node.runtime.clock.sleep(1100);
       client.drain();
       await node.settle(1000);
       expect(client.lines()).toEqual(["0 @2 created"]);
-      node.server.isRestoring = false;
+      node.restoring = null;
       await node.settle(200);
       expect(client.lines()).toEqual(["0 @2 put k@2"]);
     }),

@@ -14,8 +14,8 @@ export const etcdAccessMutants: readonly Mutant[] = [
     edits: [
       [
         "etcd/snapshot-service.ts",
-        `call.rights.operate("take a snapshot in etcd's format", () => this.#freeze())`,
-        "this.#freeze()",
+        `call.rights.operate("take a snapshot in etcd's format", () => this.#open())`,
+        "this.#open()",
       ],
     ],
     scripts: ["test/security/audit-walk.test.ts"],

@@ -76,7 +76,9 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "read-of-half-an-entry",
     bug: "a read at an applied revision is answered while an entry is paused",
-    edits: [["service/server/handlers.ts", "(): boolean => this.#rsm.applying !== null;", "(): boolean => false;"]],
+    edits: [
+      ["service/server/handlers.ts", "(): boolean => this.#rsm[Internal.applying] !== null;", "(): boolean => false;"],
+    ],
     scripts: ["test/kvraft/paused-entries.test.ts"],
   },
   {

@@ -217,3 +217,18 @@ test("a cluster that is held at version 2 logs no comparison, and verify says wh
     },
     { settings: { maxClusterVersion: 2, verifyInterval: 500 } },
   ));
+
+test("a backup fails if its sender is rebuilt meanwhile", () =>
+  withNodes(async (net) => {
+    const client = await begin(net);
+    for (const key of "abcdef") await client.clerk.put(key, new Uint8Array(1e6));
+    corrupt(net, 1);
+    const read = async () => {
+      for await (const part of client.backup()) {
+        if (part.length < 1e5 || isRepaired(net, 1)) continue;
+        await client.verify();
+        await net.until(() => isRepaired(net, 1));
+      }
+    };
+    await expect(read()).rejects.toMatchObject({ code: "BACKUP_INTERRUPTED" });
+  }));

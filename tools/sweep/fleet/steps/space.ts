@@ -1,5 +1,6 @@
 // The step in which disks run full, and the operator frees nothing. Only the nodes' own compaction and a client's deletes make room.
 
+import { Internal } from "../../../../runtime/index.js";
 import type { Clerk } from "../../../../kvraft/internal.js";
 import { chance, pick } from "../../index.js";
 import { codeOf, type Fleet } from "../fleet.js";
@@ -26,7 +27,7 @@ export const fillDisks: Step = {
     // The end of a `diskFull` fault lifts the limit.
     const isLimited = (member: Service): boolean => pool.machineOf(member).disk.faults.capacityBytes < Infinity;
     const disks = members.map((member) => pool.machineOf(member).disk);
-    for (const disk of disks) disk.faults.capacityBytes = disk.usedBytes + random.int(...ROOM_BYTES);
+    for (const disk of disks) disk.faults.capacityBytes = disk[Internal.usedBytes] + random.int(...ROOM_BYTES);
     fleet.note(`the disks of ${members.map(nameOf).join(", ")} are nearly full`);
     // These disks had no fixed size until now, so their nodes have yet to make a reserve.
     await fleet.until("spaceReturns", () => {
