@@ -11,6 +11,10 @@ class Ledger {
   revenue = 0;
   #highestToken = 0;
 
+  async fence(token) {
+    this.#highestToken = Math.max(this.#highestToken, token);
+  }
+
   async write(revenue, { token = this.#highestToken } = {}) {
     await sleep(200);
     if (token < this.#highestToken) return;

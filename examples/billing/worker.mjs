@@ -72,6 +72,8 @@ export class BillingWorker {
   async reportForever() {
     for (;;) {
       await this.clerk.withLock("billing-report", { ttlMs: 2000 }, async ({ token }) => {
+        // Fence before reading. Otherwise a stale holder could still report a later revenue, which this one would overwrite.
+        await this.ledger.fence(token);
         await this.report(Number(await this.clerk.get(REVENUE)), token);
       });
       await sleep(1000);

@@ -1,6 +1,6 @@
 import { spawnSync, type SpawnSyncReturns } from "node:child_process";
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { ROOT } from "../harness/documents.js";
 import { temporaryDirectory } from "./helpers.js";
@@ -12,6 +12,12 @@ function check(...flags: string[]): SpawnSyncReturns<string> {
 
 test("the correct billing worker passes 100 seeds", { timeout: 600_000 }, () => {
   expect(check()).toMatchObject({ status: 0, stdout: "all seeds passed\n", stderr: "" });
+});
+
+test("it passes the seed in which a stale holder reads after its successor, and writes before it", () => {
+  vi.stubEnv("KVRAFT_SEED", "200");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(check().status).toBe(0);
 });
 
 test.each([
