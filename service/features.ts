@@ -1,5 +1,7 @@
 /** The cluster version with which each feature takes effect. Code asks for a feature by name, and never compares a number. */
 export const SINCE = {
+  /** The log records the cluster version. */
+  versionEntries: 2,
   memberChanges: 2,
   shards: 2,
   /** etcd's commands, and the fields that they need in items, results and snapshots. */

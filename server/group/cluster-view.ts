@@ -1,4 +1,4 @@
-import { type ClusterView } from "../../service/internal.js";
+import { supports, type ClusterView } from "../../service/internal.js";
 import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../../transport/index.js";
 import type { Group } from "./group.js";
 
@@ -11,7 +11,8 @@ export function clusterViewOf(
   connections: () => readonly ConnectionInfo[],
 ): ClusterView {
   // A group that has begun at any later version than 1 has seen no node of the releases that know no versions.
-  const isUnused = ({ service }: Group): boolean => service.lastApplied === 0 || service.versions.cluster > 1;
+  const isUnused = ({ service }: Group): boolean =>
+    service.lastApplied === 0 || supports(service.versions.cluster, "versionEntries");
   const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
     role === "peer" && protocol === MIN_PROTOCOL_VERSION;
   return {

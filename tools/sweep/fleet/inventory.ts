@@ -132,3 +132,6 @@ export class Store {
     return [this.shardMap, this.guests, ...this.sites];
   }
 }
+
+/** The cluster version of a site that `isHeld`: the last one in which a cluster has no identity. */
+export const HELD_VERSION = 2;

@@ -1,6 +1,6 @@
 import type { Random } from "../../../runtime/index.js";
 import { chance, pick } from "../index.js";
-import type { Service, Site } from "./inventory.js";
+import { HELD_VERSION, type Service, type Site } from "./inventory.js";
 import type { FleetMachine } from "./machine.js";
 
 const PORT = 7000;
@@ -43,7 +43,7 @@ export class Pool {
       site,
       machine,
       address: { id, host: machine.host.name, port: PORT },
-      settings: { dataDir: this.makeDataDir(), ...(site.isHeld && { maxClusterVersion: 2 }) },
+      settings: { dataDir: this.makeDataDir(), ...(site.isHeld && { maxClusterVersion: HELD_VERSION }) },
       isVoter: true,
       isRemoved: false,
       hasLostData: false,

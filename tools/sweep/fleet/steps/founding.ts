@@ -2,7 +2,7 @@
 
 import type { Random } from "../../../../runtime/index.js";
 import type { Fleet } from "../fleet.js";
-import { nameOf, Site, Store } from "../inventory.js";
+import { HELD_VERSION, nameOf, Site, Store } from "../inventory.js";
 import type { ClusterPlan, StorePlan } from "../plan.js";
 import { APP_PREFIX, APP_USER } from "../programs/program.js";
 
@@ -24,7 +24,7 @@ export function awaitCluster(fleet: Fleet, site: Site): Promise<void> {
   return fleet.until("convergence", () => {
     const late = site.members.find((member) => {
       const status = fleet.pool.machineOf(member).node?.status();
-      return site.isHeld ? status?.clusterVersion !== 2 : !status?.clusterIdentity;
+      return site.isHeld ? status?.clusterVersion !== HELD_VERSION : !status?.clusterIdentity;
     });
     return late === undefined ? null : `${nameOf(late)} has not reached its cluster version`;
   });
