@@ -51,7 +51,7 @@ class Hub implements StreamHost {
   readonly #queue = new Queue<WatchStream>();
   readonly #queued = new Set<WatchStream>();
   /** The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory. */
-  #current: { readonly stream: WatchStream; readonly work: Generator<void> } | undefined;
+  #current: { readonly stream: WatchStream; readonly work: Generator<void>; readonly signal: AbortSignal } | undefined;
   #isScheduled = false;
 
   constructor(replica: Replica, { maxWatches, memory }: WatchOptions) {
@@ -94,6 +94,12 @@ class Hub implements StreamHost {
   /** The streams and the feed get a slice each, so that neither can starve the other. */
   readonly #work = (): void => {
     if (this.isClosed) return;
+    // A partial page would keep the whole old store in memory during a restore. Its stream reads the page again afterwards.
+    if (this.#current?.signal.aborted === true) {
+      this.#current.work.return(undefined);
+      this.wake(this.#current.stream);
+      this.#current = undefined;
+    }
     if (!this.replica.server.isReadable) return this.replica.server.whenReadable(this.#work);
     this.slice.renew();
     this.#serveStreams();
@@ -109,7 +115,8 @@ class Hub implements StreamHost {
         const stream = this.#queue.shift();
         if (stream === undefined) return;
         this.#queued.delete(stream);
-        this.#current = { stream, work: stream.work() };
+        const { view: work, signal } = this.replica.server.freeze(() => stream.work());
+        this.#current = { stream, work, signal };
       }
       const { stream, work } = this.#current;
       try {

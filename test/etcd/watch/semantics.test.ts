@@ -307,6 +307,34 @@ describe("a snapshot", () => {
   );
 
   test(
+    "ends a paused scan of the old history at once, and the watch misses nothing",
+    nodeStory(async (node) => {
+      const key = "k";
+      node.apply(put(key));
+      const { history } = node.store;
+      const changesFrom = history.changesFrom.bind(history);
+      let isScanning = false;
+      history.changesFrom = function* (...args) {
+        node.server.endViews();
+        node.restoring = node.runtime.clock.sleep(1100);
+        const [change] = changesFrom(...args);
+        try {
+          for (isScanning = true; ;) yield change;
+        } finally {
+          isScanning = false;
+        }
+      };
+      const client = await node.watch({ key, startRevision: 1 });
+      await node.settle(1000);
+      expect([node.server.isReadable, isScanning]).toEqual([false, false]);
+      node.install([put(key)]);
+      node.restoring = null;
+      await node.settle(200);
+      expect(client.lines()).toEqual(["0 @3 put k@2 put k@3"]);
+    }),
+  );
+
+  test(
     "holds back lagging watches while it is being restored",
     nodeStory(async (node) => {
       node.apply(put("k"));
