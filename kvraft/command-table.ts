@@ -178,16 +178,21 @@ const COMMANDS: { readonly [Kind in Exclude<(typeof OpKind)[keyof typeof OpKind]
   [OpKind.compact]: { ...OF_ETCD, addsData: never },
 };
 
-/** The commands of shards/ share the log and the clients with these, and that module decides about them. */
-const OF_SHARDS: Facts<Command> = { ...OF_LEADER, minVersion: () => SINCE.shards, touches: writesKey };
+/** The commands of shards/, which have higher numbers, and those that a subclass of `KvStore` adds, which may have any shape. */
+const OF_OTHERS: Facts<Command> = {
+  ...OF_LEADER,
+  minVersion: (op) => (op[0] > OpKind.touch ? SINCE.shards : 1),
+  touches: writesKey,
+};
 
 export function factsOf(op: Command): Facts<Command> {
-  return (COMMANDS[op[0]] as Facts<Command> | undefined) ?? OF_SHARDS;
+  if (typeof op[0] !== "number") return OF_OTHERS;
+  return (COMMANDS[op[0]] as Facts<Command> | undefined) ?? OF_OTHERS;
 }
 
 /** Validates a command that a client has sent in this place. */
 export function isCommandFor(place: Place, op: unknown): boolean {
-  if (!Array.isArray(op) || typeof op[0] !== "number") return false;
+  if (!Array.isArray(op)) return false;
   const { places, isValid, keysAt } = factsOf(op as unknown as Command);
   return places.includes(place) && isValid(op) && keysAt.every((at) => at >= op.length || isText(op[at]));
 }

@@ -207,6 +207,11 @@ test("a subclass that overrides apply sees every command", () => {
   expect(new Logged()[Internal.stepsOf](ALL as WriteOp, contextOf(3))).toBeUndefined();
 });
 
+test("the commands that a subclass adds need no higher cluster version", () => {
+  const own = [{ type: "swap" }, ["swap", "a", "b"], ["toString"], "6 apples", [-1]];
+  for (const command of own) expect(new KvStore().minRules(command as never)).toBe(1);
+});
+
 test("an expiry of empty leases spares one that has got a key", () => {
   const store = storeAfter([...leased(3), [OpKind.deleteRange, "k/", "k/10001", ""]], 3);
   store.apply([OpKind.expire, 0, [1, 2, 3], true] as never, contextOf(3));
