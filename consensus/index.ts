@@ -1,4 +1,3 @@
-export { ApplyChannel } from "./apply-channel.js";
 export type { Engine, LogOptions, MemberOptions, ReplicaOptions } from "./engine.js";
 export { KilledError, NotLeaderError, StorageFailedError, TransferError } from "./errors.js";
 export { Gate } from "./gate.js";
@@ -6,7 +5,7 @@ export { OBSERVER_SOURCE, type ObserverSource, type ReplicaInput, type ReplicaOb
 export { pagingOf } from "./paging-options.js";
 export { makeReplicatedLog } from "./driver.js";
 export type { ApplyMsg, BasicLog, ReplicatedLog, ReplicaStatus } from "./types.js";
-export { hasReached, nextStep, Reconciler } from "./reconciler.js";
-export type { DesiredMember, DesiredMembers, LeaderView, MemberStep, ReconcilerOptions } from "./reconciler.js";
+export { hasReached, Reconciler } from "./reconciler.js";
+export type { DesiredMember, DesiredMembers, MemberStep } from "./reconciler.js";
 export * from "./core/index.js";
 export { Persister, type Storage, type StorageWrite, type StoredState } from "../storage/index.js";

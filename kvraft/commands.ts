@@ -66,7 +66,6 @@ export const DeleteRangeAt = { prefix: 1, from: 2, to: 3 } as const;
  * their bytes from cluster version 2 on, and before that by UTF-16 code units, as JavaScript compares strings.
  */
 export type Span = readonly [prefix: string, from: string, to: string];
-export const SpanAt = { prefix: 0, from: 1, to: 2 } as const;
 
 /** One comparison of a transaction. The `then` branch runs if all of them hold. An absent key has version and revisions 0. */
 export type Condition = readonly [key: string, field: Field, relation: Relation, operand: number | Value | null];

@@ -13,7 +13,7 @@ export { JOBS } from "./commands.js";
 export { oldFormat } from "./store/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";
 export { OpKind, QueryKind, type LeaseTtlResult } from "./commands.js";
-export { addsData, isCommandFor, minClusterVersion, touchedByWrite } from "./command-table.js";
+export { addsData, isCommandFor, minClusterVersion, setsTtl, touchedByWrite } from "./command-table.js";
 export { minVersionOfQuery, VERSION_GATE } from "./command-versions.js";
 export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
@@ -44,23 +44,7 @@ export { StreamHub, withStreams } from "./server/stream-hub.js";
 export type { WriteContext } from "./store/refusals.js";
 export { encodeChunks, FORMAT, RestoredState, type SnapshotHeader } from "./store/store-snapshot.js";
 export { Pending, type TimedLeaseRow } from "./store/leases.js";
-export { isStreamQuery, prefixOf, StreamKind, type StreamQuery } from "./stream-protocol.js";
-export {
-  BranchesAt,
-  branchesOf,
-  CompactAt,
-  DeleteStepAt,
-  EtcdGrantAt,
-  EtcdRevokeAt,
-  EtcdRowAt,
-  EtcdTxnAt,
-  EtcdTxnResultAt,
-  PutStepAt,
-  RangeResultAt,
-  RangeStepAt,
-  StepAt,
-  TxnStepAt,
-} from "./etcd-commands.js";
+export { isStreamQuery, StreamKind, type StreamQuery } from "./stream-protocol.js";
 export {
   AppendAt,
   ChangesQueryAt,
@@ -89,6 +73,5 @@ export {
 } from "./commands.js";
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
 export { OrderedMap, prefixEnd, SortedList } from "./store/ordered-map.js";
-export { setsTtl, stampOf } from "./stamps.js";
 export { isLocalLeaseId } from "./client/ids.js";
 export { DEFAULT_TTL_MS } from "./client/lease.js";

@@ -4,8 +4,6 @@
 import { factsOf } from "./command-table.js";
 import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
 
-export { setsTtl } from "./command-table.js";
-
 /**
  * A reading of the TTL clock by the leader of `term`. At that moment, the wall clocks of a majority showed at most `wallMs`, which
  * is 0 if the leader does not know them.

@@ -80,3 +80,8 @@ export class InvariantError extends errorOf("INVARIANT") {}
 export function assert(condition: boolean, message: string | (() => string)): asserts condition {
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());
 }
+
+/** Ignores an error of this package, such as a timeout or a lost connection, and rethrows any other. */
+export function ignoreExpected(error: unknown): void {
+  if (!(error instanceof KvraftError)) throw error;
+}

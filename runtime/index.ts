@@ -22,22 +22,14 @@ export {
   assert,
   describeLastReplies,
   errorOf,
+  ignoreExpected,
   InvalidArgumentError,
   InvariantError,
   KvraftError,
   TimeoutError,
   type LastReply,
 } from "./errors.js";
-export {
-  alarmIn,
-  closeWithin,
-  onAbort,
-  refusal,
-  withDeadline,
-  watchDeadline,
-  within,
-  type LimitError,
-} from "./deadlines.js";
+export { alarmIn, closeWithin, onAbort, refusal, withDeadline, watchDeadline, within } from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";
 export { RingMap } from "./ring-map.js";

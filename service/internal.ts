@@ -37,4 +37,4 @@ export {
 } from "./entries.js";
 export { otherEnds } from "./server/member-ends.js";
 export { WallClocks } from "./server/wall-clocks.js";
-export type { Frozen, ReadableState } from "./server/state-access.js";
+export type { ReadableState } from "./server/state-access.js";

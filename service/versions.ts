@@ -4,7 +4,7 @@
 // takes effect with a release, but with a version entry in the log. The leader polls all members, and proposes that entry once
 // each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
 
-import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
+import { ignoreExpected, isCount, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { isSameList, type ReplicatedLog } from "../consensus/index.js";
 import { supports } from "./features.js";
@@ -99,10 +99,8 @@ export class Upgrader {
     if (this.#options.inForce().cluster >= CLUSTER_VERSION && !this.#canRise()) return;
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
     if (!this.#canRise()) return;
-    this.#raise().catch((error: unknown) => {
-      // Ignore an upgrade that failed from lost leadership or overload: the next poll, or the next leader, tries again.
-      if (!(error instanceof KvraftError)) throw error;
-    });
+    // Ignore an upgrade that failed from lost leadership or overload: the next poll, or the next leader, tries again.
+    this.#raise().catch(ignoreExpected);
   }
 
   /** Polls the servers for their versions and proposes an upgrade if possible. Concurrent callers share one poll. */

@@ -12,9 +12,8 @@ export {
   type Reports,
 } from "./abandon/plan.js";
 export { makeMapClerk, makeRouter } from "./client/clerk.js";
-export { ignoreExpected } from "./client/group-link.js";
-export { checkGroup, DEFAULT_SHARDS, groupName, MAX_SHARDS, withoutIdentity } from "./config.js";
-export { ifLost, SHARDED } from "./errors.js";
+export { checkGroup, DEFAULT_SHARDS, groupName, MAX_SHARDS } from "./config.js";
+export { ifLost } from "./errors.js";
 export { groupsOf, PLACEMENTS, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";
@@ -27,4 +26,3 @@ export { isRefusal } from "./server/usage.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
 export { DropAt, EnrollAt, ExportQueryAt, FreezeAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";
-export type { Routed } from "./protocol.js";

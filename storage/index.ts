@@ -6,7 +6,6 @@ export {
   isDamage,
   isDiskFull,
   isUnreadable,
-  StorageClosedError,
   withAdvice,
 } from "./errors.js";
 export { extendChecksum } from "./checksum.js";

@@ -1,12 +1,5 @@
 export { connectTo, type ConnectOptions, type EndState, type NodeEnd, type TcpEnd } from "./end.js";
-export {
-  DisconnectedError,
-  FrameError,
-  ListenError,
-  RefusedError,
-  UnsafeBindError,
-  type RefusalReason,
-} from "./errors.js";
+export { DisconnectedError, ListenError, RefusedError, UnsafeBindError, type RefusalReason } from "./errors.js";
 export { ADDRESS_MARK } from "./forwarder.js";
 export { clientNamesOf, clientOf, DEFAULT_USER, verifiersOf, type User, type Users } from "./auth-policy.js";
 export { certificatesIn, chainOf, leadsTo, oneLine, type Chain } from "./authorities.js";

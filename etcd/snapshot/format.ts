@@ -29,8 +29,6 @@ export const MetaAt = {
 } as const;
 export const META_BYTES = 80;
 export const META_PAGES = 2;
-/** The freelist page of a file that stores no freelist. */
-export const NO_FREELIST = 0xffff_ffff_ffff_ffffn;
 
 /** Elements follow the page's header. `offset` counts from the element to its key, and a leaf's value follows its key. */
 export const ELEMENT_BYTES = 16;

@@ -1,4 +1,5 @@
 import {
+  ignoreExpected,
   InvalidArgumentError,
   KvraftError,
   mustBe,
@@ -249,9 +250,7 @@ export class LeaseKeepAlive implements Lease {
     this.#isReleased = true;
     this.#store.leases.delete(this);
     this.#stop();
-    await this.#options.end({ timeoutMs: this.#options.ttlMs }).catch((error: unknown) => {
-      if (!(error instanceof KvraftError)) throw error;
-    });
+    await this.#options.end({ timeoutMs: this.#options.ttlMs }).catch(ignoreExpected);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -7,11 +7,12 @@
 // From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
 // (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then.
 
-import { Internal, KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
+import { setsTtl } from "../command-table.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
-import { setsTtl, withStamp, type Stamp } from "../stamps.js";
+import { withStamp, type Stamp } from "../stamps.js";
 import { ttlStartOf } from "../store/ttl-clock.js";
 import { Deadlines } from "./deadlines.js";
 import { endOrphanLeases, type Writers } from "./orphan-leases.js";
@@ -201,7 +202,7 @@ class Expiry {
     const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
     this.#removeAlarm = options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
     // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in the log.
-    options.readBarrier().then(() => this.#begin(), rethrowBugs);
+    options.readBarrier().then(() => this.#begin(), ignoreExpected);
   }
 
   #begin(hasPolled = false): void {
@@ -373,7 +374,7 @@ class Expiry {
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);
-    const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, rethrowBugs)));
+    const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, ignoreExpected)));
     this.#endBatch(ids, isBatched && applied[0] === true, isOverdue);
   }
 
@@ -415,7 +416,7 @@ class Expiry {
     await propose(stamp === undefined ? op : withStamp(op, stamp)).then(
       () => void (this.#hasStamped ||= stamp !== undefined),
       (error: unknown) => {
-        rethrowBugs(error);
+        ignoreExpected(error);
         return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
       },
     );
@@ -423,9 +424,4 @@ class Expiry {
     for (const resolve of waiters) resolve();
     this.#goOn();
   }
-}
-
-/** Ignores the expected errors, such as lost leadership and overload, and rethrows any other. */
-function rethrowBugs(error: unknown): void {
-  if (!(error instanceof KvraftError)) throw error;
 }

@@ -12,6 +12,7 @@ import {
 } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { supports, type Host } from "../../service/internal.js";
+import { setsTtl } from "../command-table.js";
 import {
   ChangesQueryAt,
   LeaseTtlQueryAt,
@@ -33,7 +34,6 @@ import type {
 import type { WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { dependsOnOrder } from "../keys.js";
-import { setsTtl } from "../stamps.js";
 import type { KvStore } from "../store/kv-store.js";
 import { list, skipNewerKeys } from "../store/reads.js";
 import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";

@@ -1,5 +1,3 @@
-export { CLUSTER_VERSION } from "../../service/internal.js";
-
 /** The version of this package. A test compares it with package.json. */
 export const RELEASE = "0.4.0";
 

@@ -28,7 +28,7 @@ import type { AnyStateMachine, GroupOptions } from "./options.js";
 import { diskStatus, replicaStatus, shardingStatus, storeStatus } from "./status.js";
 import { Resignation } from "./step-down.js";
 
-export type { AnyStateMachine, GroupListener, GroupOptions, GroupSettings } from "./options.js";
+export type { AnyStateMachine, GroupListener, GroupSettings } from "./options.js";
 
 /**
  * The disk did not finish its pending work while the node was closing. Acknowledged writes are safe. The directory stays locked

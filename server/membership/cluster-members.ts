@@ -16,9 +16,10 @@ import { CATCH_UP_TIMEOUT_MS, checkReadiness } from "../monitoring/readiness.js"
 import type { AdminReply, MemberReply } from "../protocol/admin.js";
 import { allGroups } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
+import { changeOf, desiredOf, memberOf } from "./group-views.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 import { MemberChangeError, REFUSALS, type MemberRequest } from "./member-change.js";
-import { changeOf, desiredOf, memberOf, overviewOf, progressOf } from "./member-overview.js";
+import { overviewOf, progressOf } from "./member-overview.js";
 import type { MemberOverview, MemberProgress } from "./member-overview.js";
 
 /** The options of a change of members. `signal` and `timeoutMs` end only the waiting: an accepted change goes on. */

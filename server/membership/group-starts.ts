@@ -6,8 +6,7 @@
 // members, which are the desired ones at that time. So founders that were removed while they were down cannot begin it too.
 
 import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
-import type { TimerHandle } from "../../runtime/index.js";
-import { ignoreExpected } from "../../shards/internal.js";
+import { ignoreExpected, type TimerHandle } from "../../runtime/index.js";
 import { reportTo } from "../../transport/index.js";
 import type { NodeParts } from "../assembly/node-parts.js";
 import { clusterStatus, type StatusParts } from "../assembly/node-status.js";

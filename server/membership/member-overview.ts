@@ -8,8 +8,6 @@ import { allGroups } from "../protocol/status.js";
 import { changeOf, desiredOf, groupViews, memberOf, type GroupView } from "./group-views.js";
 import { loneFounderWarnings } from "./lone-founders.js";
 
-export { changeOf, desiredOf, memberOf };
-
 /** One node of a cluster, as `members.list` reports it. */
 export interface MemberStatus {
   readonly id: number;

@@ -6,7 +6,7 @@
 // for each peer, which a node must not bypass.
 
 import type { Member, MemberList } from "../../consensus/index.js";
-import { ignoreExpected } from "../../shards/internal.js";
+import { ignoreExpected } from "../../runtime/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";

@@ -2,9 +2,8 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
-import { poll, withDeadline } from "../../runtime/index.js";
+import { ignoreExpected, poll, withDeadline } from "../../runtime/index.js";
 import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
-import { ignoreExpected } from "../../shards/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "../config/settings.js";

@@ -1,7 +1,8 @@
 // Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these findings.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
-import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
+import { CLUSTER_VERSION } from "../../service/internal.js";
+import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { loneFounderWarnings } from "../membership/lone-founders.js";
 import { overviewOf } from "../membership/member-overview.js";
 import { DISK_IS_FULL, notHealthy, type NodeStatus } from "../protocol/status.js";

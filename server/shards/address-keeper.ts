@@ -1,5 +1,5 @@
-import { onAbort, type CallOptions, type Clock, type KvraftError } from "../../runtime/index.js";
-import { groupsOf, ignoreExpected, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
+import { ignoreExpected, onAbort, type CallOptions, type Clock, type KvraftError } from "../../runtime/index.js";
+import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { DEFAULT_GROUP } from "../config/settings.js";

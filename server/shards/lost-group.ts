@@ -1,7 +1,7 @@
 // Decides whether a group counts as lost. Both the caller and a node of the map's cluster ask it, because either may be cut off.
 
-import { KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
-import { GroupInUseError, ignoreExpected, ShardMemberAt } from "../../shards/internal.js";
+import { ignoreExpected, KvraftError, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { GroupInUseError, ShardMemberAt } from "../../shards/internal.js";
 import type { GroupReport, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { NodeStatus } from "../protocol/status.js";

@@ -1,5 +1,5 @@
-import { onAbort, poll, type Clock } from "../../runtime/index.js";
-import { groupsOf, ignoreExpected, type ShardGroup } from "../../shards/internal.js";
+import { ignoreExpected, onAbort, poll, type Clock } from "../../runtime/index.js";
+import { groupsOf, type ShardGroup } from "../../shards/internal.js";
 import type { Logger } from "../../transport/index.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { KvClient } from "../connect.js";

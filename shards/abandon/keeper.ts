@@ -3,8 +3,7 @@
 //
 // The abandoned group's copies are only frozen, because an operator may still want their data. The others' are dropped.
 
-import type { CallOptions } from "../../runtime/index.js";
-import { ignoreExpected } from "../client/group-link.js";
+import { ignoreExpected, type CallOptions } from "../../runtime/index.js";
 import type { ShardGroup } from "../config.js";
 import { groupsOf, ShardMap, type Abandonment, type ShardMapState } from "../map.js";
 import { Groups } from "../mover/groups.js";

@@ -1,4 +1,4 @@
-import { Internal, KvraftError } from "../../runtime/index.js";
+import { ignoreExpected, Internal } from "../../runtime/index.js";
 import { BatcherPool, Client, type ChangingServers, type ClientOptions } from "../../service/internal.js";
 import { KV_SERVICE, minVersionOfQuery, sizeOf, type Query, type WriteOp } from "../../kvraft/internal.js";
 import type { ShardGroup } from "../config.js";
@@ -84,9 +84,4 @@ export class GroupLink {
       this.onRestored?.();
     });
   }
-}
-
-/** Ignores an error of this package, such as a timeout or a lost connection, and rethrows any other. */
-export function ignoreExpected(error: unknown): void {
-  if (!(error instanceof KvraftError)) throw error;
 }

@@ -5,8 +5,15 @@
 // holds up only the shards that it owns or should receive. Only a request to the target of a move that can be
 // cancelled has a timeout. A change of the map ends the others.
 
-import { Backoff, forkRandom, getOrMake, KvraftError, onAbort, type TimerHandle } from "../../runtime/index.js";
-import { ignoreExpected } from "../client/group-link.js";
+import {
+  Backoff,
+  forkRandom,
+  getOrMake,
+  ignoreExpected,
+  KvraftError,
+  onAbort,
+  type TimerHandle,
+} from "../../runtime/index.js";
 import { groupsOf, ShardMap, STATE, targetOf, type Leftover, type Placement, type ShardMapState } from "../map.js";
 import type { ShardOptions } from "../options.js";
 import { ShardKind } from "../protocol.js";

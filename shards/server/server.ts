@@ -1,6 +1,6 @@
 // One server of a key/value group that can hold shards. The replicated part is `GroupStore`, and `ShardHost` routes the requests.
 
-import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
+import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
 import { HANDLERS, limitsUnder, NO_LIMITS, SINCE } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus } from "../../kvraft/internal.js";
@@ -122,10 +122,8 @@ export class ShardServer extends KVServerBase {
       this.#snapshotTimer = undefined;
       if (this.isRestoring || this.#movedBytes < SNAPSHOT_FRACTION * this.group.usage.bytes) return;
       this.#movedBytes = 0;
-      this.snapshot().catch((error: unknown) => {
-        // The log reports a full or failed disk itself, and takes a snapshot later.
-        if (!(error instanceof KvraftError)) throw error;
-      });
+      // The log reports a full or failed disk itself, and takes a snapshot later.
+      this.snapshot().catch(ignoreExpected);
     }, SNAPSHOT_DELAY_MS);
   }
 

@@ -1,8 +1,9 @@
+import { CLUSTER_VERSION } from "../../service/internal.js";
 import { join } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
-import { CLUSTER_VERSION, RELEASE } from "../../server/config/release.js";
+import { RELEASE } from "../../server/config/release.js";
 import type { NodeAnswer } from "../../server/index.js";
 import type { LoadFigures } from "../../tools/cli/cluster/load.js";
 import { UNCREATABLE } from "../harness/platform.js";
