@@ -1,6 +1,7 @@
 import { expect } from "vitest";
 
-import type { EngineName, KvClient, NodeStatus } from "../../../server/index.js";
+import type { EngineName } from "../../../server/config/settings.js";
+import type { KvClient, NodeStatus } from "../../../server/index.js";
 import { overviewOf } from "../../../server/membership/member-overview.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import type { Sample } from "../../../server/monitoring/rates.js";
