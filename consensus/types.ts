@@ -118,4 +118,5 @@ export interface ReplicatedLog {
 type MemberMethod = "members" | "changeMembers" | "setFirstMembers" | "onMembers";
 
 /** A replicated log whose members may be fixed. An engine that a program writes itself need not implement more. */
-export interface BasicLog extends Omit<ReplicatedLog, MemberMethod>, Partial<Pick<ReplicatedLog, MemberMethod>> {}
+export interface BasicLog
+  extends Omit<ReplicatedLog, MemberMethod | symbol>, Partial<Pick<ReplicatedLog, MemberMethod>> {}

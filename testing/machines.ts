@@ -64,7 +64,7 @@ export class MachineHandle implements SimulatedMachine {
       get rate() {
         return clock.rate;
       },
-      change: (rate, jumpMs = 0) => this.#changeClock(rate, jumpMs),
+      change: (rate: number, jumpMs?: number) => this.#changeClock(rate, jumpMs ?? 0),
     };
     this.#member = member;
     this.#log = log;

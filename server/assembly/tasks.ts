@@ -23,7 +23,8 @@ export function startTask(task: Task, node: Pick<NodeParts, "runtime" | "logger"
   const runOnce = async (): Promise<unknown> => await task.run(signal);
   const report = (error: unknown): void => (signal.aborted ? undefined : onError(error));
   const repeat = async (everyMs: number): Promise<void> => {
-    while (everyMs > 0 && !signal.aborted) await node.runtime.clock.sleep(everyMs, signal).then(runOnce).catch(report);
+    if (everyMs <= 0) return;
+    while (!signal.aborted) await node.runtime.clock.sleep(everyMs, signal).then(runOnce).catch(report);
   };
   (task.everyMs === undefined ? runOnce() : repeat(task.everyMs)).catch(report);
 }

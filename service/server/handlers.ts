@@ -91,36 +91,38 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
   /** A follower only redirects the client, because it may not have applied the caller's latest permissions. */
-  readonly #checkAccess: SharedStep<C, Q> = (request, next) => {
+  readonly #checkAccess: SharedStep<C, Q> = (request, proceed) => {
     // A guard may read the state, so it waits while an entry is half applied.
-    if (this.#options.guard && this.isApplying()) return this.afterEntry(() => this.#checkAccess(request, next));
-    return this.#proposer.refuseUnlessLeader() ?? this.authorize(request) ?? next(request);
+    if (this.#options.guard && this.isApplying()) return this.afterEntry(() => this.#checkAccess(request, proceed));
+    return this.#proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
   };
 
   /** The leader or the caller's permissions may change while the host holds a write. */
-  readonly #admit: Step<Write<C>> = (write, next) => {
+  readonly #admit: Step<Write<C>> = (write, proceed) => {
     const held = this.host.admit?.(write.calls);
-    return held?.then(() => this.#checkAccess(write, () => this.#admit(write, next)), this.#onError) ?? next(write);
+    return (
+      held?.then(() => this.#checkAccess(write, () => this.#admit(write, proceed)), this.#onError) ?? proceed(write)
+    );
   };
 
-  readonly #annotate: Step<Write<C>> = (write, next) => {
+  readonly #annotate: Step<Write<C>> = (write, proceed) => {
     this.#registrar.shares.note(write.session, write.token, write.caller?.name ?? "");
     const calls = this.host.annotate?.(write.calls, write.caller) ?? write.calls;
-    return next(calls === write.calls ? write : { ...write, calls });
+    return proceed(calls === write.calls ? write : { ...write, calls });
   };
 
-  readonly #checkVersion: Step<Write<C>> = (write, next) => {
+  readonly #checkVersion: Step<Write<C>> = (write, proceed) => {
     const tooNew = (): Reply | null =>
       refuseTooNew(this.id, this.#options.stateMachine, this.#state.rules, write.calls);
-    return tooNew() === null ? next(write) : this.#withVersions(() => tooNew() ?? next(write));
+    return tooNew() === null ? proceed(write) : this.#withVersions(() => tooNew() ?? proceed(write));
   };
 
-  readonly #throttle: Step<Write<C>> = (write, next) =>
-    this.host.throttle?.(write.calls)?.then(() => next(write)) ?? next(write);
+  readonly #throttle: Step<Write<C>> = (write, proceed) =>
+    this.host.throttle?.(write.calls)?.then(() => proceed(write)) ?? proceed(write);
 
-  readonly #answerEarly: Step<Read<Q>> = (read, next) => {
-    if (!this.#rsm.isBacklogged || this.#proposer.refuseUnlessLeader() !== null) return next(read);
-    return this.#queries.handleEarly(read)?.then((reply) => reply ?? next(read)) ?? next(read);
+  readonly #answerEarly: Step<Read<Q>> = (read, proceed) => {
+    if (!this.#rsm.isBacklogged || this.#proposer.refuseUnlessLeader() !== null) return proceed(read);
+    return this.#queries.handleEarly(read)?.then((reply) => reply ?? proceed(read)) ?? proceed(read);
   };
 
   /**

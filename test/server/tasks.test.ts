@@ -32,20 +32,20 @@ test("a foreseen error is a warning, and any other an error", async () => {
 });
 
 test("a periodic task outlives its errors, ends with the node, and is off at an interval of 0", async () => {
-  const run = vi.fn(throwBug);
+  const run = vi.fn<() => void>(throwBug);
   expect(await logOf({ run, everyMs: 100 })).toHaveLength(2);
   expect(await logOf({ run, everyMs: 0 })).toEqual([]);
   expect(run).toHaveBeenCalledTimes(2);
 });
 
 test("the node gets the error of a task that it cannot do without", async () => {
-  const onFatal = vi.fn();
+  const onFatal = vi.fn<() => void>();
   expect(await logOf({ run: throwBug, onFatal })).toEqual([]);
   expect(onFatal.mock.calls).toEqual([[BUG]]);
 });
 
 test("an error after the node has begun to close is dropped", async () => {
-  const onFatal = vi.fn();
+  const onFatal = vi.fn<() => void>();
   const run = (signal: AbortSignal) => new Promise((_, reject) => onAbort(signal, () => reject(BUG)));
   expect(await logOf({ run })).toEqual([]);
   await logOf({ run, onFatal });
