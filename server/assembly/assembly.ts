@@ -299,9 +299,9 @@ export class Assembly implements NodeParts {
     };
   }
 
-  #onFatal(error: unknown): void {
-    if (!(error instanceof RemovedError)) return this.groups.forEach((group) => group.fail(error as Error));
-    const reason = error.message;
+  #onFatal(cause: unknown): void {
+    if (!(cause instanceof RemovedError)) return this.groups.forEach((group) => group.fail(cause as Error));
+    const reason = cause.message;
     this.logger.warn({ node: this.id }, reason);
     this.events.emit("removed", { reason });
     this.close(this.config.closeTimeout).catch((err: unknown) => this.logger.error({ err }, "closing has failed"));
