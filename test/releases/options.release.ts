@@ -77,7 +77,7 @@ beforeAll(() => {
 });
 afterAll(() => void vi.restoreAllMocks());
 
-const FOLDERS = words("kvraft labrpc paxos raft server service shards sim tools/labs");
+const FOLDERS = words("kvraft labrpc paxos raft server service shards sim testing tools/labs");
 const ADAPTERS = words("keyv unstorage express-session express-rate-limit");
 const MODULES = [
   ...FOLDERS.map((folder) => ({ specifier: `kvraft/${basename(folder)}`, path: `../../${folder}/index.js` })),
