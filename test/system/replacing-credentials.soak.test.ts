@@ -28,7 +28,8 @@ const [bothAuthorities, newCertificates, withdrawAuthority, ...untested] = ofCer
 
 /** Stand-ins for the programs that reach other machines. */
 const COMMANDS = {
-  npx: `shift; exec ${shell`${process.execPath} ${PROGRAM}`} "$@"`,
+  // The first election alone can take longer than the default timeout.
+  npx: `shift; exec ${shell`${process.execPath} ${PROGRAM}`} "$@" --timeout 60s`,
   ssh: 'cd "$MACHINES/$1" && shift && exec "$@"',
   systemctl: '[ "$*" = "reload kvraft" ] && if [ -f pid ]; then kill -HUP "$(cat pid)"; fi',
   scp: [
@@ -48,7 +49,6 @@ async function startScene() {
     PATH: join(machines, "bin") + delimiter + process.env["PATH"],
     MACHINES: machines,
     KVRAFT_NODES: cluster.listOf(...cluster.ids),
-    KVRAFT_TIMEOUT: "60s",
   };
   const type = async (block: string): Promise<string> =>
     (await promisify(execFile)("sh", ["-euc", prelude + block], { cwd: join(machines, "own"), env })).stdout;
