@@ -187,7 +187,8 @@ class NodeDisk implements Disk {
     try {
       await make().catch(async (error: NodeJS.ErrnoException) => {
         if (error.code !== "ENOENT" || parent === path) throw error;
-        await this.makeDirectory(parent, isPrivate);
+        // A parent that exists is not ours to restrict. /proc exists, and still answers with ENOENT.
+        if (!(await isDirectory(parent))) await this.makeDirectory(parent, isPrivate);
         await make();
       });
     } catch (error) {
