@@ -38,9 +38,7 @@ function terminal(nodes: string) {
   const env = { PATH: process.env["PATH"], KVRAFT_SECRET: SECRET, KVRAFT_NODES: nodes };
   const type = (line: string, variables = {}): Child => {
     const script = line.replace(/^npx kvraft/, () => shell`exec ${process.execPath} ${PROGRAM}`);
-    // A node would take this variable for its election timeout.
-    const timeout = line.includes("kvraft serve") ? {} : { KVRAFT_TIMEOUT: "30s" };
-    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...timeout, ...variables } });
+    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...variables } });
     onTestFinished(() => child.signal("SIGKILL"));
     return child;
   };
@@ -103,7 +101,7 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
   for (const line of majority) await run(line);
   expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual(["node-1", "node-2", "node-3"]);
   const restored = [1, 2, 3].map((id) => serve(id, nodes, "rebuilt"));
-  expect(await run("npx kvraft get account"), restored[0].tail).toBe("second value");
+  expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
 });
 
 test("one node: a damaged only copy", async () => {
