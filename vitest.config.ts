@@ -41,6 +41,9 @@ const VIRTUAL_SOAK = [
   "test/{kvraft,labrpc,paxos,properties,raft,server/simulated,service,shards,sim,storage,stories,testing,tools/sweep}/**/*.soak.test.ts",
 ];
 
+/** The soak files of the labs, the demo and the other tools. They start processes with time limits, but no real cluster. */
+const TOOLS_SOAK = ["test/tools/*.soak.test.ts", "test/{mutants,tools/inspector,tools/labs}/**/*.soak.test.ts"];
+
 /** The tiers. `vitest --mode NAME` selects one, and the default mode is "test". */
 const TIERS: Readonly<Record<string, TestUserConfig>> = {
   // This is a part of the next tier. Its files start no process, open no socket and write no file, so they run on every platform.
@@ -53,9 +56,10 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
   },
   slow: { ...simulated, include: SLOW_FILES, exclude: NOT_STANDARD, globalSetup: compile },
   soak,
-  // CI runs these two halves of the soak tier side by side, the first at a low priority.
+  // CI runs the soak tier in these three parts, the first at a low priority beside the others.
   "soak-simulated": { ...soak, include: VIRTUAL_SOAK, testTimeout: 600_000, hookTimeout: 600_000 },
-  "soak-real": { ...soak, exclude: [...configDefaults.exclude, ...VIRTUAL_SOAK] },
+  "soak-tools": { ...soak, include: TOOLS_SOAK },
+  "soak-real": { ...soak, exclude: [...configDefaults.exclude, ...VIRTUAL_SOAK, ...TOOLS_SOAK] },
   // These need Chromium, which paints on all cores.
   browser: {
     include: ["test/**/*.browser.ts"],

@@ -15,7 +15,23 @@ jobs:
       fail-fast: false
       matrix:
         stage:
-          [check, test, package, docs, deploy, newest, slow, sweep, simulated, soak, browser, releases, etcd, mutants]
+          [
+            check,
+            test,
+            package,
+            docs,
+            deploy,
+            newest,
+            slow,
+            sweep,
+            simulated,
+            tools,
+            soak,
+            browser,
+            releases,
+            etcd,
+            mutants,
+          ]
     runs-on: ubuntu-latest
     # The judges are Debian's packages.
     container: ${{ matrix.stage == 'etcd' && 'node:20-bookworm' || '' }}
