@@ -1,6 +1,6 @@
 // Notices adapters that would share their keys by accident, because the program gave them no prefix.
 
-import { emitWarning } from "../runtime/index.js";
+import { emitWarning, getOrMake } from "../runtime/index.js";
 import type { PrefixedKeys } from "./prefixed-keys.js";
 
 /** For each Clerk, the number of adapters that have taken each default prefix. */
@@ -12,8 +12,7 @@ export function claimDefaultPrefix(
   { clerk, prefix }: PrefixedKeys,
   consequence = "each reads, overwrites and clears the other's entries",
 ): boolean {
-  const counts = claims.get(clerk) ?? new Map<string, number>();
-  claims.set(clerk, counts);
+  const counts = getOrMake(claims, clerk, () => new Map<string, number>());
   const count = (counts.get(prefix) ?? 0) + 1;
   counts.set(prefix, count);
   if (count === 2) {

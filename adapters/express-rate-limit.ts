@@ -4,6 +4,7 @@
  */
 
 import type { Clerk } from "../kvraft/internal.js";
+import { getOrMake } from "../runtime/index.js";
 import { claimDefaultPrefix } from "./default-prefix.js";
 import { prefixedKeys, wallClock, type AdapterOptions, type PrefixedKeys } from "./prefixed-keys.js";
 
@@ -80,9 +81,7 @@ export class RateLimitStore {
   }
 
   #remainingMs(caller: string): Promise<number> {
-    const read = this.#reads.get(caller) ?? this.#readWindow(caller).finally(() => this.#reads.delete(caller));
-    this.#reads.set(caller, read);
-    return read;
+    return getOrMake(this.#reads, caller, () => this.#readWindow(caller).finally(() => this.#reads.delete(caller)));
   }
 
   /** Returns the time left. A counter that other code has written without a TTL gets one, or it would block its caller forever. */

@@ -69,14 +69,24 @@ export function sessionStore<Store extends object>(
   const { ttlMs = DAY_MS } = options;
   integer(1, MAX_TTL_MS, "milliseconds")(ttlMs, "ttlMs");
   if (options.prefix === undefined) claimDefaultPrefix("sessionStore", keys);
-  const sessions = new Sessions(keys, ttlMs);
+
+  const get = async (id: string): Promise<StoredSession | null> => await clerk.getJSON(keys.keyOf(id), keys.limits);
+  const set = async (id: string, session: StoredSession): Promise<void> =>
+    await keys.put(id, JSON.stringify(session), ttlOf(session, ttlMs));
+  const destroy = async (id: string): Promise<void> => void (await keys.delete(id));
+  /** Renews only the TTL. A slow request therefore cannot undo a later change of the session, or a logout. */
+  const touch = async (id: string, session: StoredSession): Promise<void> => {
+    const leftMs = ttlOf(session, ttlMs);
+    if (leftMs <= 0) await destroy(id);
+    else await clerk.touch(keys.keyOf(id), leftMs, keys.limits);
+  };
   return Object.assign(new Base(), {
-    get: (id: string, done: Callback<StoredSession | null>) => reply(sessions.get(id), done),
-    set: (id: string, session: StoredSession, done?: Callback<void>) => reply(sessions.set(id, session), done),
-    touch: (id: string, session: StoredSession, done?: Callback<void>) => reply(sessions.touch(id, session), done),
-    destroy: (id: string, done?: Callback<void>) => reply(sessions.destroy(id), done),
-    length: (done: Callback<number>) => reply(sessions.count(), done),
-    all: (done: Callback<Record<string, StoredSession>>) => reply(sessions.all(), done),
+    get: (id: string, done: Callback<StoredSession | null>) => reply(get(id), done),
+    set: (id: string, session: StoredSession, done?: Callback<void>) => reply(set(id, session), done),
+    touch: (id: string, session: StoredSession, done?: Callback<void>) => reply(touch(id, session), done),
+    destroy: (id: string, done?: Callback<void>) => reply(destroy(id), done),
+    length: (done: Callback<number>) => reply(countSessions(keys), done),
+    all: (done: Callback<Record<string, StoredSession>>) => reply(allSessions(keys), done),
     clear: (done?: Callback<void>) => reply(keys.clear(), done),
   });
 }
@@ -86,50 +96,19 @@ function reply<T>(result: Promise<T>, done: Callback<T> | undefined): void {
   callbackify(() => result)(done ?? (() => {}));
 }
 
-class Sessions {
-  readonly #keys: PrefixedKeys;
-  readonly #defaultTtlMs: number;
+async function countSessions(keys: PrefixedKeys): Promise<number> {
+  let count = 0;
+  for await (const _ of keys.scan({ keysOnly: true })) count++;
+  return count;
+}
 
-  constructor(keys: PrefixedKeys, defaultTtlMs: number) {
-    this.#keys = keys;
-    this.#defaultTtlMs = defaultTtlMs;
-  }
+async function allSessions(keys: PrefixedKeys): Promise<Record<string, StoredSession>> {
+  const found: [string, StoredSession][] = [];
+  for await (const [id, { value }] of keys.scan()) found.push([id, JSON.parse(textOf(value)) as StoredSession]);
+  return Object.fromEntries(found);
+}
 
-  async get(id: string): Promise<StoredSession | null> {
-    const { clerk, limits } = this.#keys;
-    return await clerk.getJSON(this.#keys.keyOf(id), limits);
-  }
-
-  async set(id: string, session: StoredSession): Promise<void> {
-    await this.#keys.put(id, JSON.stringify(session), this.#ttlOf(session));
-  }
-
-  /** Renews only the TTL. A slow request therefore cannot undo a later change of the session, or a logout. */
-  async touch(id: string, session: StoredSession): Promise<void> {
-    const { clerk, limits } = this.#keys;
-    const ttlMs = this.#ttlOf(session);
-    if (ttlMs <= 0) await this.destroy(id);
-    else await clerk.touch(this.#keys.keyOf(id), ttlMs, limits);
-  }
-
-  async destroy(id: string): Promise<void> {
-    await this.#keys.delete(id);
-  }
-
-  async count(): Promise<number> {
-    let count = 0;
-    for await (const _ of this.#keys.scan({ keysOnly: true })) count++;
-    return count;
-  }
-
-  async all(): Promise<Record<string, StoredSession>> {
-    const found: [string, StoredSession][] = [];
-    for await (const [id, { value }] of this.#keys.scan()) found.push([id, JSON.parse(textOf(value)) as StoredSession]);
-    return Object.fromEntries(found);
-  }
-
-  #ttlOf({ cookie }: Partial<StoredSession>): number {
-    if (!cookie?.expires) return this.#defaultTtlMs;
-    return Math.min(new Date(cookie.expires).getTime() - wallClock.now(), MAX_TTL_MS);
-  }
+function ttlOf({ cookie }: Partial<StoredSession>, defaultTtlMs: number): number {
+  if (!cookie?.expires) return defaultTtlMs;
+  return Math.min(new Date(cookie.expires).getTime() - wallClock.now(), MAX_TTL_MS);
 }

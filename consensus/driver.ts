@@ -26,7 +26,7 @@ import {
   type RequestMessage,
 } from "./core/index.js";
 import type { Engine, EntryRun, ReplicaOptions } from "./engine.js";
-import { EntryReader } from "./entry-reader.js";
+import { readEntries } from "./entry-reader.js";
 import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
 import { Gate } from "./gate.js";
 import { LagTracker } from "./lag.js";
@@ -36,7 +36,7 @@ import { Messenger } from "./messenger.js";
 import { ObservedCore, OBSERVER_SOURCE, type ObserverSource, type ReplicaObserver } from "./observer.js";
 import { checkLogOptions } from "./options.js";
 import { ReadCalls } from "./read-calls.js";
-import { RemovalPoll } from "./removal.js";
+import { removalPoll } from "./removal.js";
 import { blobOf, checkSnapshotIndex, collect } from "./snapshot-input.js";
 import { TransferCalls } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
@@ -74,7 +74,6 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #reads: ReadCalls;
   readonly #transfers: TransferCalls;
   readonly #members: MemberCalls;
-  readonly #removalPoll: RemovalPoll;
   readonly #removeReporter: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
@@ -113,29 +112,26 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
     const paging = this.#storage[Internal.paging];
-    const reader = paging && new EntryReader(paging, runtime.clock);
-    this.#channel.paged = reader && {
-      read: (run) => reader.read(run),
-      onFailed: (error) => this.#onStorageFailed(error),
-    };
+    const read = paging && ((run: EntryRun) => readEntries(paging, runtime.clock, run));
+    this.#channel.paged = read && { read, onFailed: (error) => this.#onStorageFailed(error) };
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
     this.#transfers = new TransferCalls(runtime.clock);
     this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeader());
     const ends = new MemberEnds(options, state);
-    this.#removalPoll = new RemovalPoll(state, ends, engine.name, electionTimeoutMaxMs, this.#members);
+    const pollRemoval = removalPoll(state, ends, engine.name, electionTimeoutMaxMs, this.#members);
     this.#loop = new CoreLoop(this.#core, this.#storage, runtime, {
       release: (effect) => this.#release(effect),
       notify: (effect) => this.#notify(effect),
       onProgress: () => this.#sampleLag(),
       onSettled: () => this.#onSettled(),
-      onTimer: () => this.#removalPoll.tick(this.#now()),
+      onTimer: () => pollRemoval(this.#now()),
       onBroken: (error) => this.#fail(error),
       onWriteFailed: (error) => this.#onStorageFailed(error),
     });
     this.#messenger = new Messenger(engine, state, {
       peers: ends,
       gate: new Gate(runtime.clock, options.isFull ?? (() => false)),
-      readEntries: reader && ((run) => this.#readForPeer(reader, run)),
+      readEntries: read && ((run) => this.#readForPeer(read, run)),
       step: (event) => this.#loop.step(event),
     });
     this.service = this.#messenger.service;
@@ -220,9 +216,9 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     paging?.retainAfter(data.length > paging.memoryBytes ? this.#core.state.log.lastIncludedIndex : Infinity);
   }
 
-  async #readForPeer(reader: EntryReader, run: EntryRun): Promise<Entry[]> {
+  async #readForPeer(read: (run: EntryRun) => Promise<Entry[]>, run: EntryRun): Promise<Entry[]> {
     try {
-      return await reader.read(run);
+      return await read(run);
     } catch (error) {
       if (run.firstIndex > this.#core.state.snapshotIndex) throw error;
       // Storage need not keep the entries that the snapshot covers. Without them in the log, the peer gets the snapshot.
@@ -241,7 +237,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     } catch (error) {
       return Promise.reject(error);
     }
-    return this.#read(this.#reads.calls.open(options));
+    return this.#read(this.#reads.open(options));
   }
 
   [Internal.confirmLeadership](): Promise<void> {
@@ -249,21 +245,21 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #read({ id, promise }: ReturnType<ReadCalls["openUnapplied"]>): Promise<void> {
-    if (!this.#reads.calls.has(id)) return promise;
-    if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.calls.reject(id, this.#notLeader());
+    if (!this.#reads.has(id)) return promise;
+    if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.reject(id, this.#notLeader());
     else this.#loop.scheduleFlush();
     return promise;
   }
 
   async transferLeadership(target?: number, options: CallOptions = {}): Promise<void> {
     checkOptions("transferLeadership", options, CALL_OPTIONS);
-    const { calls } = this.#transfers;
+    const calls = this.#transfers;
     const { id, promise } = calls.open(options);
     if (!calls.has(id)) return promise;
     if (this.#isKilled || !this.#core.state.isLeader()) calls.reject(id, this.#notLeader());
     else if (target === this.id) calls.resolve(id, undefined);
     else {
-      this.#transfers.begin(id, () => {
+      calls.begin(id, () => {
         if (!this.#core.transfer(this.#now(), target)) return false;
         this.#loop.run();
         return true;
@@ -307,8 +303,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#messenger.close();
     this.#removeReporter?.();
     this.#channel.close();
-    this.#reads.calls.rejectAll(() => this.#notLeader());
-    this.#transfers.calls.rejectAll(() => new KilledError(this.id));
+    this.#reads.rejectAll(() => this.#notLeader());
+    this.#transfers.rejectAll(() => new KilledError(this.id));
     this.#members.close();
     this.#notifyListeners();
     this.#listeners.clear();
@@ -346,7 +342,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#reads.confirm(effect.reads, effect.index);
         break;
       case "readLost":
-        for (const read of effect.reads) this.#reads.calls.reject(read, this.#notLeader());
+        for (const read of effect.reads) this.#reads.reject(read, this.#notLeader());
         break;
       case "state":
         this.#stateChanged = true;

@@ -108,9 +108,12 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   send(to: number, message: Q, slice?: Slice, member?: Member): void {
     const peer = this.#peers.get(to, member);
-    // The log may name a member for which this server has no endpoint yet.
     const { type, seq } = message;
-    if (peer === undefined) return this.#reportLost(to, seq);
+    const reportLost = (): void => {
+      if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
+    };
+    // The log may name a member for which this server has no endpoint yet. The core hears that after its current step, and retries.
+    if (peer === undefined) return void MICROTASK.then(reportLost);
     const { wire } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
@@ -124,9 +127,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
         return this.#gate.hold(() => (this.#isClosed ? undefined : this.#step(event)));
       },
       // The peer refused the request or is not ready. Treat that as a lost reply, so that its fault cannot stop this server.
-      () => {
-        if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
-      },
+      reportLost,
     );
   }
 
@@ -149,11 +150,6 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     this.#reading.set(to, filling);
     filling.then(forget, forget);
     return filling;
-  }
-
-  /** Reports a request as lost after the current step, so that the core sends it again later. */
-  #reportLost(to: number, seq: number): void {
-    void MICROTASK.then(() => this.#isClosed || this.#step({ type: "unanswered", to, seq }));
   }
 
   #eventOf(to: number, type: Q["type"], seq: number, reply: unknown): ReplicaEvent<Q, A> {

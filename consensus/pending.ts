@@ -3,6 +3,7 @@ import { RingMap, refusal, watchDeadline, type CallOptions, type Clock } from ".
 interface Waiter<T> {
   resolve(value: T): void;
   reject(error: Error): void;
+  readonly release: (() => void) | undefined;
 }
 
 /** Pending calls by id, each with its own timeout and abort signal. Settling an unknown id does nothing. */
@@ -33,37 +34,27 @@ export class Pending<T> {
       const release = watchDeadline(this.#clock, this.#what, options, (error) =>
         this.reject(id, error(this.#mayStillHappen)),
       );
-      this.#calls.set(id, release === undefined ? { resolve, reject } : withCleanup(resolve, reject, release));
+      this.#calls.set(id, { resolve, reject, release });
     });
     return { id, promise };
   }
 
   resolve(id: number, value: T): void {
-    const call = this.#calls.get(id);
-    this.#calls.delete(id);
-    call?.resolve(value);
+    this.#take(id)?.resolve(value);
   }
 
   reject(id: number, error: Error): void {
+    this.#take(id)?.reject(error);
+  }
+
+  #take(id: number): Waiter<T> | undefined {
     const call = this.#calls.get(id);
     this.#calls.delete(id);
-    call?.reject(error);
+    call?.release?.();
+    return call;
   }
 
   rejectAll(error: () => Error): void {
     for (const [id] of [...this.#calls]) this.reject(id, error());
   }
-}
-
-function withCleanup<T>(resolve: (value: T) => void, reject: (error: Error) => void, release: () => void): Waiter<T> {
-  return {
-    resolve: (value) => {
-      release();
-      resolve(value);
-    },
-    reject: (error) => {
-      release();
-      reject(error);
-    },
-  };
 }

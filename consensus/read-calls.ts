@@ -3,15 +3,14 @@ import type { ApplyChannel } from "./apply-channel.js";
 import { Pending } from "./pending.js";
 
 /** Pending readBarrier calls (ReadIndex). The core confirms leadership, then the service must apply the read index. */
-export class ReadCalls {
-  readonly calls: Pending<void>;
+export class ReadCalls extends Pending<void> {
   readonly #channel: ApplyChannel;
   /** Confirmed reads that wait for the service to apply their read index, in ascending order of that index. */
   readonly #waits: { read: number; index: number }[] = [];
   readonly #unapplied = new Set<number>();
 
   constructor(clock: Clock, channel: ApplyChannel) {
-    this.calls = new Pending(clock, "read barrier", false);
+    super(clock, "read barrier", false);
     this.#channel = channel;
     // V8 allocates a function literal that is assigned directly to another object's property in the old generation. There it
     // would retain the whole server until a major collection, so the callback is a class field instead.
@@ -20,7 +19,7 @@ export class ReadCalls {
 
   /** Opens a read that needs only the confirmation of leadership. */
   openUnapplied(): ReturnType<Pending<void>["open"]> {
-    const call = this.calls.open({});
+    const call = this.open({});
     const forget = (): void => void this.#unapplied.delete(call.id);
     this.#unapplied.add(call.id);
     call.promise.then(forget, forget);
@@ -30,7 +29,7 @@ export class ReadCalls {
   /** Resolves `reads` as soon as entry `index` is applied. */
   confirm(reads: readonly number[], index: number): void {
     for (const read of reads) {
-      if (index <= this.#channel.appliedIndex || this.#unapplied.has(read)) this.calls.resolve(read, undefined);
+      if (index <= this.#channel.appliedIndex || this.#unapplied.has(read)) this.resolve(read, undefined);
       else this.#waits.push({ read, index });
     }
   }
@@ -41,6 +40,6 @@ export class ReadCalls {
     const applied = this.#channel.appliedIndex;
     let count = 0;
     while (count < waits.length && (waits[count] as { index: number }).index <= applied) count++;
-    for (const { read } of waits.splice(0, count)) this.calls.resolve(read, undefined);
+    for (const { read } of waits.splice(0, count)) this.resolve(read, undefined);
   };
 }

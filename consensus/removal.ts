@@ -13,35 +13,27 @@ export function reportMembers({ commitIndex, memberHistory }: ReplicaState): rea
   return list.generation === 0 ? [commitIndex] : [commitIndex, packMembers(list)];
 }
 
-export class RemovalPoll {
-  readonly #state: ReplicaState;
-  readonly #ends: MemberEnds;
-  readonly #method: string;
-  readonly #intervalMs: number;
-  readonly #calls: MemberCalls;
-  #nextAt = -Infinity;
-
-  constructor(state: ReplicaState, ends: MemberEnds, service: string, intervalMs: number, calls: MemberCalls) {
-    this.#state = state;
-    this.#ends = ends;
-    this.#method = `${service}.${MEMBERS_METHOD}`;
-    this.#intervalMs = intervalMs;
-    this.#calls = calls;
-  }
-
-  /** Call it whenever a timer of the core has fired. */
-  tick(now: number): void {
-    const { leader, me, members } = this.#state;
+/** Returns the function to call whenever a timer of the core has fired. */
+export function removalPoll(
+  state: ReplicaState,
+  ends: MemberEnds,
+  service: string,
+  intervalMs: number,
+  calls: MemberCalls,
+): (now: number) => void {
+  let nextAt = -Infinity;
+  return (now) => {
+    const { leader, me, members } = state;
     // The labs count messages, and their members never change.
-    if (leader !== null || now < this.#nextAt || !(this.#ends.isOpen || members.list.generation > 0)) return;
-    this.#nextAt = now + this.#intervalMs;
-    for (const { id } of members.list.members) if (id !== me) void this.#ask(id);
-  }
+    if (leader !== null || now < nextAt || !(ends.isOpen || members.list.generation > 0)) return;
+    nextAt = now + intervalMs;
+    for (const { id } of members.list.members) if (id !== me) void ask(id);
+  };
 
-  async #ask(id: number): Promise<void> {
+  async function ask(id: number): Promise<void> {
     let report: readonly [MemberList, number];
     try {
-      const reply = await this.#ends.get(id)?.call(this.#method, []);
+      const reply = await ends.get(id)?.call(`${service}.${MEMBERS_METHOD}`, []);
       if (!Array.isArray(reply) || reply.length < 2) return;
       const [commitIndex, members] = reply as unknown[];
       if (!isCount(commitIndex)) return;
@@ -50,6 +42,6 @@ export class RemovalPoll {
       // A server of cluster version 1 lacks the method, and a malformed reply counts as a lost one.
       return;
     }
-    this.#calls.hear(...report);
+    calls.hear(...report);
   }
 }

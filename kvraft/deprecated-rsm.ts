@@ -12,7 +12,7 @@ import {
   type Runtime,
 } from "../runtime/index.js";
 import type { ReplicatedLog as FullLog, Storage } from "../consensus/index.js";
-import { Rsm as RsmCore } from "../service/internal.js";
+import { invalidOptions, Rsm as RsmCore } from "../service/internal.js";
 import type { OnePieceStateMachine, LogPosition, Replicated, ServerOptions } from "../service/internal.js";
 
 /** @deprecated Use `startService` and `Client` of "kvraft/service", or `GroupClient` on a node. */
@@ -82,16 +82,6 @@ const START_OPTIONS = [
   "engine",
 ];
 
-/** Returns the error for a call's options instead of throwing it, because the call must reject. */
-function misuseOf(call: string, options: unknown): Error | undefined {
-  try {
-    checkOptions(call, options, CALL_OPTIONS);
-    return undefined;
-  } catch (error) {
-    return error as Error;
-  }
-}
-
 class OnePieceRsm<C, R> implements Rsm<C, R> {
   readonly #core: RsmCore<C, R>;
   readonly #machine: OnePieceStateMachine<C, R>;
@@ -129,13 +119,13 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
   submit(command: C, options?: CallOptions): Promise<R> {
     if (options === undefined) return this.#core.submit(command);
-    const refused = misuseOf("submit", options) ?? this.#core.failure ?? refusal("submit", options);
+    const refused = invalidOptions("submit", options, CALL_OPTIONS) ?? this.#core.failure ?? refusal("submit", options);
     if (refused !== undefined) return Promise.reject(refused);
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
   }
 
   read<T>(query: () => T, options?: CallOptions): Promise<T> {
-    const misuse = misuseOf("read", options);
+    const misuse = invalidOptions("read", options, CALL_OPTIONS);
     return misuse === undefined ? this.#core.read(query, options) : Promise.reject(misuse);
   }
 

@@ -1,9 +1,7 @@
 import { lastingBytes, lastingCopy } from "./gc-pacing.js";
 
 export function bytesIn(chunks: readonly Uint8Array[]): number {
-  let bytes = 0;
-  for (const chunk of chunks) bytes += chunk.length;
-  return bytes;
+  return chunks.reduce((bytes, chunk) => bytes + chunk.length, 0);
 }
 
 export function concatBytes(chunks: readonly Uint8Array[]): Uint8Array {

@@ -91,7 +91,5 @@ export function toCachedResult(result: unknown): Result {
 }
 
 export function bytesOf(results: readonly Result[]): number {
-  let bytes = 0;
-  for (const result of results) if (result instanceof Uint8Array) bytes += result.length;
-  return bytes;
+  return results.reduce<number>((bytes, result) => bytes + (result instanceof Uint8Array ? result.length : 0), 0);
 }

@@ -107,23 +107,23 @@ function ignoreAbsence(error: unknown): void {
 export class NewFile {
   readonly file: DiskFile;
   readonly #directory: Directory;
-  readonly #name: string;
+  readonly #path: string;
   readonly #temporary: string;
   #position = 0;
   #hasName = false;
 
-  private constructor(directory: Directory, name: string, temporary: string, file: DiskFile) {
+  private constructor(directory: Directory, path: string, temporary: string, file: DiskFile) {
     this.#directory = directory;
-    this.#name = name;
+    this.#path = path;
     this.#temporary = temporary;
     this.file = file;
   }
 
   /** Opens the temporary file. `mark` distinguishes two files that have the same final name. @throws DiskFullError */
   static async begin(directory: Directory, name: string, mark = ""): Promise<NewFile> {
-    const temporary = name + mark + TEMPORARY;
-    const open = (): Promise<DiskFile> => directory.disk.open(directory.pathOf(temporary), "create");
-    return new NewFile(directory, name, temporary, await directory.retryable(open));
+    const temporary = directory.pathOf(name + mark + TEMPORARY);
+    const open = (): Promise<DiskFile> => directory.disk.open(temporary, "create");
+    return new NewFile(directory, directory.pathOf(name), temporary, await directory.retryable(open));
   }
 
   /** Appends a chunk. @throws DiskFullError; the same chunk can be appended again. */
@@ -134,11 +134,9 @@ export class NewFile {
 
   /** Syncs and renames the file. @throws DiskFullError; retry later. Any other error means that the disk failed. */
   async finish(): Promise<DiskFile> {
-    const { disk } = this.#directory;
-    const [from, to] = [this.#temporary, this.#name].map((name) => this.#directory.pathOf(name)) as [string, string];
     if (!this.#hasName) {
       await this.file.sync();
-      await this.#directory.retryable(() => disk.rename(from, to));
+      await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));
       this.#hasName = true;
     }
     await this.#directory.syncNames();
@@ -149,7 +147,7 @@ export class NewFile {
   async abandon(): Promise<void> {
     await this.file.close();
     try {
-      await this.#directory.disk.remove(this.#directory.pathOf(this.#temporary));
+      await this.#directory.disk.remove(this.#temporary);
     } catch (error) {
       // Either the temporary file was already renamed, or there is no space to remove it and the next start will do so.
       if (!isDiskFull(error)) ignoreAbsence(error);

@@ -4,7 +4,7 @@ import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
 import { CorruptLogError, DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
 import { Directory, writeAll } from "./files.js";
 import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
-import type { Checksum } from "./types.js";
+import { type Checksum, EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
 import { storageLimits, type StorageLimits } from "./limits.js";
 import type { LogReader } from "./log-reader.js";
 import { nodeDisk } from "./node-disk.js";
@@ -15,7 +15,6 @@ import type { DurableStorage, StorageHealth } from "./durable-storage.js";
 import type { RecoveredStorage } from "./recovered.js";
 import { WalStorage } from "./storage.js";
 import { survey, type Found, type Survey } from "./survey.js";
-import { EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
 import { readVersion1 } from "./version-1.js";
 import { createSegment, Wal, type WalTools } from "./wal.js";
 

@@ -1,11 +1,10 @@
 import { Contents, sizeOf } from "./contents.js";
 import { CorruptLogError } from "./errors.js";
 import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "./format.js";
-import type { Checksum } from "./types.js";
+import { type Checksum, fieldsOf, type Row } from "./types.js";
 import type { Extent } from "./log-reader.js";
 import type { PagedReplay } from "./paged-replay.js";
 import { decodeBase, decodeRecord, isSeal, type LogRecord } from "./records.js";
-import { fieldsOf, type Row } from "./types.js";
 
 interface ScannedFrame {
   readonly offset: number;

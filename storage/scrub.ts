@@ -34,7 +34,7 @@ export async function scrub(directory: Directory, wal: Wal, snapshots: Snapshots
   }
 }
 
-/** Opens a file by its name, as the next start would, and returns the damage that `check` finds. */
+/** Opens a file by its name, as the next start would, and returns the damage that `check` finds. It rethrows other errors. */
 async function examine(
   directory: Directory,
   name: string,
@@ -46,7 +46,12 @@ async function examine(
     await check(path, file).finally(() => file.close());
     return null;
   } catch (error) {
-    return damageOf(path, error);
+    if (error instanceof CorruptLogError) return error;
+    // This process has written or opened the file, so no later release has.
+    if (error instanceof FormatTooNewError) return new CorruptLogError(path, 0, "its header has a wrong version");
+    const { code } = error as NodeJS.ErrnoException;
+    if (isUnreadable(error) || code === "ENOENT") return new CorruptLogError(path, 0, `it cannot be read (${code})`);
+    throw error;
   }
 }
 
@@ -70,14 +75,4 @@ async function checkSegment(path: string, file: DiskFile, segment: Segment, pace
     if (typeof frame === "string") throw new CorruptLogError(path, position, frame);
     position = start + frame.end;
   }
-}
-
-/** Returns the damage that an error of a check stands for. It rethrows an error that says nothing about the file. */
-function damageOf(path: string, error: unknown): CorruptLogError {
-  if (error instanceof CorruptLogError) return error;
-  // This process has written or opened the file, so no later release has.
-  if (error instanceof FormatTooNewError) return new CorruptLogError(path, 0, "its header has a wrong version");
-  const { code } = error as NodeJS.ErrnoException;
-  if (isUnreadable(error) || code === "ENOENT") return new CorruptLogError(path, 0, `it cannot be read (${code})`);
-  throw error;
 }

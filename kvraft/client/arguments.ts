@@ -4,21 +4,17 @@ import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 
 // The clerk validates arguments before sending them, because one invalid call would fail its whole batch.
 
+/** Only strings of this length or more are worth measuring as UTF-8. */
 const LONG_TEXT = 1024;
 
 /** Estimates the bytes of the strings and byte arrays in a command or query. */
 export function sizeOf(what: unknown): number {
-  if (typeof what === "string") return sizeOfText(what);
+  if (typeof what === "string") return what.length < LONG_TEXT ? what.length : utf8Length(what);
   if (what instanceof Uint8Array) return what.length;
   if (!Array.isArray(what)) return 8;
   let bytes = 0;
   for (const element of what as unknown[]) bytes += typeof element === "number" ? 0 : sizeOf(element);
   return bytes;
-}
-
-/** Uses the length of a short string as its size. Only long strings are worth measuring as UTF-8. */
-function sizeOfText(text: string): number {
-  return text.length < LONG_TEXT ? text.length : utf8Length(text);
 }
 
 export function checkCount(name: string, count: unknown): void {

@@ -139,18 +139,14 @@ export class LockQueue {
     }
   }
 
-  async #all(callOptions: CallOptions): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
-    const { entries, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, ...callOptions });
-    return { entries: entries.filter(({ key }) => isInQueue(this.#prefix, key)), revision };
-  }
-
   /** Waits until the key holds a permit. Returns the key's creation revision, or 0 if the key was deleted. */
   async #waitForPermit(key: string, ownCreated: number, signal: AbortSignal): Promise<number> {
     for (;;) {
       const isAdmitted = await this.#store.awaitPermit(key, ownCreated, this.#permits, signal);
       if (isAdmitted !== null) return isAdmitted ? ownCreated : 0;
       // In cluster version 1 each waiter has to read the whole queue.
-      const { entries, revision } = await this.#all({ signal });
+      const { entries: all, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, signal });
+      const entries = all.filter((entry) => isInQueue(this.#prefix, entry.key));
       const own = entries.find((entry) => entry.key === key);
       if (own === undefined) return 0;
       const before = entries.filter(({ created }) => created < own.created).toSorted((a, b) => b.created - a.created);

@@ -31,19 +31,14 @@ export async function* observe(
       if (change.type === "delete") queue.delete(change.key);
       else if (isInQueue(prefix, change.key)) update(queue, change.entry);
     }
-    const head = firstOf(queue);
-    if (seenToken === (head?.token ?? 0)) continue;
-    seenToken = head?.token ?? 0;
-    yield head;
+    const [head = null] = queue.values();
+    if (seenToken === (head?.created ?? 0)) continue;
+    seenToken = head?.created ?? 0;
+    yield head && { token: head.created, value: String(head.value) };
   }
 }
 
 function update(queue: KeyMap<Entry>, entry: Entry): void {
   if (queue.get(entry.key)?.created !== entry.created) queue.delete(entry.key);
   queue.set(entry.key, entry);
-}
-
-function firstOf(queue: KeyMap<Entry>): Holder | null {
-  const [first = null] = queue.values();
-  return first && { token: first.created, value: String(first.value) };
 }

@@ -10,17 +10,15 @@ import {
   OpKind,
   PutAt,
   RANGE,
-} from "../commands.js";
-import type {
-  Compacted,
-  Condition,
-  EntryResult,
-  ListResult,
-  RangeCondition,
-  SimpleOp,
-  Span,
-  TimedKeyValue,
-  Value,
+  type Compacted,
+  type Condition,
+  type EntryResult,
+  type ListResult,
+  type RangeCondition,
+  type SimpleOp,
+  type Span,
+  type TimedKeyValue,
+  type Value,
 } from "../commands.js";
 import { entryOf, entryWithLease, type Entry } from "../entry.js";
 import { dependsOnOrder, toByteString } from "../keys.js";

@@ -6,7 +6,7 @@
 // collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
-import { charge, KeySet, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
+import { charge, KeySet, mustPause, type Steps } from "../../runtime/index.js";
 import { SINCE, supports, type ApplyContext } from "../../service/internal.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue } from "../commands.js";
@@ -41,7 +41,7 @@ export class Keyspace {
   #offHeapBytes = 0;
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];
-  /** The keys that `upgrade` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
+  /** The keys that `upgradeInSteps` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
   #version1Keys: KeySet | null = new KeySet();
   readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
 
@@ -59,10 +59,6 @@ export class Keyspace {
    * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its form, because
    * in cluster version 1 it holds no leases.
    */
-  upgrade(): void {
-    runToEnd(this.upgradeInSteps());
-  }
-
   *upgradeInSteps(): Steps {
     const keys = this.#version1Keys?.values() ?? [];
     this.#version1Keys = null;
@@ -182,7 +178,7 @@ export class Keyspace {
     yield* this.#noteDeleted(removed);
     for (const chunk of chunks) this.#garbage.push(chunk);
     // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on that.
-    for (const chunk of !supports(clusterVersion, "boundedWork") && this.leases.size > 0 ? chunks : []) {
+    for (const chunk of supports(clusterVersion, "boundedWork") || this.leases.size === 0 ? [] : chunks) {
       if (!this.hasGarbage) break;
       charge(chunk.length >>> 2);
       if (chunk.some(({ lease }) => lease !== 0)) yield* this.collectAll();
@@ -214,7 +210,7 @@ export class Keyspace {
     if (steps.some(isRemoval)) yield* this.collectAll();
     // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1 revives only
     // the leases that ended before the rollback. That loses the lease, but all version 1 replicas must behave alike.
-    const revivable = !supports(clusterVersion, "leaseClock") ? this.leases.ended() : null;
+    const revivable = supports(clusterVersion, "leaseClock") ? null : this.leases.ended();
     const restore = (item: Item): void => {
       if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
       this.add(item);

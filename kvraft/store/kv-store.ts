@@ -43,7 +43,7 @@ export interface StoreListener {
   onReplaced(): void;
 }
 
-/** What a server sets on its store. */
+/** The callbacks and settings that a server installs on its store. */
 interface StoreHooks {
   /** Called when there is deferred work for `work`. */
   onWork?: () => void;
@@ -205,10 +205,6 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     yield* this.#history.upgrade();
   }
 
-  get #unknown(): 0 | 1 {
-    return supports(this.#clusterVersion, "etcdApi") ? 1 : 0;
-  }
-
   // ---- queries ------------------------------------------------------------------------------------------------------------
 
   query(query: string): ReadResult;
@@ -260,7 +256,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     const maxReplyBytes = this.#maxReplyBytes;
     const { items, leases, compacted, encodeKey } = this.#keys;
     const clusterVersion = this.#clusterVersion;
-    const unknown = this.#unknown;
+    const unknown = supports(clusterVersion, "etcdApi") ? 1 : 0;
     return { items, leases, history, revision, compacted, clusterVersion, unknown, maxReplyBytes, encodeKey };
   }
 

@@ -64,10 +64,8 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
   if (revision < view.history.oldest - 1) return [view.history.oldest];
   const item = itemAt(view, key, view.items.get(key), revision);
   const row = item && rowOf(item, view.unknown);
-  const lease =
-    item === null || item.lease === 0 || !supports(view.clusterVersion, "leaseClock")
-      ? undefined
-      : view.leases.get(item.lease);
+  const showsLease = item !== null && item.lease !== 0 && supports(view.clusterVersion, "leaseClock");
+  const lease = showsLease ? view.leases.get(item.lease) : undefined;
   if (lease === undefined) return [revision, row];
   const remainingMs = view.leases.listener?.timeLeft?.(lease);
   return [revision, remainingMs === undefined ? row : [...(row as KeyValue), remainingMs], ...termsOf(lease)];

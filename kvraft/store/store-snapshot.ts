@@ -2,7 +2,7 @@
 // that starts with its `ChunkKind` and continues with rows of a fixed number of cells. A key is stored as text if it is valid
 // UTF-8, and otherwise as bytes.
 
-import { decode, encodeBriefly, InvariantError } from "../../runtime/index.js";
+import { decode, encodeBriefly, InvariantError, runToEnd } from "../../runtime/index.js";
 import { SINCE, supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import { decodeUtf8, isAscii, toVersion1Key, utf8Of } from "../keys.js";
@@ -167,29 +167,58 @@ export class RestoredState {
   #seen = { revision: 0, keys: new Set<string>() };
   #unchecked: Granted[] | undefined;
 
-  add(chunk: Uint8Array): void {
+  add(bytes: Uint8Array): void {
+    const { clusterVersion, keyspace } = this;
+    const chunk = decode(bytes) as readonly Cell[];
+    const rows = function* (cells: number, keyAt?: number): Generator<readonly Cell[]> {
+      for (let at = 1; at < chunk.length; at += cells) {
+        const row = chunk.slice(at, at + cells);
+        if (keyAt !== undefined) row[keyAt] = keyOfCell(row[keyAt] as Value, clusterVersion);
+        yield row;
+      }
+    };
+    switch (chunk[0]) {
+      case FORMAT:
+        return this.#addHeader(chunk as unknown as SnapshotHeader);
+      case ChunkKind.leases:
+        for (const row of rows(LEASE_CELLS)) keyspace.leases.restore(row as unknown as LeaseRow);
+        return;
+      case ChunkKind.timedLeases:
+        for (const row of rows(TIMED_LEASE_CELLS)) keyspace.leases.restore(row as unknown as TimedLeaseRow);
+        return;
+      case ChunkKind.items:
+      case ChunkKind.basedItems:
+        for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) keyspace.add(itemOf(row));
+        return;
+      case ChunkKind.history:
+      case ChunkKind.basedHistory:
+        for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) this.#addPast(pastIn(row));
+        return;
+      default:
+        throw new InvariantError(
+          `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
+        );
+    }
+  }
+
+  #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
     const { history, keyspace } = this;
-    readChunk(chunk, this.clusterVersion, {
-      header: ([, revision, deletedVersion, historyRevisions, clockMs, ...later]) => {
-        const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0] = later;
-        if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
-        if (supports(this.clusterVersion, "byteKeys")) keyspace.upgrade();
-        this.revision = revision;
-        keyspace.deletedVersion = deletedVersion;
-        keyspace.floor = floor;
-        keyspace.compacted = compacted;
-        history.oldest = revision + 1 - historyRevisions;
-        Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
-        keyspace.leases.ttlClock.set(ttlClockMs, wallMs);
-      },
-      lease: (row) => keyspace.leases.restore(row),
-      item: (item) => keyspace.add(item),
-      past: (past) => {
-        if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new Set() };
-        if (!this.#seen.keys.has(past.key)) history.add(past, this.#maxHistoryBytes);
-        this.#seen.keys.add(past.key);
-      },
-    });
+    const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0] = later;
+    if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
+    if (supports(this.clusterVersion, "byteKeys")) runToEnd(keyspace.upgradeInSteps());
+    this.revision = revision;
+    keyspace.deletedVersion = deletedVersion;
+    keyspace.floor = floor;
+    keyspace.compacted = compacted;
+    history.oldest = revision + 1 - historyRevisions;
+    Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
+    keyspace.leases.ttlClock.set(ttlClockMs, wallMs);
+  }
+
+  #addPast(past: Past): void {
+    if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new Set() };
+    if (!this.#seen.keys.has(past.key)) this.history.add(past, this.#maxHistoryBytes);
+    this.#seen.keys.add(past.key);
   }
 
   /** A snapshot has its history after its keys, so their size is known by then. */
@@ -210,46 +239,5 @@ export class RestoredState {
     const unchecked = (this.#unchecked ??= leases.list());
     for (const lease of unchecked.splice(-SLICE_LEASES)) if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
     return unchecked.length > 0;
-  }
-}
-
-/** Receives the decoded contents of a chunk. */
-interface ChunkVisitor {
-  header(header: SnapshotHeader): void;
-  lease(lease: LeaseRow | TimedLeaseRow): void;
-  item(item: Item): void;
-  past(past: Past): void;
-}
-
-function readChunk(bytes: Uint8Array, clusterVersion: number, to: ChunkVisitor): void {
-  const chunk = decode(bytes) as readonly Cell[];
-  const rows = function* (cells: number, keyAt?: number): Generator<readonly Cell[]> {
-    for (let at = 1; at < chunk.length; at += cells) {
-      const row = chunk.slice(at, at + cells);
-      if (keyAt !== undefined) row[keyAt] = keyOfCell(row[keyAt] as Value, clusterVersion);
-      yield row;
-    }
-  };
-  switch (chunk[0]) {
-    case FORMAT:
-      return to.header(chunk as unknown as SnapshotHeader);
-    case ChunkKind.leases:
-      for (const row of rows(LEASE_CELLS)) to.lease(row as unknown as LeaseRow);
-      return;
-    case ChunkKind.timedLeases:
-      for (const row of rows(TIMED_LEASE_CELLS)) to.lease(row as unknown as TimedLeaseRow);
-      return;
-    case ChunkKind.items:
-    case ChunkKind.basedItems:
-      for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) to.item(itemOf(row));
-      return;
-    case ChunkKind.history:
-    case ChunkKind.basedHistory:
-      for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) to.past(pastIn(row));
-      return;
-    default:
-      throw new InvariantError(
-        `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
-      );
   }
 }

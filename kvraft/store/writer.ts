@@ -272,7 +272,7 @@ export class Writer {
     // A lease without keys takes memory too, so it counts against the limit.
     const wanted = (): number =>
       keys.bytesIn(context.rules) +
-      (!supports(context.rules, "surcharges") ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
+      (supports(context.rules, "surcharges") ? Surcharge.lease : (leases.size + 1) * ITEM_BYTES);
     yield* keys.makeRoom(wanted() - keys.bytesIn(context.rules), context);
     if (!keys.hasCapacity(wanted, context.limits.stateBytes))
       return [Refused.stateBytes, wanted(), context.limits.stateBytes];

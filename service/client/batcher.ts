@@ -6,8 +6,7 @@
 
 import pRetry from "p-retry";
 
-import { Backoff, describeLastReplies, Queue, MICROTASK } from "../../runtime/index.js";
-import type { TimerHandle } from "../../runtime/index.js";
+import { Backoff, describeLastReplies, Queue, MICROTASK, type TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";

@@ -6,8 +6,6 @@ import {
   Internal,
   InvalidArgumentError,
   refusal,
-} from "../../runtime/index.js";
-import {
   CALL_OPTIONS,
   checkOptions,
   realClockOf,
@@ -15,7 +13,6 @@ import {
   watchDeadline,
   type CallOptions,
   type Clock,
-  type LastReply,
   type Runtime,
 } from "../../runtime/index.js";
 import {
@@ -335,8 +332,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   #watchDeadline(call: Call, name: string, options: CallOptions): void {
+    const lastReplies = () => this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
     call.release = watchDeadline(this.#clock, name, options, (error) =>
-      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? this.#lastReplies())),
+      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? lastReplies())),
     );
   }
 
@@ -373,10 +371,6 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     if (mayMove || this.#commandBatcher === undefined)
       this.#commandBatcher = pool.forCommand(this.#commandBatcher, bytes);
     return this.#commandBatcher;
-  }
-
-  #lastReplies(): readonly LastReply[] {
-    return this.#pool.lastReplies.describe(realClockOf(this.#clock).now());
   }
 
   /** Queues the call in its batcher once earlier calls with the same key allow it. */

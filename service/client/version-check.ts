@@ -38,11 +38,8 @@ export class VersionCheck {
     const { gate } = this.#options;
     if (call.isOver) return 0;
     try {
-      return (
-        (call.isCommand
-          ? gate?.minRules?.(call.what as never)
-          : gate?.[Internal.minQueryRules]?.(call.what as never)) ?? 0
-      );
+      const what = call.what as never;
+      return (call.isCommand ? gate?.minRules?.(what) : gate?.[Internal.minQueryRules]?.(what)) ?? 0;
     } catch (cause) {
       fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
       return 0;
