@@ -32,6 +32,7 @@ export {
 export { alarmIn, closeWithin, onAbort, refusal, withDeadline, watchDeadline, within } from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";
+export { allowShadowing } from "./subclasses.js";
 export { RingMap } from "./ring-map.js";
 export { poll } from "./poll.js";
 export { TimeSlicer, turnsOf, WorkBudget } from "./time-slicer.js";

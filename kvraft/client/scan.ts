@@ -1,6 +1,6 @@
 // `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
 
-import { refusal } from "../../runtime/index.js";
+import { Internal, refusal } from "../../runtime/index.js";
 import type { TimedKeyValue } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CrossFolderError } from "../errors.js";
@@ -91,9 +91,9 @@ async function* merge(
   const all: Cursor[] = [];
   const hasRows: boolean[] = [];
   // A router that has not read the map yet learns the number of shards with the first page of shard 0.
-  while (all.length < (client.router?.shardCount ?? 1)) {
+  while (all.length < (client[Internal.router]?.shardCount ?? 1)) {
     const opened = all.length;
-    for (let shard = opened; shard < (client.router?.shardCount ?? 1); shard++)
+    for (let shard = opened; shard < (client[Internal.router]?.shardCount ?? 1); shard++)
       all.push(new Cursor(new PageReader(client, "scan", prefix, options), shard, options));
     hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
   }

@@ -1,6 +1,6 @@
 // The client of the queries in survey.ts, for the commands that show what a store holds. It visits the shards one after another.
 
-import type { CallOptions } from "../../runtime/index.js";
+import { Internal, type CallOptions } from "../../runtime/index.js";
 import { OpKind, QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { FIRST_EMPTY_LEASE, FIRST_KEY, type SharedLeaseRow, type SizeRow, type SurveyPage } from "../survey.js";
@@ -61,6 +61,6 @@ export class Surveyor {
 
   /** A plain store counts as shard 0. The client learns the number of shards with its first call. */
   *#shards(): Generator<number> {
-    for (let shard = 0; shard < (this.#client.router?.shardCount ?? 1); shard++) yield shard;
+    for (let shard = 0; shard < (this.#client[Internal.router]?.shardCount ?? 1); shard++) yield shard;
   }
 }

@@ -3,7 +3,7 @@
 // cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as
 // they enter, and their results as they leave.
 
-import { Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
+import { allowShadowing, Internal, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
 import { SnapshotChunks, supports, type StateMachine } from "../../service/internal.js";
 import { minClusterVersion } from "../command-table.js";
 import {
@@ -66,10 +66,6 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly #hooks: StoreHooks = {};
   /** @internal */
   readonly [Internal.hooks] = this.#hooks;
-  /** @internal */
-  readonly fanout: Fanout;
-  /** @internal */
-  readonly watchers: Watchers;
   // This class uses its internal members by private names, because a subclass may have taken the public ones.
   readonly #fanout: Fanout;
   readonly #watchers: Watchers;
@@ -89,8 +85,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   constructor(savedHistoryBytes: number | (() => number) = Infinity, maxReplyBytes = DEFAULT_MAX_REPLY_BYTES) {
     this.#savedHistoryBytes = savedHistoryBytes;
     this.#maxReplyBytes = maxReplyBytes;
-    this.fanout = this.#fanout = new Fanout(maxReplyBytes);
-    this.watchers = this.#watchers = new Watchers(this.#fanout);
+    this.#fanout = new Fanout(maxReplyBytes);
+    this.#watchers = new Watchers(this.#fanout);
   }
 
   /** The number of writes that have changed the store. A transaction counts once; a failed putIf or a no-op delete does not. */
@@ -115,6 +111,16 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   get historyBytes(): number {
     return this.#history.bytes;
+  }
+
+  /** @internal */
+  get fanout(): Fanout {
+    return this.#fanout;
+  }
+
+  /** @internal */
+  get watchers(): Watchers {
+    return this.#watchers;
   }
 
   /** @internal */
@@ -421,3 +427,5 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.#watchers.askAgain((prefix, from) => this.#changes(prefix, from));
   }
 }
+
+allowShadowing(KvStore.prototype, ["evictedRevisions", "fanout", "history", "queues", "view", "watchers"]);

@@ -31,7 +31,7 @@ import { OrderBarrier, KeyOrder } from "./key-order.js";
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
 import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
-/** The options of a `Client` of a replicated service. */
+/** The options of a `Client` of a replicated service. A subclass may add its own, but `isBatching` and `makeRouter` are reserved. */
 export interface ClientOptions extends BatcherPoolOptions {
   /**
    * Estimates the bytes of a command or query. Set it only if callers never mutate one after the call. Default: the client
@@ -42,7 +42,7 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly onClosed?: () => void;
 }
 
-/** The options of one `submit` or `query` call of a `Client`. */
+/** The options of one `submit` or `query` call of a `Client`. The names `claim`, `onBegin`, `route` and `span` are reserved. */
 export interface ServiceCallOptions extends CallOptions {
   /** The name of the call in error messages. Default: "the call". */
   readonly name?: string;
@@ -179,7 +179,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /** @internal The router that relays this client's calls, if the service has turned out to be sharded. */
-  get router(): CallRouter | undefined {
+  get [Internal.router](): CallRouter | undefined {
     return this.#pool[Internal.router];
   }
 

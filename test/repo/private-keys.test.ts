@@ -7,6 +7,7 @@ import { describe, expect, test } from "vitest";
 import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/index.js";
 import { makeRaft } from "../../raft/index.js";
 import { startNode } from "../../server/index.js";
+import { Client } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { listener, withNodes } from "../harness/sim/node-story.js";
@@ -16,20 +17,24 @@ import { walk } from "./tidy/tree.js";
 
 /** kvraft reads the internal members of these types only on objects that it has made itself. */
 const MADE_BY_KVRAFT = [
+  // A `Client` creates these. A subclass gets a call in `begin`, and can only pass it on.
   "Call",
   "CallOwner",
   "CallQueue",
   "Claim",
+  // A node opens its own storage. A user's persister is read as a `Storage`, whatever else it implements.
   "DurableStorage",
+  // Only Raft and Paxos implement these. The option `engine` returns a `ReplicatedLog`.
   "Engine",
-  "NodeStatus",
-  "Placement",
   "ReplicaCore",
   "ServerLog",
+  // These are decoded from replies and stored data, which cannot hold symbols.
+  "NodeStatus",
+  "Placement",
   "ShardMapState",
   "UserRecord",
 ];
-/** Settings are plain data for kvraft, in which a user keeps nothing else. */
+/** kvraft reports unknown options, so all their names are its own. If a subclass may add options, the type lists the reserved names. */
 const SETTINGS = /Options$|^TransportTls$/;
 
 const exported = ENTRY_POINTS.flatMap(({ file }) => exportsOf(file));
@@ -68,7 +73,7 @@ test("no interface that a user can implement has an internal member with a strin
         found.add(type.name.text);
     });
   }
-  expect([...found].sort()).toEqual(MADE_BY_KVRAFT);
+  expect([...found].sort()).toEqual(MADE_BY_KVRAFT.toSorted());
 });
 
 test("no exported class reads an internal member of its own by a string key", () => {
@@ -82,6 +87,17 @@ test("no exported class reads an internal member of its own by a string key", ()
   }
   // Only `startNode` can start a node, so no subclass of it ever runs.
   expect([...found]).toEqual(["KvNode"]);
+});
+
+// Other modules read the internal getters only on instances that kvraft has constructed, so a subclass may replace them.
+test.each([KvStore, Client])("a subclass of $name can use the internal names for its own members", (Base) => {
+  const type = exported.find((symbol) => symbol.name === Base.name && isValue(symbol))!;
+  for (const name of namesOf(type, "internal")) {
+    expect(name in Base.prototype, `the field ${name} would hide a subclass's method`).toBe(true);
+    const instance = Object.create(Base.prototype);
+    instance[name] = "own";
+    expect(instance[name]).toBe("own");
+  }
 });
 
 /** Records the undocumented names that are read on objects. */
