@@ -135,11 +135,8 @@ class NodeFile implements DiskFile {
 }
 
 async function isDirectory(path: string): Promise<boolean> {
-  try {
-    return (await call<fs.Stats>((callback) => fs.stat(path, callback))).isDirectory();
-  } catch {
-    return false;
-  }
+  const stats = await call<fs.Stats>((callback) => fs.stat(path, callback)).catch(() => null);
+  return stats?.isDirectory() === true;
 }
 
 const CANNOT_FLUSH = new Set(["EACCES", "EBUSY", "EINVAL", "EISDIR", "ENOTSUP", "EPERM"]);

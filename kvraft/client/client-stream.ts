@@ -218,10 +218,6 @@ export class ClientStream {
     listener?.onError(error);
   }
 
-  #failAll(error: Error): void {
-    for (const id of Array.from(this.#listeners.keys())) this.#fail(id, error);
-  }
-
   /** Cancellations are batched, with one query in flight. */
   #cancel(session: Session, id?: number): void {
     if (id !== undefined) session.cancelled.add(id);
@@ -250,7 +246,9 @@ export class ClientStream {
       this.#poll(session, received + events.length);
     };
     const query: StreamQuery = [StreamKind.poll, session.token, session.epoch, received];
-    this.#send(session, query, { name: "watch", longPoll: true }, onResult, (error) => this.#failAll(error));
+    this.#send(session, query, { name: "watch", longPoll: true }, onResult, (error) => {
+      for (const id of Array.from(this.#listeners.keys())) this.#fail(id, error);
+    });
   }
 
   #deliver(session: Session, event: StreamEvent): void {
