@@ -39,8 +39,8 @@ export const diskMutants: readonly Mutant[] = [
     edits: [
       [
         FILES,
-        "      await this.file.sync();\n      await this.#directory.retryable(() => disk.rename(from, to));",
-        "      await this.#directory.retryable(() => disk.rename(from, to));\n      await this.#directory.syncNames();\n      await this.file.sync();",
+        "      await this.file.sync();\n      await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));",
+        "      await this.#directory.retryable(() => this.#directory.disk.rename(this.#temporary, this.#path));\n      await this.#directory.syncNames();\n      await this.file.sync();",
       ],
     ],
     power: { runs: 600 },
