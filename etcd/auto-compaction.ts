@@ -15,18 +15,19 @@ const MAX_INTERVAL_MS = 3_600_000;
 /** Compacts the revisions that were replaced more than `retentionMs` ago. Runs until it rejects with the reason of `signal`. */
 export async function compactPeriodically(replica: Replica, retentionMs: number, signal: AbortSignal): Promise<void> {
   const { clock } = replica.runtime;
-  const { server, store } = replica;
+  const { store } = replica;
   const samples: { readonly atMs: number; readonly revision: number }[] = [];
   let due = 0;
   const intervalMs = Math.min(retentionMs / SAMPLES_PER_RETENTION, MAX_INTERVAL_MS);
-  await poll(clock, { intervalMs, signal }, async () => {
-    if (!server.isReadable) return false;
+  const sampleAndCheck = (): boolean => {
     samples.push({ atMs: clock.now(), revision: store.revision });
     for (; samples[0] !== undefined && clock.now() - samples[0].atMs >= retentionMs; samples.shift())
       due = samples[0].revision;
-    if (due <= Math.max(0, store.view.compacted)) return false;
+    return due > Math.max(0, store.view.compacted);
+  };
+  await poll(clock, { intervalMs, signal }, async () => {
     try {
-      await replica.write([OpKind.compact, due]);
+      if (await replica.whenReadable(sampleAndCheck)) await replica.write([OpKind.compact, due]);
     } catch (error) {
       // Another node was first, or the cluster is unavailable. The next round tries again if that is still needed.
       if (!(error instanceof EtcdError)) throw error;

@@ -2,8 +2,10 @@
 // makes the leader announce each commit at once for the next five seconds. So a follower repeats that query while it has clients.
 
 import type { TimerHandle } from "../runtime/index.js";
+import { reportTo, type Logger } from "../transport/index.js";
 import { QueryKind } from "../kvraft/internal.js";
 import { supports } from "../service/internal.js";
+import { EtcdError } from "./errors.js";
 import type { Replica } from "./replica.js";
 
 const RENEW_MS = 1500;
@@ -11,14 +13,16 @@ const RENEW_MS = 1500;
 export class CommitNotices {
   readonly #replica: Replica;
   readonly #hasClients: () => boolean;
+  readonly #report: (error: unknown) => void;
   readonly #unsubscribe: () => void;
   /** The timer of the next renewal. It is undefined while there are no clients. */
   #timer: TimerHandle | undefined;
   #isClosed = false;
 
-  constructor(replica: Replica, hasClients: () => boolean) {
+  constructor(replica: Replica, hasClients: () => boolean, logger: Logger) {
     this.#replica = replica;
     this.#hasClients = hasClients;
+    this.#report = reportTo({ logger }, "asking for commit notices has failed");
     const { raft } = replica.server;
     let known = "";
     this.#unsubscribe = raft.onStateChange(() => {
@@ -47,7 +51,9 @@ export class CommitNotices {
     this.#renewIn(RENEW_MS);
     if (replica.leader === null || raft.getState().isLeader || !supports(versions.cluster, "etcdApi")) return;
     // Unlike `linearize`, the bare query writes nothing to an empty store. The next renewal makes up for a failure.
-    replica.query([QueryKind.readIndex]).catch(() => {});
+    replica.query([QueryKind.readIndex]).catch((error: unknown) => {
+      if (!(error instanceof EtcdError)) this.#report(error);
+    });
   }
 
   #renewIn(ms: number): void {

@@ -2,7 +2,7 @@
 
 import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
-import { reportTo, type Logger, type Memory, type Keyring } from "../transport/index.js";
+import { type Logger, type Memory, type Keyring } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
 import { compactPeriodically } from "./auto-compaction.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
@@ -53,6 +53,9 @@ export interface Front {
   readonly address: { readonly host: string; readonly port: number };
   readonly connections: number;
   readonly watches: number;
+  /** Background tasks, which the node starts. Each may reject once its signal is aborted. */
+  readonly warmUp: (signal: AbortSignal) => Promise<void>;
+  readonly compactPeriodically: (signal: AbortSignal) => Promise<void>;
   /** Returns the number of finished calls and streams, by method and then by the name of the gRPC status. */
   calls(): Record<string, Record<string, number>>;
   /** Reports that the group is part of a sharded store. The open streams end, and every later call fails with the reason. */
@@ -80,7 +83,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
   const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, fitting) } = options;
   const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
   const replica = new Replica({ server, client, runtime, clusterId, memberId: memberIdOf(options.cluster.id) });
-  const notices = new CommitNotices(replica, () => listener.connections > 0);
+  const notices = new CommitNotices(replica, () => listener.connections > 0, logger);
   const watches = watchService(replica, { memory, maxWatches });
   const auth = authService(replica, options.auth);
   const { range, txn, ...kv } = kvService(replica, options.maxTxnOps);
@@ -118,9 +121,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     if (byStatus === undefined) counts.set(method, (byStatus = []));
     byStatus[code] = (byStatus[code] ?? 0) + 1;
   };
-  const stopped = new AbortController();
   const stop = (): void => {
-    stopped.abort();
     notices.close();
     watches.close();
     auth.close();
@@ -145,11 +146,6 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     stop();
     throw error;
   });
-  replica.warmUp();
-  if (options.retentionMs !== undefined) {
-    const report = reportTo(options, "automatic compaction has stopped; restart the node", stopped.signal);
-    compactPeriodically(replica, options.retentionMs, stopped.signal).catch(report);
-  }
   let closing: Promise<void> | undefined;
   return {
     address: listener.address,
@@ -158,6 +154,10 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     },
     get watches() {
       return watches.size;
+    },
+    warmUp: (signal) => replica.warmUp(signal),
+    compactPeriodically: async (signal) => {
+      if (options.retentionMs !== undefined) await compactPeriodically(replica, options.retentionMs, signal);
     },
     calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [capitalized(method), named(byStatus)])),
     refuseSharded: () => {

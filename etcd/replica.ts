@@ -86,7 +86,7 @@ export class Replica {
   readonly #starting: FairSlicer;
   readonly #largeReads = new Shares(MAX_LARGE_READS);
   readonly #writeWork = new Shares(MAX_TXN_WORK);
-  readonly #closed = new AbortController();
+  #isClosed = false;
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
@@ -178,15 +178,17 @@ export class Replica {
   }
 
   /** Passes the first barrier in the background, so that serializable reads work even if the first one comes during an outage. */
-  warmUp(): void {
+  async warmUp(signal: AbortSignal): Promise<void> {
     const attempt = async (): Promise<boolean> => {
       if (this.#knowsAnswered || this.leader === null || !this.#hasBegun) return this.#knowsAnswered;
       await this.#reachLeader();
       return true;
     };
-    const { signal } = this.#closed;
-    const givesUp = (error: unknown): boolean => !isEtcdError(error, "timeout");
-    poll(this.runtime.clock, { intervalMs: SWEEP_MS, signal }, () => attempt().catch(givesUp)).catch(() => {});
+    const givesUp = (error: unknown): boolean => {
+      if (!(error instanceof EtcdError)) throw error;
+      return !isEtcdError(error, "timeout");
+    };
+    await poll(this.runtime.clock, { intervalMs: SWEEP_MS, signal }, () => attempt().catch(givesUp));
   }
 
   /**
@@ -260,7 +262,7 @@ export class Replica {
 
   /** Fails the waiting reads. The caller closes the client. */
   close(): void {
-    this.#closed.abort();
+    this.#isClosed = true;
     this.server.onApplied = undefined;
     if (this.#timer !== undefined) this.runtime.clock.clearTimeout(this.#timer);
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
@@ -283,7 +285,7 @@ export class Replica {
 
   /** Waits until a condition holds and the store is readable: it is empty during a restore, and half changed within an entry. */
   #until(condition: () => boolean, timeoutMs = REQUEST_TIMEOUT_MS): Promise<void> | undefined {
-    if (this.#closed.signal.aborted) return Promise.reject(etcdError("stopped"));
+    if (this.#isClosed) return Promise.reject(etcdError("stopped"));
     const isReady = (): boolean => this.server.isReadable && condition();
     if (isReady()) return undefined;
     const { clock } = this.runtime;

@@ -26,4 +26,4 @@ export { listen, type ConnectionInfo, type ListenOptions, type TransportServer }
 export { checkName } from "./settings.js";
 export { certificateRefusal, handshakeFailure, serverTls, type HandshakeFailure } from "./tls.js";
 export { clip, quote } from "./text.js";
-export { reportTo } from "./task-errors.js";
+export { reportTo, singleFlight, type SingleFlight } from "./task-errors.js";

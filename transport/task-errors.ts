@@ -1,4 +1,4 @@
-import { KvraftError } from "../runtime/index.js";
+import { ignoreExpected, KvraftError } from "../runtime/index.js";
 import type { Logger } from "./logger.js";
 
 /**
@@ -13,5 +13,19 @@ export function reportTo(
   return (err) => {
     if (!signal?.aborted)
       logger[err instanceof KvraftError ? "warn" : "error"]({ ...(group && { group }), err }, message);
+  };
+}
+
+/** Starts `attempt` in the background, unless one with the same key is in flight. */
+export type SingleFlight<K> = (key: K, attempt: () => Promise<unknown>) => void;
+
+/** Runs attempts that the caller repeats until they succeed, so `report` gets only the errors that this package has not foreseen. */
+export function singleFlight<K>(report: (error: unknown) => void): SingleFlight<K> {
+  const inFlight = new Set<K>();
+  return (key, attempt) => {
+    if (inFlight.has(key)) return;
+    inFlight.add(key);
+    const settled = attempt().catch(ignoreExpected).catch(report);
+    void settled.finally(() => inFlight.delete(key));
   };
 }

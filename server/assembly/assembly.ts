@@ -6,10 +6,10 @@ import type { EventEmitter } from "node:events";
 import type { Member } from "../../consensus/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
-import type { Runtime, Sockets } from "../../runtime/index.js";
+import type { Runtime } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
-import type { Logger, Memory, TransportLimits, TransportServer } from "../../transport/index.js";
+import type { Logger, TransportServer } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import { NodeBackups } from "../backup/node-backups.js";
 import { adviseSalvage } from "../backup/only-copy.js";
@@ -28,6 +28,7 @@ import { AdmissionFilter, RemovedError } from "../identity/admission.js";
 import { type Identity } from "../identity/identity.js";
 import { measureCapacity } from "../membership/capacity.js";
 import type { ClusterMembers } from "../membership/cluster-members.js";
+import { GROUP_START_CHECK_MS } from "../membership/group-starts.js";
 import { Joining } from "../membership/joining.js";
 import type { JoiningCluster } from "../membership/joining-options.js";
 import { needsListing } from "../membership/member-state.js";
@@ -40,7 +41,7 @@ import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
 import { Access } from "../users/access.js";
-import { Dismissals } from "../users/native-port.js";
+import { confirmUsers, Dismissals } from "../users/native-port.js";
 import { NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
 import type { UserRecord, UserStore } from "../users/users.js";
@@ -86,11 +87,9 @@ export class Assembly implements NodeParts {
   readonly system: System;
   readonly backups: NodeBackups;
   readonly runtime: Runtime;
-  readonly #sockets: Sockets | undefined;
   readonly logger: Logger;
-  readonly #limits: Partial<TransportLimits> | undefined;
-  /** The memory budget that all connections share, inbound and outbound. */
-  readonly #memory: Memory;
+  /** All connections share these, inbound and outbound, and so have one memory budget. */
+  readonly transportOptions: NodeParts["transportOptions"];
   readonly files: NodeFiles;
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
@@ -113,10 +112,7 @@ export class Assembly implements NodeParts {
     this.config = config;
     this.options = options;
     this.runtime = options.runtime ?? realRuntime();
-    this.#sockets = options.sockets;
     this.logger = options.logger ?? silentLogger;
-    this.#limits = options.limits;
-    this.#memory = memoryFor(options.limits, this.runtime.heapBytes);
     this.files = new NodeFiles({
       config,
       disk: options.disk ?? nodeDisk,
@@ -138,7 +134,10 @@ export class Assembly implements NodeParts {
     this.rotation = new Rotation(this);
     this.system = new System(this, users);
     this.access = new Access(users, this.runtime.clock, this.logger, () => node.users());
-    const { listed: groups, access, runtime } = this;
+    const { listed: groups, access, keyring, logger, runtime } = this;
+    const { limits, sockets } = options;
+    const memory = memoryFor(limits, runtime.heapBytes);
+    this.transportOptions = { runtime, sockets, logger, limits, memory, keyring };
     this.backups = new NodeBackups({
       config,
       clusterIdentity: () => this.identity.clusterIdentity,
@@ -146,7 +145,7 @@ export class Assembly implements NodeParts {
       allGroups: this.groups,
       access,
       runtime,
-      limits: this.#limits,
+      limits,
       peers: () => this.#peers,
     });
     if (options.measure ?? (config.http ?? config.etcd) !== undefined) this.metrics = this.makeMetrics();
@@ -178,7 +177,7 @@ export class Assembly implements NodeParts {
     this.#ownClients ??= new OwnClients({
       peers: this.peers,
       runtime: this.runtime,
-      maxBytes: resolveLimits(this.#limits).maxClientFrameBytes,
+      maxBytes: resolveLimits(this.options.limits).maxClientFrameBytes,
       link: linkOptionsOf(this),
       onWaiting: (group, waiting) => {
         this.logger.warn({ group, ...waiting }, "calls have no reply yet; still retrying");
@@ -189,7 +188,7 @@ export class Assembly implements NodeParts {
   }
 
   async start(hasPort: boolean): Promise<void> {
-    const { config, files } = this;
+    const { config, files, logger } = this;
     try {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
       const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd, this.options.openEtcdFront));
@@ -209,7 +208,6 @@ export class Assembly implements NodeParts {
       for (const [name, group] of this.groups) if (this.#isListed(name)) this.listed.set(name, group);
       addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
-      const replicated = this.#joiningCluster();
       this.system.starts.update();
       this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
       const clientFlags = clientFlagsOf(this.options);
@@ -218,18 +216,13 @@ export class Assembly implements NodeParts {
         config,
         peers: this.#peers,
         admission,
-        cluster: replicated,
+        cluster: this.#joiningCluster(),
         clientFlags: clientFlags(true),
         measure: () => measureCapacity(config, this.runtime, files.reserve.disk, identity.directory),
         clock,
-        logger: this.logger,
+        logger,
       });
-      const waitFor = ({ host }: { host: string }) => ({
-        host,
-        timeoutMs: config.resolveTimeout,
-        clock,
-        logger: this.logger,
-      });
+      const waitFor = ({ host }: { host: string }) => ({ host, timeoutMs: config.resolveTimeout, clock, logger });
       if (hasPort) this.#transport = await awaitName(waitFor(config.bind), () => listenFor(this, this.#node, joining));
       // This port opens after the listener, whose handler for a full memory budget it extends.
       if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
@@ -256,19 +249,30 @@ export class Assembly implements NodeParts {
     this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
   }
 
-  /** The node's background tasks, in the order in which they start. */
-  #tasks(hasPort: boolean, joining: Joining): (Task | false | undefined)[] {
-    const { config, etcd, files, system } = this;
+  /**
+   * The node's background tasks, in the order in which they start. A reaction to an event, such as a rebuild or an inquiry, is not
+   * listed: it starts with the event, and shares only the policy for errors, `reportTo`.
+   */
+  #tasks(hasPort: boolean, joining: Joining): (Task | false | null | undefined)[] {
+    const { config, etcd, files, runtime, system, users } = this;
     const { isPersistent } = this.identity;
     const onFatal = (error: unknown): void => this.#onFatal(error);
     const stored = isPersistent ? [...this.groups.values()] : [];
     return [
+      ...Array.from(this.groups.values(), ({ name, integrity }) => ({
+        name: `comparing the replicas of group ${name}`,
+        run: () => integrity.startComparing(),
+      })),
+      hasPort && users && { name: "confirming the users", run: (signal) => confirmUsers(users, runtime.clock, signal) },
+      etcd && { name: "warming up the etcd port", run: etcd.warmUp },
+      etcd && { name: "automatic compaction", run: etcd.compactPeriodically },
       ...stored.flatMap(({ name, checkDisk, integrity }) => [
         { name: `watching the disk of group ${name}`, run: checkDisk, everyMs: DISK_CHECK_MS },
         { name: `scrubbing group ${name}`, run: () => integrity.scrub(), everyMs: config.verifyInterval },
       ]),
       etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
-      { name: "changing the members", run: () => system.start(), onFatal },
+      hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
+      { name: "changing the members", run: (signal) => system.start(signal), onFatal },
       hasPort && { name: "storing the previous secret's keys", run: () => this.rotation.start() },
       hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },
       isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
@@ -282,11 +286,10 @@ export class Assembly implements NodeParts {
   }
 
   #joiningCluster(): JoiningCluster {
-    const groups = [...this.groups.values()];
-    const begun = (): Group[] => groups.filter((group) => !this.system.starts.isWaiting(group));
+    const { starts } = this.system;
     return {
       get logs() {
-        return begun().map(({ raft }) => raft);
+        return starts.begun.map(({ raft }) => raft);
       },
       groups: [...this.groups.keys()],
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
@@ -341,13 +344,6 @@ export class Assembly implements NodeParts {
     );
   }
 
-  get transportOptions() {
-    const runtime = this.runtime;
-    const sockets = this.#sockets;
-    const logger = this.logger;
-    return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory, keyring: this.keyring };
-  }
-
   #startGroup(group: string, admission: AdmissionFilter): Group {
     const { config, identity, peers, runtime } = this;
     const { guard, audit } = this.access;
@@ -366,7 +362,7 @@ export class Assembly implements NodeParts {
       watcher: isListed ? this.options.watch?.(group) : undefined,
       storage: this.files.storageOf(group),
       space: this.files.space,
-      consensus: engineOptionsOf(config, runtime, resolveLimits(this.#limits).maxFrameBytes),
+      consensus: engineOptionsOf(config, runtime, resolveLimits(this.options.limits).maxFrameBytes),
       peers: {
         ids: identity.founders,
         myid: this.id,
@@ -427,7 +423,6 @@ export class Assembly implements NodeParts {
   async #close(timeoutMs: number, diskTimeoutMs: number): Promise<void> {
     this.logger.info({ node: this.id }, "the node is closing");
     this.#shutdown.abort();
-    this.system.stop();
     const { clock } = this.runtime;
     const end = clock.now() + timeoutMs;
     const left = (): number => Math.max(0, end - clock.now());
@@ -452,10 +447,6 @@ export class Assembly implements NodeParts {
     const closing = [...this.groups.values()].map((group) => group.close(diskTimeoutMs));
     const results = await Promise.allSettled([...closing, this.files.close(closing, diskTimeoutMs)]);
     await this.#peers?.close();
-    throwFirst(results);
+    for (const result of results) if (result.status === "rejected") throw result.reason as Error;
   }
-}
-
-function throwFirst(results: readonly PromiseSettledResult<unknown>[]): void {
-  for (const result of results) if (result.status === "rejected") throw result.reason as Error;
 }

@@ -5,7 +5,6 @@
 
 import { getOrMake } from "../../runtime/index.js";
 import type { Peers } from "../peers/peers.js";
-import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 
 /** The interval at which the boot ids of the connected peers are compared. The comparison sends nothing. */
 export const ETCD_MEMBERS_MS = 1000;
@@ -38,10 +37,10 @@ export class EtcdMembers {
   }
 
   async #ask(id: number, bootId: string): Promise<void> {
-    const reply = await this.#peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+    const status = await this.#peers.statusOf(id);
     this.#asking.delete(id);
-    if (reply?.ok !== true || reply.status.isOpeningEtcd) return;
-    const etcd = reply.status.etcd?.group === this.#group ? reply.status.etcd : undefined;
+    if (status === null || status.isOpeningEtcd) return;
+    const etcd = status.etcd?.group === this.#group ? status.etcd : undefined;
     this.#known.set(id, { bootId, url: etcd?.url ?? null });
     for (const other of this.#peers.ids) {
       const url = etcd?.peerUrls[other];

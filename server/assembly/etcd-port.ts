@@ -18,19 +18,12 @@ import { nodeStatus, type StatusParts } from "./node-status.js";
 type EtcdParts = StatusParts &
   Pick<
     NodeParts,
-    | "id"
-    | "config"
-    | "runtime"
     | "logger"
-    | "identity"
-    | "peers"
     | "group"
     | "clients"
-    | "users"
     | "access"
     | "keyring"
     | "credentials"
-    | "transport"
     | "transportOptions"
     | "metrics"
     | "makeMetrics"
@@ -127,6 +120,8 @@ export async function loadEtcdPort(
         calls: front.calls(),
         peerUrls: others.urls,
       }),
+      warmUp: front.warmUp,
+      compactPeriodically: front.compactPeriodically,
       refreshMembers: () => others.refresh(),
       close: (timeoutMs) => front.close(timeoutMs),
     };

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
 import { isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
@@ -157,15 +157,10 @@ export class NodeFiles {
   async scrubIdentity(): Promise<number> {
     const { logger } = this.#options;
     const { identity } = this;
-    const dir = identity.directory;
-    try {
-      if (!identity.isPersistent || identity.isDamaged || !(await identity.scrub())) return 0;
-      logger.error({ dir }, "node.json was damaged and is replaced; check the disk");
-      return 1;
-    } catch (err) {
-      logger.warn({ dir, err }, "a scrub or repair of node.json has failed; retrying");
-      return 0;
-    }
+    const report = reportTo({ logger }, "a scrub or repair of node.json has failed; retrying");
+    if (!identity.isPersistent || identity.isDamaged || !(await identity.scrub().catch(report))) return 0;
+    logger.error({ dir: identity.directory }, "node.json was damaged and is replaced; check the disk");
+    return 1;
   }
 
   /** Closes node.json and the reserve after the groups, which may need both. @throws CloseTimeoutError */

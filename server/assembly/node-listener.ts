@@ -57,7 +57,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     allowUnauthenticated,
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
-    users: parts.users === null ? undefined : usersOfPort(parts.users, parts, observer),
+    users: parts.users === null ? undefined : usersOfPort(parts.users, observer),
     // Without authentication every client is an operator, and a connection is no login.
     onLogin: parts.users === null ? undefined : (caller) => parts.access.audit.recordLogin(caller, "native"),
     server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },

@@ -1,4 +1,5 @@
 import type { DesiredMembers } from "../../consensus/index.js";
+import type { Front } from "../../etcd/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { ConnectOptions, Keyring, Logger, TransportServer } from "../../transport/index.js";
 import type { NodeBackups } from "../backup/node-backups.js";
@@ -18,14 +19,11 @@ import type { NodeFiles } from "./node-files.js";
 import type { OwnClients } from "./own-clients.js";
 
 /** A node's open port for etcd's API. */
-export interface EtcdPort {
-  readonly address: { readonly host: string; readonly port: number };
+export interface EtcdPort extends Pick<Front, "address" | "warmUp" | "compactPeriodically" | "close"> {
   /** The advertised URL. */
   readonly url: string;
   status(): EtcdStatus;
   refreshMembers(): Promise<void>;
-  /** Refuses new calls, and gives those in flight `timeoutMs` to finish. */
-  close(timeoutMs: number): Promise<void>;
 }
 
 /** The parts of a started node, which `Assembly` owns. Other code never takes them all: it picks the ones that it uses. */
@@ -45,7 +43,7 @@ export interface NodeParts {
   readonly system: {
     desired(): DesiredMembers | null;
     isChanging(group: Group): boolean;
-    obstacle(): string | undefined;
+    readonly announcements: { obstacle(): string | undefined };
   };
   readonly backups: NodeBackups;
   readonly metrics: NodeMetrics | undefined;

@@ -57,7 +57,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
   const isUsed = unlisted !== undefined && (supports(clusterVersion, "memberChanges") || unlisted.failure !== null);
   const state = currentState(parts);
-  const changeWaitsFor = parts.system.obstacle();
+  const changeWaitsFor = parts.system.announcements.obstacle();
   const previousSecret = parts.rotation.status();
   return {
     id: parts.id,

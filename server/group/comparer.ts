@@ -5,7 +5,7 @@
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { Internal, InvalidArgumentError, isCount, KvraftError, onAbort, withDeadline } from "../../runtime/index.js";
+import { ignoreExpected, Internal, InvalidArgumentError, isCount, onAbort, withDeadline } from "../../runtime/index.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { supports, type ReplicatedService } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
@@ -43,7 +43,6 @@ export interface Digests {
 
 export interface ComparerOptions {
   readonly group: string;
-  readonly myid: number;
   readonly replica: ReplicatedService<unknown, unknown, unknown, unknown>;
   /** Returns the endpoint of a member's replica, including this node's own. */
   readonly endOf: (id: number) => ClientEnd | undefined;
@@ -83,7 +82,6 @@ export class Comparer {
         return this.#digestAt(index);
       },
     });
-    this.#schedule();
   }
 
   status(): ComparisonStatus | null {
@@ -93,7 +91,7 @@ export class Comparer {
   stop(): void {
     this.#isStopped = true;
     this.#cancel.abort();
-    this.#schedule();
+    this.schedule();
   }
 
   /** Asks the leader for an urgent comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
@@ -139,13 +137,13 @@ export class Comparer {
   }
 
   /** Restarts the timer after which this node begins a comparison if it leads. */
-  #schedule(minPauseMs = 0): void {
+  schedule(minPauseMs = 0): void {
     const { clock, intervalMs, replica } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     if (intervalMs === 0 || this.#isStopped || !replica.state.isComparable) return;
     this.#timer = clock.setTimeout(
       () => {
-        this.#schedule();
+        this.schedule();
         const hasOthers = this.#log.members().committed.members.length > 1;
         if (!hasOthers || this.#latest?.isDone === false) return;
         this.#propose(false).catch(reportTo(this.#options, "beginning a comparison has failed"));
@@ -158,12 +156,7 @@ export class Comparer {
   async #propose(isUrgent: boolean): Promise<number | null> {
     const { replica } = this.#options;
     if (!this.#log.getState().isLeader || !supports(replica.versions.cluster, "replicaComparison")) return null;
-    try {
-      return await replica.compare(isUrgent);
-    } catch (error) {
-      if (error instanceof KvraftError) return null;
-      throw error;
-    }
+    return (await replica.compare(isUrgent).catch(ignoreExpected)) ?? null;
   }
 
   /** Runs inside `apply`, where the state is exactly that of the entry. */
@@ -200,7 +193,7 @@ export class Comparer {
       signal.throwIfAborted();
       if (isUrgent) comparison.damagedFiles = await scrub((bytes) => (comparison.bytes += bytes));
       comparison.isDone = true;
-      this.#schedule(isUrgent ? RESULT_MS : 0);
+      this.schedule(isUrgent ? RESULT_MS : 0);
     };
     await Promise.all([finish(), hashing?.then((digest) => this.#judge(comparison, digest, signal))]);
   }

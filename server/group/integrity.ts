@@ -1,10 +1,9 @@
 // Keeps one replica free of wrong bytes. The scrubber checks its files against their checksums, the comparer checks its state against
 // the other replicas, and the rebuilder replaces a state that a majority contradicts.
 
-import type { ClientEnd, Service } from "../../labrpc/internal.js";
+import type { Service } from "../../labrpc/internal.js";
 import { poll, type Clock } from "../../runtime/index.js";
 import { Method, NEVER_OPENED } from "../../service/internal.js";
-import type { Logger } from "../../transport/index.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Comparer, type ComparerOptions } from "./comparer.js";
@@ -21,14 +20,11 @@ export interface IntegritySettings extends Pick<RebuilderOptions, "copyFrom"> {
   readonly scrubOthers?: () => Promise<number>;
 }
 
-interface IntegrityOptions extends IntegritySettings, Pick<ComparerOptions, "group" | "myid" | "replica"> {
+interface IntegrityOptions extends IntegritySettings, Omit<ComparerOptions, "scrub" | "onDiverged"> {
+  readonly myid: number;
   /** Null without persistence. */
   readonly storage: GroupStorage | null;
   readonly takesSnapshots: boolean;
-  /** Returns the endpoint of a member's replica, including this node's own. */
-  readonly endOf: (id: number) => ClientEnd | undefined;
-  readonly clock: Clock;
-  readonly logger: Logger;
 }
 
 export class Integrity {
@@ -57,15 +53,7 @@ export class Integrity {
         this.#rebuilder.begin(majority, `this replica differs from nodes ${majority.join(", ")} at entry ${index}`),
     }));
     const replaceFiles = (): Promise<void> => scrubber?.replaceAll() ?? replica.snapshot();
-    const directory = storage?.directory ?? null;
-    this.#rebuilder = new Rebuilder({
-      ...options,
-      comparer,
-      directory,
-      durable: storage?.durable,
-      logNoop,
-      replaceFiles,
-    });
+    this.#rebuilder = new Rebuilder({ ...options, comparer, logNoop, replaceFiles });
     if (storage?.divergedFrom) this.#rebuilder.begin(storage.divergedFrom, "this replica had diverged when it stopped");
   }
 
@@ -77,6 +65,11 @@ export class Integrity {
   /** See `Comparer.request`. */
   verify(): Promise<number | null> {
     return this.#comparer.request();
+  }
+
+  /** @internal */
+  startComparing(): void {
+    this.#comparer.schedule();
   }
 
   /** @internal */

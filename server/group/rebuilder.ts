@@ -34,9 +34,8 @@ export interface RebuilderOptions {
   readonly myid: number;
   readonly replica: ReplicatedService<unknown, unknown, unknown, unknown>;
   readonly comparer: Comparer;
-  /** The group's directory, or null without persistence. */
-  readonly directory: Directory | null;
-  readonly durable: DurableStorage | undefined;
+  /** Null without persistence. */
+  readonly storage: { readonly directory: Directory | null; readonly durable: DurableStorage } | null;
   /** Copies the group's state from this node, if it leads. @throws KvraftError */
   readonly copyFrom: (id: number, signal: AbortSignal, store: CopyStore) => Promise<StateCopy>;
   /** Asks the leader for a log entry without an effect. */
@@ -88,7 +87,7 @@ export class Rebuilder {
   }
 
   #mark(change: (directory: Directory) => Promise<void>): void {
-    const { directory } = this.#options;
+    const directory = this.#options.storage?.directory ?? null;
     if (directory === null || this.#stopped.signal.aborted) return;
     this.#marking = this.#marking.then(() => change(directory)).catch(this.#report);
   }
@@ -131,7 +130,7 @@ export class Rebuilder {
 
   /** A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot removes that. */
   readonly #store: CopyStore = async (index, bytes) => {
-    const { durable } = this.#options;
+    const durable = this.#options.storage?.durable;
     if (durable?.take && durable.stats().snapshotBytes > (durable[Internal.paging]?.memoryBytes ?? Infinity))
       return (await durable.take(index, bytes)).pin();
     const parts: Uint8Array[] = [];

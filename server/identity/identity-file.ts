@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 
-import { errorOf, KvraftError, shell, type Disk } from "../../runtime/index.js";
+import { errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
 import { Directory, DiskFailedError, DiskFullError, isDiskFull, isUnreadable } from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { StoredState } from "../membership/member-state.js";
@@ -128,13 +128,8 @@ export function check(
 
 /** Returns the engine that node.json in `directory` names, or null if the file cannot be read. */
 export async function engineOf(directory: string, disk: Disk): Promise<string | null> {
-  try {
-    const found = await read(directory, disk);
-    return found && engineIn(found);
-  } catch (error) {
-    if (error instanceof KvraftError) return null;
-    throw error;
-  }
+  const found = (await read(directory, disk).catch(ignoreExpected)) ?? null;
+  return found && engineIn(found);
 }
 
 function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {

@@ -32,15 +32,8 @@ export async function nameCluster(options: NamingOptions): Promise<void> {
   if (isNamed === undefined) await poll(clock, { intervalMs: SLOW_POLL_MS, signal }, attempt);
 }
 
-async function step({
-  identity,
-  committed,
-  mayPropose,
-  propose,
-  draw,
-  logger,
-  signal,
-}: NamingOptions): Promise<boolean> {
+async function step(options: NamingOptions): Promise<boolean> {
+  const { identity, committed, mayPropose, propose, draw, logger, signal } = options;
   // A sole founder and the nodes of a restore have the identity before the log does.
   if (committed() === null && mayPropose()) await propose(identity.clusterIdentity ?? draw());
   const clusterIdentity = committed();

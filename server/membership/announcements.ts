@@ -12,6 +12,7 @@
 import type { DesiredMembers } from "../../consensus/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
+import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
 import { MAP_SHARD, ShardMemberAt } from "../../shards/internal.js";
 import { supports } from "../../service/internal.js";
 import type { NodeParts } from "../assembly/node-parts.js";
@@ -29,7 +30,7 @@ const LOG_DEADLINE = { timeoutMs: 2000 };
 
 export type AnnouncementParts = Pick<
   NodeParts,
-  "id" | "access" | "clients" | "config" | "groups" | "peers" | "runtime" | "transport"
+  "id" | "access" | "clients" | "config" | "groups" | "logger" | "peers" | "runtime" | "transport"
 >;
 
 /** One node's answer to the question of who has yet to learn of a member. */
@@ -61,7 +62,6 @@ interface Inquiry {
   readonly beganAtMs: number;
   askedAtMs: number;
   allowedAtMs: number;
-  isAsking: boolean;
 }
 
 export class Announcements {
@@ -71,10 +71,12 @@ export class Announcements {
   readonly #state: SystemState;
   /** The inquiries by the learner's id and address, or by the generation of a removal. */
   readonly #inquiries = new Map<string, Inquiry>();
+  readonly #inBackground: SingleFlight<Inquiry>;
 
   constructor(parts: AnnouncementParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
+    this.#inBackground = singleFlight(reportTo(parts, "asking the peers about an address has failed"));
     const connected = (): string[] => parts.transport.connections().map(({ remoteAddress }) => remoteAddress);
     this.followers = new Followers(parts.runtime.clock, connected);
     this.service = makeService(ANNOUNCEMENTS_SERVICE, {
@@ -114,16 +116,11 @@ export class Announcements {
     const validMs = validityMs(this.#parts.config.electionTimeout);
     for (const [old, { askedAtMs }] of this.#inquiries)
       if (nowMs - askedAtMs > Math.max(CLIENTS_MS, validMs)) this.#inquiries.delete(old);
-    const inquiry = this.#inquiries.get(key) ?? {
-      beganAtMs: nowMs,
-      askedAtMs: 0,
-      allowedAtMs: -Infinity,
-      isAsking: false,
-    };
+    const inquiry = this.#inquiries.get(key) ?? { beganAtMs: nowMs, askedAtMs: 0, allowedAtMs: -Infinity };
     this.#inquiries.set(key, inquiry);
     inquiry.askedAtMs = nowMs;
     if (nowMs - inquiry.allowedAtMs < validMs) return true;
-    if (!inquiry.isAsking) void this.#ask(question, inquiry);
+    this.#inBackground(inquiry, () => this.#ask(question, inquiry));
     return false;
   }
 
@@ -147,12 +144,10 @@ export class Announcements {
 
   async #ask({ addresses, mapTimeoutMs, removes }: Question, inquiry: Inquiry): Promise<void> {
     const { peers, runtime } = this.#parts;
-    inquiry.isAsking = true;
     const asked = peers.ids.filter((id) => peers.isConnected(id));
     const replies = await Promise.all(
       asked.map((id) => peers.call<Unaware>(id, `${ANNOUNCEMENTS_SERVICE}.Unaware`, addresses)),
     );
-    inquiry.isAsking = false;
     // A node of release 0.2.0 never answers. Any other may have clients.
     const silent: Unaware = { map: false, clients: this.#hasAnnouncements };
     const answers = [this.#unaware(addresses), ...replies.map((reply) => reply ?? silent)];

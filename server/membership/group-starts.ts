@@ -6,8 +6,7 @@
 // members, which are the desired ones at that time. So founders that were removed while they were down cannot begin it too.
 
 import { firstMemberList, Members, type MemberList } from "../../consensus/index.js";
-import { ignoreExpected, type TimerHandle } from "../../runtime/index.js";
-import { reportTo } from "../../transport/index.js";
+import { ignoreExpected } from "../../runtime/index.js";
 import type { NodeParts } from "../assembly/node-parts.js";
 import { clusterStatus, type StatusParts } from "../assembly/node-status.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -19,16 +18,13 @@ import { beginGroups, type SystemState } from "./system-state.js";
 
 const LOG_DEADLINE = { timeoutMs: 5000 };
 /** How often a node with a group that has not begun checks whether a majority runs that group. */
-const CHECK_MS = 500;
+export const GROUP_START_CHECK_MS = 500;
 
 export type StartParts = StatusParts & Pick<NodeParts, "logger" | "clients">;
 
 export class GroupStarts {
   readonly #parts: StartParts;
   readonly #state: SystemState;
-  #timer: TimerHandle | undefined;
-  #isChecking = false;
-  #isStopped = false;
   readonly #logged = new Set<string>();
 
   constructor(parts: StartParts, state: SystemState) {
@@ -58,12 +54,6 @@ export class GroupStarts {
       else if (first === "founders" && !needsListing(identity.state))
         raft.setFirstMembers(firstMemberList(identity.founders));
     }
-    this.#schedule();
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    if (this.#timer !== undefined) this.#parts.runtime.clock.clearTimeout(this.#timer);
   }
 
   /** Seals the founders and records their groups. It must precede the first target. @throws MemberChangeError */
@@ -95,28 +85,16 @@ export class GroupStarts {
       await clients.clientOf(groups.get(USERS_GROUP) as Group).submit(beginGroups(names), LOG_DEADLINE);
   }
 
+  get begun(): Group[] {
+    return [...this.#parts.groups.values()].filter((group) => !this.isWaiting(group));
+  }
+
   get #waiting(): string[] {
     return [...this.#parts.groups.values()].filter((group) => this.isWaiting(group)).map(({ name }) => name);
   }
 
-  #schedule(): void {
-    if (this.#timer !== undefined || this.#isChecking || this.#isStopped || this.#waiting.length === 0) return;
-    this.#timer = this.#parts.runtime.clock.setTimeout(() => {
-      this.#timer = undefined;
-      this.#isChecking = true;
-      void this.#check()
-        // The node has not started yet, or the system group has no leader. The next check tries again.
-        .catch(ignoreExpected)
-        .catch(reportTo(this.#parts, "beginning a group has failed"))
-        .finally(() => {
-          this.#isChecking = false;
-          this.#schedule();
-        });
-    }, CHECK_MS);
-  }
-
   /** Begins a group only once a majority runs it, so that a name that is mistyped on one node leaves no trace. */
-  async #check(): Promise<void> {
+  async check(): Promise<void> {
     const { groups, id, identity, logger } = this.#parts;
     if (this.#waiting.length === 0 || groups.get(USERS_GROUP)?.leader === null) return;
     const samples = await clusterStatus(this.#parts);
@@ -129,6 +107,7 @@ export class GroupStarts {
       this.#logged.add(group);
       logger.info({ group }, "this group begins once a majority of the voters runs it");
     }
-    await this.#record(ready);
+    // If the system group has lost its leader, the next check tries again.
+    await this.#record(ready).catch(ignoreExpected);
   }
 }

@@ -80,10 +80,7 @@ export class Joining {
       peers: identity.founders.flatMap((id) => (id === config.myid ? [] : this.#peer({ id, address: "" }))),
       consult: () => this.#consult(options.peers, tryPersist),
       isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
-      statusOf: async (id) => {
-        const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
-        return reply?.ok ? reply.status : null;
-      },
+      statusOf: (id) => peers.statusOf(id),
       transfer: (id, group, target) => peers.call(id, `${NODE_SERVICE}.Transfer`, [group, target]),
       clock,
       logger,

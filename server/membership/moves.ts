@@ -6,32 +6,25 @@
 // for each peer, which a node must not bypass.
 
 import type { Member, MemberList } from "../../consensus/index.js";
-import { ignoreExpected } from "../../runtime/index.js";
-import { reportTo, type Logger } from "../../transport/index.js";
+import { reportTo, singleFlight } from "../../transport/index.js";
 import { addressText, nodeOf } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { Peers } from "../peers/peers.js";
+import type { JoiningOptions } from "./joining-options.js";
 import type { Report } from "./reports.js";
 
 export class Moves {
   readonly #peers: Peers;
   readonly #isSilent: (id: number) => boolean;
-  readonly #log: (node: NodeAddress) => Promise<unknown>;
-  readonly #logger: Logger;
-  /** The ids of the members whose new address is being logged. */
-  readonly #logging = new Set<number>();
+  /** Asks the cluster to log an address. Without a leader the request fails, and the next check repeats it. */
+  readonly #request: (node: NodeAddress) => void;
 
-  /** `isSilent` says whether a member does not answer this node as its leader. `log` makes the cluster store a member's address. */
-  constructor(
-    peers: Peers,
-    isSilent: (id: number) => boolean,
-    log: (node: NodeAddress) => Promise<unknown>,
-    logger: Logger,
-  ) {
+  /** `isSilent` says whether a member does not answer this node as its leader. */
+  constructor({ peers, cluster, logger }: JoiningOptions, isSilent: (id: number) => boolean) {
     this.#peers = peers;
     this.#isSilent = isSilent;
-    this.#log = log;
-    this.#logger = logger;
+    const start = singleFlight<number>(reportTo({ logger }, "logging a member's new address has failed"));
+    this.#request = (node) => start(node.id, () => cluster.replace(node));
   }
 
   /** Whether a member is not reached at its logged address, and this node has heard of another one. */
@@ -76,16 +69,6 @@ export class Moves {
     if (member.address === "" || member.address === addressText(own)) return;
     const answer = await this.#peers.standingOf(nodeOf(member));
     if (typeof answer === "string" || answer.incarnation !== incarnation) this.#request(own);
-  }
-
-  #request(node: NodeAddress): void {
-    if (this.#logging.has(node.id)) return;
-    this.#logging.add(node.id);
-    void this.#log(node)
-      // Without a leader the request fails, and the next check repeats it.
-      .catch(ignoreExpected)
-      .catch(reportTo({ logger: this.#logger }, "logging a member's new address has failed"))
-      .finally(() => this.#logging.delete(node.id));
   }
 }
 

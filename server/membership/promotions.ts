@@ -1,17 +1,11 @@
-import type { Clock } from "../../runtime/index.js";
-import { allGroups, type NodeStatus } from "../protocol/status.js";
+import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
+import type { NodeParts } from "../assembly/node-parts.js";
+import { allGroups } from "../protocol/status.js";
 
 /** Returns how long the answers of other nodes allow a step. A reconciler polls ten times per election timeout, and must see them. */
 export const validityMs = (electionTimeoutMs: number): number => Math.max(1000, electionTimeoutMs);
 
-export interface PromotionOptions {
-  /** Asks a node for its status. Resolves to null if it does not answer. */
-  readonly statusOf: (id: number) => Promise<NodeStatus | null>;
-  /** Returns the names of the groups that have begun. */
-  readonly groups: () => readonly string[];
-  readonly clock: Clock;
-  readonly electionTimeoutMs: number;
-}
+type PromotionParts = Pick<NodeParts, "config" | "logger" | "peers" | "runtime">;
 
 /**
  * Lets a learner vote in a group only once it has caught up in every group. A small group would otherwise promote it at once, and
@@ -19,29 +13,30 @@ export interface PromotionOptions {
  * learner knows its progress in all of them.
  */
 export class Promotions {
-  readonly #options: PromotionOptions;
+  readonly #parts: PromotionParts;
+  readonly #groups: () => readonly string[];
   readonly #caughtUpAtMs = new Map<number, number>();
-  readonly #asking = new Set<number>();
+  readonly #inBackground: SingleFlight<number>;
 
-  constructor(options: PromotionOptions) {
-    this.#options = options;
+  /** `groups` returns the names of the groups that have begun. */
+  constructor(parts: PromotionParts, groups: () => readonly string[]) {
+    this.#parts = parts;
+    this.#groups = groups;
+    this.#inBackground = singleFlight(reportTo(parts, "asking a learner for its progress has failed"));
   }
 
   /** Answers from the learner's last status, and asks for a new one if that does not allow the promotion. */
   allows(id: number): boolean {
-    const { clock, electionTimeoutMs } = this.#options;
-    if (clock.now() - (this.#caughtUpAtMs.get(id) ?? -Infinity) < validityMs(electionTimeoutMs)) return true;
+    const ageMs = this.#parts.runtime.clock.now() - (this.#caughtUpAtMs.get(id) ?? -Infinity);
+    if (ageMs < validityMs(this.#parts.config.electionTimeout)) return true;
     this.#caughtUpAtMs.delete(id);
-    if (!this.#asking.has(id)) void this.#ask(id);
+    this.#inBackground(id, () => this.#ask(id));
     return false;
   }
 
   async #ask(id: number): Promise<void> {
-    const { clock, groups, statusOf } = this.#options;
-    this.#asking.add(id);
-    const theirs = allGroups(await statusOf(id));
-    this.#asking.delete(id);
+    const theirs = allGroups(await this.#parts.peers.statusOf(id));
     const isCaughtUp = (name: string): boolean => theirs[name]?.isCaughtUp === true && theirs[name].failure === null;
-    if (groups().every(isCaughtUp)) this.#caughtUpAtMs.set(id, clock.now());
+    if (this.#groups().every(isCaughtUp)) this.#caughtUpAtMs.set(id, this.#parts.runtime.clock.now());
   }
 }

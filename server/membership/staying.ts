@@ -20,10 +20,10 @@ export class Staying {
 
   constructor(options: JoiningOptions) {
     this.#options = options;
-    const { cluster, logger, peers } = options;
+    const { cluster } = options;
     const isSilent = (id: number): boolean =>
       cluster.logs.some((log) => log.status().followers.some((each) => each.id === id && !each.active));
-    this.#moves = new Moves(peers, isSilent, (node) => cluster.replace(node), logger);
+    this.#moves = new Moves(options, isSilent);
   }
 
   get #self(): Self {

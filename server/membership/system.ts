@@ -2,7 +2,8 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { hasReached, Reconciler, type DesiredMembers, type Member, type MemberStep } from "../../consensus/index.js";
-import { ignoreExpected, poll, withDeadline } from "../../runtime/index.js";
+import { ignoreExpected, onAbort, poll, withDeadline } from "../../runtime/index.js";
+import { reportTo } from "../../transport/index.js";
 import { SINCE, StoppedError, supports, VersionError, versionTooLow } from "../../service/internal.js";
 import { clusterStatus, nodeStatus } from "../assembly/node-status.js";
 import { addressText, nodeOf } from "../config/address-text.js";
@@ -40,7 +41,7 @@ export class System {
   readonly announcements: Announcements;
   readonly #parts: StartParts;
   readonly #state: SystemState;
-  #reconcilers: readonly Reconciler[] = [];
+  #reconcilers: Reconciler[] = [];
   #heard: DesiredMembers | null = null;
 
   constructor(parts: StartParts & AnnouncementParts, state: SystemState) {
@@ -76,25 +77,12 @@ export class System {
     );
   }
 
-  /** Says what a change of members waits for outside of this cluster, if anything. */
-  obstacle(): string | undefined {
-    return this.announcements.obstacle();
-  }
-
-  /** Starts a reconciler for each group. */
-  start(): void {
-    const { config, groups, logger, peers, runtime } = this.#parts;
+  /** Starts a reconciler for each group, which runs until `signal` is aborted. */
+  start(signal: AbortSignal): void {
+    const { config, groups, logger, runtime } = this.#parts;
     const { clock } = runtime;
     const electionTimeoutMs = config.electionTimeout;
-    const promotions = new Promotions({
-      statusOf: async (id) => {
-        const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
-        return reply?.ok ? reply.status : null;
-      },
-      groups: () => [...groups.values()].flatMap((group) => (this.starts.isWaiting(group) ? [] : group.name)),
-      clock,
-      electionTimeoutMs,
-    });
+    const promotions = new Promotions(this.#parts, () => this.starts.begun.map(({ name }) => name));
     const mayPromote = (id: number): boolean => {
       const address = this.#newest()?.members.find((member) => member.id === id)?.address ?? "";
       // Both are asked each time, so that their inquiries overlap.
@@ -105,9 +93,10 @@ export class System {
       // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
       const desired = (): DesiredMembers | null => this.#newest();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
-      const onError = (err: Error): void => logger.warn({ group, err }, "a change of members failed; retrying");
+      const onError = reportTo({ logger, group }, "a change of members failed; retrying", signal);
       return new Reconciler({ log, clock, desired, electionTimeoutMs, mayPromote, mayRemove, onStep, onError });
     });
+    onAbort(signal, () => this.#reconcilers.splice(0).forEach((reconciler) => reconciler.stop()));
     this.starts.update();
     // Wake them from a timer, because the target changes while a log entry is being applied.
     this.#state.onTarget = () => {
@@ -171,12 +160,6 @@ export class System {
     if (await client.submit(setTarget({ generation: 1, members, removed: [] }), limits)) {
       logger.info({ members: members.map(({ address }) => address) }, "the restored cluster has logged its addresses");
     }
-  }
-
-  stop(): void {
-    this.starts.stop();
-    for (const reconciler of this.#reconcilers) reconciler.stop();
-    this.#reconcilers = [];
   }
 
   /** Checks a request, and stores the target that fulfils it. @throws MemberChangeError, NotLeaderError, VersionError */

@@ -9,12 +9,11 @@ import type { ResolvedNode } from "../config/config.js";
 import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
 import type { Identity } from "../identity/identity.js";
 import type { Sample } from "../monitoring/rates.js";
-import { NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
+import { isSlowAdminCall, NODE_SERVICE, type AdminReply } from "../protocol/admin.js";
 import { groupEnd } from "../protocol/group-routes.js";
 import type { Membership } from "../protocol/members.js";
 import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
-import type { PeerStatus } from "../protocol/status.js";
-import { isSlowAdminCall } from "../protocol/admin.js";
+import type { NodeStatus, PeerStatus } from "../protocol/status.js";
 import { keyOf, PeerConnections, type PeerConnection } from "./connections.js";
 import { refusalOf } from "./local-end.js";
 
@@ -299,6 +298,12 @@ export class Peers {
     return this.#send<R>(node, method, args).catch(() => null);
   }
 
+  /** Asks a peer for its status. Resolves to null if it does not answer. */
+  async statusOf(id: number): Promise<NodeStatus | null> {
+    const reply = await this.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+    return reply?.ok ? reply.status : null;
+  }
+
   /** Asks any node what it knows of itself and of the members. Resolves to the reason if it does not answer. */
   async standingOf(node: NodeAddress): Promise<Standing | string> {
     const reply = await this.#send<Standing>(node, `${JOINING_SERVICE}.Standing`, []).catch((error: unknown) =>
@@ -348,10 +353,10 @@ export class Peers {
   statuses(): Promise<Sample[]> {
     return Promise.all(
       this.#peers.map(async ({ id, host, port, end }): Promise<Sample> => {
-        const reply = await this.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+        const status = await this.statusOf(id);
         const address = addressText({ host, port });
-        if (reply?.ok) return { id, address, status: reply.status, error: null };
-        return { id, address, status: null, error: end.about().trouble ?? "it does not answer" };
+        if (status !== null) return { id, address, status, error: null };
+        return { id, address, status, error: end.about().trouble ?? "it does not answer" };
       }),
     );
   }

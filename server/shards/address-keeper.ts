@@ -1,6 +1,6 @@
 import { ignoreExpected, onAbort, type CallOptions, type Clock, type KvraftError } from "../../runtime/index.js";
 import { groupsOf, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
-import { reportTo, type Logger } from "../../transport/index.js";
+import { reportTo, singleFlight, type Logger, type SingleFlight } from "../../transport/index.js";
 import { addressText } from "../config/address-text.js";
 import { DEFAULT_GROUP } from "../config/settings.js";
 import type { GroupConnection } from "./group-connection.js";
@@ -29,7 +29,8 @@ export interface AddressKeeperOptions {
 export class AddressKeeper {
   readonly #options: AddressKeeperOptions;
   readonly #connections = new Map<string, GroupConnection>();
-  readonly #busy = new Set<GroupConnection>();
+  /** Runs one task at a time for each group, so that a dead group delays no other. */
+  readonly #inBackground: SingleFlight<GroupConnection>;
   /** The summary of each group at its last receipt. */
   readonly #confirmed = new WeakMap<GroupConnection, string>();
   #isStale = false;
@@ -37,6 +38,7 @@ export class AddressKeeper {
 
   constructor(options: AddressKeeperOptions) {
     this.#options = options;
+    this.#inBackground = singleFlight(reportTo(options, "following a shard group has failed"));
   }
 
   /** Acts at once if a group has joined, has left or was given other addresses. */
@@ -79,16 +81,6 @@ export class AddressKeeper {
     }
     const moved = await Promise.all(connections.map((connection) => this.#moved(connection, limits)));
     await this.#store(state, moved.flat(), limits);
-  }
-
-  /** Runs one task at a time for each group, so that a dead group delays no other. */
-  #inBackground(connection: GroupConnection, task: () => Promise<void>): void {
-    if (this.#busy.has(connection)) return;
-    this.#busy.add(connection);
-    void task()
-      .catch(ignoreExpected)
-      .catch(reportTo(this.#options, "following a shard group has failed"))
-      .finally(() => this.#busy.delete(connection));
   }
 
   async #identify(connection: GroupConnection, state: ShardMapState, limits: CallOptions): Promise<void> {

@@ -3,15 +3,15 @@
 // peers so at every tick, and hands its groups to one that is not. A node of release 0.2.0 ignores that, and counts as having room.
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import type { Clock } from "../../runtime/index.js";
+import { ignoreExpected } from "../../runtime/index.js";
 import { Status, type Denial, type Reply, type Step, type Write } from "../../service/internal.js";
-import { sizeOf, type Reserve } from "../../storage/index.js";
-import type { Logger } from "../../transport/index.js";
+import { sizeOf } from "../../storage/index.js";
+import { reportTo } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import type { Peers } from "../peers/peers.js";
 import type { DiskSpace } from "../protocol/status.js";
-import { SpaceKeeper, TICK_MS } from "./keeper.js";
+import { SpaceKeeper, TICK_MS, type KeeperOptions } from "./keeper.js";
 
 const SPACE_SERVICE = "Space";
 /** A peer's report counts for this long. */
@@ -21,13 +21,9 @@ const MAX_WAIT_MS = 5000;
 /** A leader that is freeing its log hands its groups over after this long. */
 const PATIENCE_MS = 1000;
 
-export interface GateOptions {
-  readonly reserve: Reserve;
-  readonly dir: string;
+export interface GateOptions extends Pick<KeeperOptions, "reserve" | "dir" | "clock" | "logger"> {
   readonly myid: number;
   readonly peers: () => Pick<Peers, "ids" | "call" | "isConnected">;
-  readonly clock: Clock;
-  readonly logger: Logger;
 }
 
 /** A request with commands that add data. */
@@ -184,10 +180,11 @@ export class SpaceGate {
 
   /** Transfers each group to a follower with room, if those are a majority. A transfer that fails is repeated at the next tick. */
   #handOver(): void {
+    const report = reportTo(this.#options, "leadership transfer failed");
     for (const { group } of this.keeper.groups) {
       const roomy = activeFollowersOf(group).filter((id) => this.#stateOf(id) === "ok");
       if (!group.isLeader || 2 * roomy.length <= votersOf(group).length) continue;
-      group.raft.transferLeadership(roomy[0], { timeoutMs: TICK_MS }).catch(() => {});
+      group.raft.transferLeadership(roomy[0], { timeoutMs: TICK_MS }).catch(ignoreExpected).catch(report);
     }
   }
 }

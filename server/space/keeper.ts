@@ -6,7 +6,7 @@
 
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { Reserve } from "../../storage/index.js";
-import type { Logger } from "../../transport/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import type { DiskSpace } from "../protocol/status.js";
 import type { GroupSpace } from "./group-space.js";
 
@@ -119,7 +119,6 @@ export class SpaceKeeper {
   }
 
   async #checkWhileDue(): Promise<void> {
-    const { logger, onChange } = this.#options;
     this.#isChecking = true;
     while (this.#isDue && !this.#stopped.signal.aborted) {
       this.#isDue = false;
@@ -129,11 +128,11 @@ export class SpaceKeeper {
       } catch (err) {
         if (this.#stopped.signal.aborted) break;
         // The reserve must not hold up writes for a fault of its own. If the disk is failing, they find that out themselves.
-        logger.warn({ err }, "keeping disk space in reserve has failed; retrying");
+        reportTo(this.#options, "keeping disk space in reserve has failed; retrying")(err);
         this.isTight = false;
         this.state = "ok";
       }
-      onChange(false);
+      this.#options.onChange(false);
     }
     this.#isChecking = false;
   }

@@ -4,7 +4,7 @@
 // members. Everything else needs current users: `Access` checks that for stores and operator commands, and this file for custom groups.
 
 import { RemoteError, type Services } from "../../labrpc/internal.js";
-import { Internal, poll, type Clock, type Runtime } from "../../runtime/index.js";
+import { Internal, poll, type Clock } from "../../runtime/index.js";
 import { Status } from "../../service/internal.js";
 import type { TransportServer, Users } from "../../transport/index.js";
 import { GROUP_SERVICE } from "../group/group.js";
@@ -14,21 +14,20 @@ import type { UserStore } from "./users.js";
 
 const POLL_MS = 50;
 
+/** Resolves once the node has confirmed its users for the first time. */
+export async function confirmUsers(users: UserStore, clock: Clock, signal: AbortSignal): Promise<void> {
+  await poll(clock, { intervalMs: POLL_MS, signal }, () => (users.wasCurrent = users.isCurrent()));
+}
+
 /** Returns the users for the handshake. `followers` hears of each login that may be refused because they are not current. */
-export function usersOfPort(
-  users: UserStore,
-  { runtime, shutdown: signal }: { readonly runtime: Runtime; readonly shutdown: AbortSignal },
-  followers: Followers,
-): Users {
-  let wasCurrent = false;
-  poll(runtime.clock, { intervalMs: POLL_MS, signal }, () => (wasCurrent = users.isCurrent())).catch(() => {});
+export function usersOfPort(users: UserStore, followers: Followers): Users {
   return {
     find: (name) => users.find(name),
     isRemoved: (name) => users.isRemoved(name),
     get [Internal.retiredKeys]() {
       return users.retiredKeys;
     },
-    [Internal.wasCurrent]: () => wasCurrent,
+    [Internal.wasCurrent]: () => users.wasCurrent,
     isCurrent: () => {
       if (users.isCurrent()) return true;
       followers.onTurnedAway();

@@ -1,7 +1,7 @@
 // A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in the system
 // group (see transport/signing-keys.ts), and ends the overlap of a user's two secrets.
 
-import { KvraftError, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
+import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import type { OwnClients } from "../assembly/own-clients.js";
@@ -102,7 +102,8 @@ export class Rotation {
         await runtime.clock.sleep(Math.min(leftMs, CLOCK_CHECK_MS), signal);
       }
     };
-    wait().then(end, () => {});
+    const report = reportTo(this.#parts, "ending the overlap of two secrets has failed", signal);
+    wait().then(end).catch(report);
   }
 
   /** Warns of the users that recognize a node by a key which this node had before a reload, and has no longer. */
@@ -132,11 +133,8 @@ export class Rotation {
     const record = this.#missingRecord();
     if (record === null || group === undefined) return true;
     if (!group.service.isCurrent || !supports(group.service.versions.cluster, "userDetails")) return false;
-    try {
-      await clients.clientOf(group).submit(retireKeys(record), { timeoutMs: SUBMIT_TIMEOUT_MS, signal });
-    } catch (error) {
-      if (!(error instanceof KvraftError)) throw error;
-    }
+    const limits = { timeoutMs: SUBMIT_TIMEOUT_MS, signal };
+    await clients.clientOf(group).submit(retireKeys(record), limits).catch(ignoreExpected);
     return false;
   }
 

@@ -114,6 +114,8 @@ const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier:
  * pass for those of the default user.
  */
 export class UserStore implements StateMachine<UserCommand, boolean, typeof TABLE_QUERY | null>, Users {
+  /** Whether the users have been current at any time since the node started; see `confirmUsers`. */
+  wasCurrent = false;
   readonly #onChange: (name: string) => void;
   /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
   readonly isCurrent: () => boolean;

@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 
 import { clusterIdOf, clusterService, memberIdOf, type HostMember } from "../../etcd/cluster.js";
 import { CommitNotices } from "../../etcd/commit-notices.js";
+import { silentLogger } from "../../transport/index.js";
 import { etcdError } from "../../etcd/errors.js";
 import type { Replica } from "../../etcd/replica.js";
 import { callOf, etcdStory, type EtcdScene } from "../harness/sim/etcd-story.js";
@@ -74,7 +75,7 @@ test(
     const replica = scene.replica(follower);
     const query = vi.spyOn(replica, "query");
     let hasClients = true;
-    const notices = new CommitNotices(replica, () => hasClients);
+    const notices = new CommitNotices(replica, () => hasClients, silentLogger);
     await clock.sleep(2000);
     expect(query).toHaveBeenCalledTimes(0);
     notices.onCall();

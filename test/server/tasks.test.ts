@@ -1,9 +1,14 @@
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
+import { Replica } from "../../etcd/replica.js";
 import { KvraftError, onAbort } from "../../runtime/index.js";
 import { startTask, type Task } from "../../server/assembly/tasks.js";
+import { Comparer } from "../../server/group/comparer.js";
+import { GroupStarts } from "../../server/membership/group-starts.js";
 import { simulate } from "../../sim/index.js";
-import { silentLogger } from "../../transport/index.js";
+import { silentLogger, singleFlight } from "../../transport/index.js";
+import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
+import { withNodes } from "../harness/sim/node-story.js";
 
 /** Returns what a task logs on a node that closes after 250 ms. */
 function logOf(task: Omit<Task, "name">): Promise<string[]> {
@@ -50,4 +55,42 @@ test("an error after the node has begun to close is dropped", async () => {
   expect(await logOf({ run })).toEqual([]);
   await logOf({ run, onFatal });
   expect(onFatal).not.toHaveBeenCalled();
+});
+
+test("a reaction runs once at a time for each key, again after a failure, and reports only unforeseen errors", async () => {
+  const report = vi.fn<() => void>();
+  const start = singleFlight<number>(report);
+  const attempt = vi.fn<() => Promise<void>>().mockRejectedValue(new KvraftError("TIMEOUT", "too late"));
+  await simulate({ seed: 1 }, async ({ clock }) => {
+    for (const key of [1, 1, 2]) start(key, attempt);
+    await clock.sleep(1);
+    start(1, () => Promise.reject(BUG));
+    await clock.sleep(1);
+  });
+  expect(attempt).toHaveBeenCalledTimes(2);
+  expect(report.mock.calls).toEqual([[BUG]]);
+});
+
+test("a node logs a bug in each of its loops, and goes on serving", async () => {
+  onTestFinished(() => void vi.restoreAllMocks());
+  vi.spyOn(Comparer.prototype, "schedule").mockImplementationOnce(throwBug);
+  vi.spyOn(Replica.prototype, "warmUp").mockRejectedValueOnce(BUG);
+  vi.spyOn(Replica.prototype, "whenReadable").mockRejectedValueOnce(BUG);
+  vi.spyOn(GroupStarts.prototype, "check").mockRejectedValueOnce(BUG);
+  const errors: string[] = [];
+  const logger = { ...silentLogger, error: (_: object, message: string) => void errors.push(message) };
+  await withNodes(
+    async (cluster) => {
+      await cluster.start(1, { ...socketlessEtcd(() => {}), historyRetention: "10s", logger });
+      await cluster.runtime.clock.sleep(1000);
+      await cluster.connect().clerk.put("k", "v");
+    },
+    { nodes: 1 },
+  );
+  expect(errors.toSorted()).toEqual([
+    "automatic compaction has failed",
+    "beginning a group has failed",
+    "comparing the replicas of group kv has failed",
+    "warming up the etcd port has failed",
+  ]);
 });
