@@ -1,9 +1,8 @@
 // etcd's Cluster and Maintenance services: the members, a node's status, alarms, defragmentation and leadership transfer.
 // Only MoveLeader needs a leader, so an operator can look at a cluster that has none.
 
-import { maxBytesOf } from "../kvraft/internal.js";
+import { maxBytesOf, QueryKind } from "../kvraft/internal.js";
 import { hashString, KvraftError, poll, withDeadline } from "../runtime/index.js";
-import { QueryKind } from "../kvraft/internal.js";
 import { supports } from "../service/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
@@ -103,11 +102,8 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     await server.raft.transferLeadership(target.id).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
     const hasWon = (): boolean => replica.leader === target.id;
-    await poll(
-      clock,
-      { intervalMs: POLL_MS, timeoutMs: REQUEST_TIMEOUT_MS },
-      () => hasWon() || server.raft.status().killed,
-    );
+    const isOver = (): boolean => hasWon() || server.raft.status().killed;
+    await poll(clock, { intervalMs: POLL_MS, timeoutMs: REQUEST_TIMEOUT_MS }, isOver);
     if (!hasWon()) throw etcdError("timeout");
   };
 

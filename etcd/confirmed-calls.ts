@@ -36,8 +36,8 @@ export interface Read {
   readonly isSerializable: boolean;
   /** The ranges that it reads or compares. */
   readonly ranges: readonly (readonly [key: ByteString, rangeEnd: ByteString, ...unknown[]])[];
-  /** Waits for the replica, and reserves the memory of the response. */
-  readonly prepare: () => Promise<void>;
+  /** Reserves the memory of the response, once the replica is recent enough. */
+  readonly reserve: () => Promise<void> | undefined;
 }
 
 /**
@@ -53,7 +53,8 @@ export async function readAs(replica: Replica, read: Read, call: Call): Promise<
   };
   if (login !== undefined && !login.confirmation.isConfirmed()) await awaitVerdict(login, read, call);
   check();
-  await read.prepare();
+  await (read.isSerializable ? replica.catchUp() : replica.linearize());
+  await read.reserve();
   if (login === undefined) return await replica.read(read.branches, call);
   for (;;) {
     const result = await readIfCovered(replica, login, read, call);

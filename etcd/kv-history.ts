@@ -4,7 +4,7 @@
 // reads the range afterwards from its own history. By then the write has happened, so no error may say "compacted", which tells the
 // client that nothing was applied. A revision that is already missing here must therefore fail in `apply`, if its branch is chosen.
 
-import { BranchesAt, EtcdTxnResultAt, OpKind, RangeStepAt, StepKind, TxnStepAt } from "../kvraft/internal.js";
+import { branchesOf, EtcdTxnResultAt, OpKind, RangeStepAt, StepKind } from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import type { OldRanges } from "./kv-responses.js";
@@ -23,9 +23,7 @@ export async function writeWithOldRanges(
   call: Call,
 ): Promise<[result: EtcdTxnResult, oldRanges: OldRanges]> {
   const result = await submit(replica, txn, oldRanges, call);
-  const steps = chosenRanges(txn[BranchesAt.success], txn[BranchesAt.failure], result).filter(
-    (step) => step[RangeStepAt.revision] > 0,
-  );
+  const steps = chosenRanges(txn, result).filter((step) => step[RangeStepAt.revision] > 0);
   if (steps.length === 0) return [result, new Map()];
   await replica.catchUp();
   // The mark frees nothing, and a compaction that has followed the transaction does not apply to it.
@@ -46,32 +44,18 @@ async function submit(
   { holder }: Call,
 ): Promise<EtcdTxnResult> {
   const { compacted, history } = replica.store.view;
-  const missing = new Set(
-    oldRanges.filter(
-      (step) => step[RangeStepAt.revision] >= compacted && step[RangeStepAt.revision] < history.oldest - 1,
-    ),
-  );
+  const isMissing = (step: RangeStep): boolean =>
+    step[RangeStepAt.revision] >= compacted && step[RangeStepAt.revision] < history.oldest - 1;
+  const missing = new Set(oldRanges.filter(isMissing));
   if (missing.size === 0) return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...txn], holder);
+  const replacedIn = ([compares, success, failure]: Branches) =>
+    [compares, success.map(replaced), failure.map(replaced)] as const;
   const replaced = (step: EtcdStep): EtcdStep => {
-    if (step[0] === StepKind.txn)
-      return [
-        step[0],
-        step[TxnStepAt.compares],
-        step[TxnStepAt.success].map(replaced),
-        step[TxnStepAt.failure].map(replaced),
-      ];
+    if (step[0] === StepKind.txn) return [StepKind.txn, ...replacedIn(branchesOf(step))];
     return step[0] === StepKind.range && missing.has(step) ? atRevision(step, Number.MAX_SAFE_INTEGER) : step;
   };
   try {
-    return await replica.write<EtcdTxnResult>(
-      [
-        OpKind.etcdTxn,
-        txn[BranchesAt.compares],
-        txn[BranchesAt.success].map(replaced),
-        txn[BranchesAt.failure].map(replaced),
-      ],
-      holder,
-    );
+    return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...replacedIn(txn)], holder);
   } catch (error) {
     const isFuture = isEtcdError(error, "futureRevision");
     throw isFuture && oldRanges.every((step) => step[RangeStepAt.revision] <= replica.store.revision)
@@ -80,14 +64,9 @@ async function submit(
   }
 }
 
-function chosenRanges(success: readonly EtcdStep[], failure: readonly EtcdStep[], result: EtcdTxnResult): RangeStep[] {
-  return (result[EtcdTxnResultAt.succeeded] ? success : failure).flatMap((step, i) => {
-    if (step[0] === StepKind.txn)
-      return chosenRanges(
-        step[TxnStepAt.success],
-        step[TxnStepAt.failure],
-        result[EtcdTxnResultAt.results][i] as EtcdTxnResult,
-      );
+function chosenRanges([, success, failure]: Branches, [, succeeded, results]: EtcdTxnResult): RangeStep[] {
+  return (succeeded ? success : failure).flatMap((step, i) => {
+    if (step[0] === StepKind.txn) return chosenRanges(branchesOf(step), results[i] as EtcdTxnResult);
     return step[0] === StepKind.range ? [step] : [];
   });
 }

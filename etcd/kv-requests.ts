@@ -3,15 +3,7 @@
 // Clients see which error comes first, so the checks run in etcd's order. Every tuple that is returned passes
 // kvraft/etcd-checks.ts: the leader refuses a whole batch for one invalid command, and a batch holds the calls of many clients.
 
-import {
-  BranchesAt,
-  CompareResult,
-  CompareTarget,
-  MAX_TXN_DEPTH,
-  MAX_TXN_STEPS,
-  PutFlag,
-  RangeFlag,
-} from "../kvraft/internal.js";
+import { CompareResult, CompareTarget, MAX_TXN_DEPTH, MAX_TXN_STEPS, PutFlag, RangeFlag } from "../kvraft/internal.js";
 import { SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
 import type { Branches, DeleteStep, EtcdCompare, EtcdStep, PutStep, RangeStep } from "../kvraft/internal.js";
 import { etcdError } from "./errors.js";
@@ -78,8 +70,9 @@ export class ParsedTxn {
     this.#compacted = compacted;
     this.branches = this.#branchesOf(request, maxOps, 1);
     if (this.writes.length < 2) return;
-    checkDuplicates(this.branches[BranchesAt.success]);
-    checkDuplicates(this.branches[BranchesAt.failure]);
+    const [, success, failure] = this.branches;
+    checkDuplicates(success);
+    checkDuplicates(failure);
   }
 
   /** Whether the client accepts stale data. A transaction without ranges cannot say so, and is linearizable. */

@@ -37,11 +37,9 @@ export function kvService(replica: Replica, maxTxnOps?: number): KvService {
       const step = rangeStepOf(request);
       const [, key, rangeEnd] = step;
       const isSerializable = request.serializable;
-      const prepare = async (): Promise<void> => {
-        await (isSerializable ? replica.catchUp() : replica.linearize());
-        if (rangeEnd !== "") await call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
-      };
-      const read: Read = { branches: [[], [step], []], isSerializable, ranges: [[key, rangeEnd]], prepare };
+      const reserve = (): Promise<void> | undefined =>
+        rangeEnd === "" ? undefined : call.memory.reserveResponse(bytesOfReads(replica.store, [step]));
+      const read: Read = { branches: [[], [step], []], isSerializable, ranges: [[key, rangeEnd]], reserve };
       const [revision, , results] = await readAs(replica, read, call);
       return rangeResponseOf(replica.header(revision), results[0] as RangeResult);
     },
@@ -117,12 +115,11 @@ function rangesReadBy({ compares, ranges }: ParsedTxn): Read["ranges"] {
 
 async function readOnly(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {
   const { branches, isSerializable } = txn;
-  const prepare = async (): Promise<void> => {
-    await (isSerializable ? replica.catchUp() : replica.linearize());
+  const reserve = async (): Promise<void> => {
     if (txn.ranges.length > 1) await checkRowCount(replica, txn.ranges, call);
     await call.memory.reserveResponse(bytesOfReads(replica.store, txn.ranges));
   };
-  return [await readAs(replica, { branches, isSerializable, ranges: rangesReadBy(txn), prepare }, call)];
+  return [await readAs(replica, { branches, isSerializable, ranges: rangesReadBy(txn), reserve }, call)];
 }
 
 async function write(replica: Replica, txn: ParsedTxn, call: Call): Promise<Outcome> {

@@ -56,13 +56,8 @@ export function leaseService(replica: Replica): LeaseService {
       const keys = times !== null && wantsKeys ? await keysOf(replica, id, call) : [];
       const header = replica.header();
       if (times === null || keys === null) return { header, id, ttl: -1 };
-      return {
-        header,
-        id,
-        ttl: Math.floor(times[LeaseTtlResultAt.remainingMs] / 1000),
-        grantedTtl: secondsOf(times[LeaseTtlResultAt.ttlMs]),
-        keys,
-      };
+      const ttl = Math.floor(times[LeaseTtlResultAt.remainingMs] / 1000);
+      return { header, id, ttl, grantedTtl: secondsOf(times[LeaseTtlResultAt.ttlMs]), keys };
     },
 
     async leaseLeases(_request, call) {

@@ -59,6 +59,7 @@ interface Reader {
 }
 
 type Slices = ReturnType<typeof readTxn>;
+type Started = StartedRead | Promise<StartedRead>;
 
 interface StartedRead {
   readonly slices: Slices;
@@ -202,9 +203,8 @@ export class Replica {
   }
 
   /** `StateAccess.whenReadable` for a request: it has a result, and a timeout. @throws EtcdError */
-  async whenReadable<T>(read: () => T): Promise<T> {
-    while (!this.server.isReadable) await this.#until(() => true);
-    return read();
+  whenReadable<T>(read: () => T | Promise<T>): T | Promise<T> {
+    return this.server.whenReadable<T>(read, { timed: () => this.#until(() => true) });
   }
 
   /**
@@ -213,14 +213,12 @@ export class Replica {
    */
   async read(txn: Branches, call?: Reader, ignoresCompaction = false): Promise<EtcdTxnResult> {
     const holder = call?.holder ?? "";
-    const start = (): StartedRead | undefined => this.#start(txn, ignoresCompaction);
+    const start = (): Started => this.#start(txn, holder, ignoresCompaction);
     let hasSlot = false;
     try {
       for (;;) {
-        while (!this.server.isReadable) await this.#until(() => true);
-        const isOverBudget = this.#starting.isSpent && !isPointRead(txn);
-        let read = isOverBudget ? await this.#startLater(holder, start) : start();
-        if (read === undefined) continue;
+        let read: Started | undefined = this.whenReadable<StartedRead>(start);
+        if (read instanceof Promise) read = await read;
         if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryTake(holder, 1))) {
           // The read starts over, so that it holds no memory while it waits.
           read = undefined;
@@ -242,17 +240,17 @@ export class Replica {
     }
   }
 
-  /** Runs the first slice of a read. Returns undefined while the store is not readable. */
-  #start(txn: Branches, ignoresCompaction: boolean): StartedRead | undefined {
-    if (!this.server.isReadable) return undefined;
-    const view = ignoresCompaction ? { ...this.store.view, compacted: -1 } : this.store.view;
-    const slices = readTxn(view, txn, isPointRead(txn) ? undefined : this.#starting);
-    return { slices, next: slices.next() };
-  }
-
-  /** Starts a read in a later turn. All reads behind one barrier resume together, and would otherwise add up their first slices. */
-  #startLater(holder: string, start: () => StartedRead | undefined): Promise<StartedRead | undefined> {
-    return new Promise((resolve) => this.#starting.deferFor(holder, () => resolve(start())));
+  /** Runs the first slice of a read. All reads behind one barrier resume together, so those over budget start in a later turn. */
+  #start(txn: Branches, holder: string, ignoresCompaction: boolean): Started {
+    const begin = (): StartedRead => {
+      const view = ignoresCompaction ? { ...this.store.view, compacted: -1 } : this.store.view;
+      const slices = readTxn(view, txn, isPointRead(txn) ? undefined : this.#starting);
+      return { slices, next: slices.next() };
+    };
+    if (!this.#starting.isSpent || isPointRead(txn)) return begin();
+    const again = (): Started => this.whenReadable<StartedRead>(() => this.#start(txn, holder, ignoresCompaction));
+    const resume = (): Started => (this.server.isReadable ? begin() : again());
+    return new Promise((resolve) => this.#starting.deferFor(holder, () => resolve(resume())));
   }
 
   /** Yields to the event loop. One caller continues per turn, however many are waiting, and users take turns. */

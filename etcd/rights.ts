@@ -76,8 +76,6 @@ export class CallerRights implements Rights {
   readonly #replica: Replica;
   readonly #host: AuthHost;
   readonly #confirmation: Confirmation | undefined;
-  /** The user's record at the start of the call, or null for the cluster's owner. */
-  readonly #authenticated: AuthUser | null;
   readonly #login: Login;
   readonly #address: string;
 
@@ -100,13 +98,12 @@ export class CallerRights implements Rights {
     this.#replica = replica;
     this.#host = host;
     this.#confirmation = confirmation;
-    this.#authenticated = user;
     this.#address = address;
   }
 
   check(right: Right, key: ByteString, rangeEnd: ByteString): void {
     this.#checkSecret();
-    if (this.#authenticated === null || this.#permits(right, key, rangeEnd)) return;
+    if (this.#login.user === null || this.#permits(right, key, rangeEnd)) return;
     this.#deny(`${right} ${shown(key)}${rangeEnd === "" ? "" : ` to ${shown(rangeEnd)}`}`);
   }
 
@@ -117,7 +114,7 @@ export class CallerRights implements Rights {
 
   checkGrant(): void {
     this.#checkSecret();
-    if (this.#authenticated !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
+    if (this.#login.user !== null && this.#prefixes("write").length === 0) this.#deny("open a lease");
   }
 
   checkLease(right: Right, id: Int64, call: Call, attaching: readonly ByteString[] = []): Promise<void> | undefined {
@@ -133,15 +130,19 @@ export class CallerRights implements Rights {
   }
 
   async #checkLease(right: Right, id: Int64, attaching: readonly ByteString[], call: Call): Promise<void> {
-    const { server, store } = this.#replica;
+    const check = (): Promise<void> | void => {
+      if (this.#needsUsers(id, attaching) && this.#confirmation?.isConfirmed() === false)
+        return this.#confirmation.wait(call.signal).then(() => this.#replica.whenReadable<void>(check));
+      return this.#checkKeysOfLease(right, id, attaching);
+    };
+    await this.#replica.linearize();
     // The store is empty while a snapshot is restored, and a lease without keys would be open to any caller.
-    do {
-      await this.#replica.linearize();
-      if (this.#needsUsers(id, attaching) && !this.#confirmation?.isConfirmed())
-        await this.#confirmation?.wait(call.signal);
-    } while (!server.isReadable);
-    if (this.#authenticated !== null && this.#record === undefined) this.#deny(`use lease ${id}`);
-    const lease = store.leaseOf(id);
+    await this.#replica.whenReadable<void>(check);
+  }
+
+  #checkKeysOfLease(right: Right, id: Int64, attaching: readonly ByteString[]): void {
+    if (this.#login.user !== null && this.#record === undefined) this.#deny(`use lease ${id}`);
+    const lease = this.#replica.store.leaseOf(id);
     if (lease === undefined) return;
     if (!this.#hasAllKeys(right)) {
       // Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes.
@@ -157,7 +158,7 @@ export class CallerRights implements Rights {
 
   /** The owner of the cluster waits for the users only if they would refuse a key for the owner of the lease. */
   #needsUsers(id: Int64, attaching: readonly ByteString[]): boolean {
-    if (this.#authenticated !== null) return true;
+    if (this.#login.user !== null) return true;
     return this.#keyDeniedTo(this.#replica.store.leases.get(id)?.owner, attaching) !== undefined;
   }
 
@@ -172,7 +173,7 @@ export class CallerRights implements Rights {
   }
 
   get #caller(): Caller {
-    return { role: this.#authenticated?.role ?? "operator", name: this.user, address: this.#address };
+    return { role: this.#login.user?.role ?? "operator", name: this.user, address: this.#address };
   }
 
   /** @throws EtcdError, after which clients log in again, if the token rests on a secret that the nodes have dropped. */
@@ -182,7 +183,7 @@ export class CallerRights implements Rights {
   }
 
   #hasAllKeys(right: Right): boolean {
-    return this.#authenticated === null || this.#prefixes(right)[0]?.start === "";
+    return this.#login.user === null || this.#prefixes(right)[0]?.start === "";
   }
 
   #prefixes(right: Right): readonly Prefix[] {
@@ -200,7 +201,7 @@ export class CallerRights implements Rights {
   }
 
   #hasSecretOf(now: AuthUser): boolean {
-    const own = this.#login.verifier ?? this.#authenticated?.verifier ?? null;
+    const own = this.#login.verifier ?? this.#login.user?.verifier ?? null;
     if (own === null || own === now.verifier) return own === now.verifier;
     return verifiersOf(now, timeOfDay(this.#replica.runtime)).some((each) => Buffer.compare(each, own) === 0);
   }

@@ -40,9 +40,8 @@ export class SnapshotWriter {
   constructor(store: KvStore, nowMs: number) {
     this.#keys = new FrozenKeys(store);
     this.#leases = leaseRows(store.leases, store.leases.list(), nowMs);
-    this.#bytesOfKey = !supports(store.view.clusterVersion, "byteKeys")
-      ? (key) => toByteString(fromByteString(key))
-      : (key) => key;
+    const hasByteKeys = supports(store.view.clusterVersion, "byteKeys");
+    this.#bytesOfKey = hasByteKeys ? (key) => key : (key) => toByteString(fromByteString(key));
     this.revision = this.#keys.revision;
     this.heapBytes = heapToWrite(store, this.#keys.changeCount);
   }

@@ -209,12 +209,8 @@ class Expiry {
     const { clock, clusterVersion, wallClocks, writers } = this.#options;
     if (this.#isClosed || this.#defers(() => this.#begin(hasPolled))) return;
     const leases = this.#options.leases();
-    if (
-      !hasPolled &&
-      wallClocks !== undefined &&
-      leases.ttlClock.leases > 0 &&
-      supports(clusterVersion(), "ttlDowntime")
-    )
+    const hasStampedTtls = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
+    if (!hasPolled && wallClocks !== undefined && hasStampedTtls)
       return void wallClocks.poll().then(() => this.#begin(true));
     if (writers !== undefined) {
       const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
@@ -357,10 +353,8 @@ class Expiry {
     const isBatched = supports(clusterVersion(), "leaseClock");
     const isOverdue = this.#hasOverdue;
     const ids: Int64[] = [];
-    for (
-      let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
-      capacity > 0 && this.deadlines.next <= nowMs;
-    ) {
+    let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
+    while (capacity > 0 && this.deadlines.next <= nowMs) {
       const lease = this.deadlines.first as Granted;
       this.deadlines.delete(lease);
       this.ending.add(lease.id);

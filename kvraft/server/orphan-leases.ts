@@ -61,14 +61,14 @@ async function endIfEmpty(options: OrphanOptions, suspects: readonly Granted[]):
   // A lease of a new user can arrive here before the user does.
   const current = await writers.read();
   const orphans = suspects.filter(({ owner = "" }) => !current.has(owner));
-  for (let at = 0; at < orphans.length; at += maxIds) {
-    // A paused transaction may have deleted keys that its rollback brings back.
-    while (!replica.isReadable) await new Promise<void>((resolve) => replica.whenReadable(resolve));
-    const ids = orphans.slice(at, at + maxIds).flatMap((lease) => (isEmpty(lease) ? lease.id : []));
-    if (ids.length === 0) continue;
+  const expire = (batch: readonly Granted[]): Promise<unknown> | undefined => {
+    const ids = batch.filter(isEmpty).map(({ id }) => id);
+    if (ids.length === 0) return undefined;
+    const op = [OpKind.expire, term, ids] as const;
     // A put that was authorized before the removal may be ahead in the log. Below cluster version 3, its key is deleted too.
-    await propose(
-      !supports(clusterVersion(), "expireIfEmpty") ? [OpKind.expire, term, ids] : [OpKind.expire, term, ids, true],
-    );
-  }
+    return propose(supports(clusterVersion(), "expireIfEmpty") ? [...op, true] : op);
+  };
+  // A paused transaction may have deleted keys that its rollback brings back.
+  for (let at = 0; at < orphans.length; at += maxIds)
+    await replica.whenReadable(() => expire(orphans.slice(at, at + maxIds)), {});
 }

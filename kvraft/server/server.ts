@@ -16,8 +16,7 @@ import {
 } from "../../service/internal.js";
 import type { ServiceOptions, StateLimits } from "../../service/internal.js";
 import { isQuery, isWriteOp } from "../command-checks.js";
-import { OpKind } from "../commands.js";
-import type { QueryResult, Query, WriteOp, WriteResult } from "../commands.js";
+import { OpKind, type QueryResult, type Query, type WriteOp, type WriteResult } from "../commands.js";
 import { checkSurplus, isArrayCallback } from "../surplus-arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import type { Granted } from "../store/leases.js";
@@ -164,18 +163,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
     const counts = { sessions, leases: leases.size, watchers: watchers.size + this.host.streams.size };
-    return {
-      keys,
-      bytes,
-      heapBytes,
-      historyBytes,
-      limits,
-      revision,
-      ...counts,
-      lastApplied,
-      pendingEntries,
-      pendingBytes,
-    };
+    const sizes = { keys, bytes, heapBytes, historyBytes };
+    return { ...sizes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */

@@ -1,27 +1,11 @@
 // The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
 // A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
 
-import {
-  Internal,
-  SLICE_WORK,
-  TimeSlicer,
-  turnsOf,
-  workDone,
-  type Clock,
-  type TimerHandle,
-} from "../../runtime/index.js";
+import { Internal, SLICE_WORK, TimeSlicer, turnsOf, workDone, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { supports, type Host } from "../../service/internal.js";
 import { setsTtl } from "../command-table.js";
-import {
-  ChangesQueryAt,
-  LeaseTtlQueryAt,
-  ListQueryAt,
-  ListResultAt,
-  QueryKind,
-  RenewLeaseQueryAt,
-  revisionOf,
-} from "../commands.js";
+import { ChangesQueryAt, LeaseTtlQueryAt, ListQueryAt, QueryKind, RenewLeaseQueryAt, revisionOf } from "../commands.js";
 import type {
   ChangesResult,
   Compacted,
@@ -65,7 +49,6 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   readonly store: KvStore;
   readonly streams: StreamHub;
   readonly log: HostLog;
-  readonly #clock: Clock;
   readonly #expiry: LeaseExpiry;
   #idleTimer: TimerHandle | undefined;
   /** The store counts its own work, so each job here is a whole slice. */
@@ -79,7 +62,6 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.store = store;
     this.streams = streams;
     this.log = log;
-    this.#clock = log.clock;
     this.#slicer = new TimeSlicer(1, turnsOf(log.clock));
     this.#expiry = new LeaseExpiry({ ...log, leases: () => store.leases });
     store.leases.listener = this.#expiry;
@@ -105,7 +87,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
     this.#expiry.close();
-    if (this.#idleTimer !== undefined) this.#clock.clearTimeout(this.#idleTimer);
+    if (this.#idleTimer !== undefined) this.log.clock.clearTimeout(this.#idleTimer);
     this.#slicer.clear();
   }
 
@@ -118,8 +100,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
     const version = this.log.clusterVersion();
     if (!supports(version, "streams")) return result;
-    if (query[0] === QueryKind.list)
-      return withOrder(result as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
+    if (query[0] === QueryKind.list) return withOrder(result as ListResult | Compacted, query);
     if (!isProbe(query)) return result;
     return [...(result as ChangesResult), HAS_STREAMS, ...(supports(version, "ttlCalls") ? [version] : [])] as never;
   }
@@ -145,7 +126,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Answers a list with a page of about `maxPageBytes` at most. */
   listPage(query: ListQuery, maxPageBytes: number): QueryResult {
     const page = list(this.store.view, this.#shortened(query), maxPageBytes);
-    return withOrder(page as ListResult | Compacted, query[ListQueryAt.from], query[ListQueryAt.to]);
+    return withOrder(page as ListResult | Compacted, query);
   }
 
   isHistorical(query: Query | StreamQuery): boolean {
@@ -173,7 +154,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const isIndexed = oldest === Infinity || this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
     if (renewing !== null || oldest === Infinity) return renewing;
     if (!isIndexed) return (this.#indexing ??= this.#indexHistory());
-    return this.#skipNewerKeys(queries) ? null : this.#clock.sleep(0);
+    return this.#skipNewerKeys(queries) ? null : this.log.clock.sleep(0);
   }
 
   /** A write must not find an overdue key either, and only a leader that has applied all earlier entries knows of those. */
@@ -226,11 +207,11 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     return new Promise((resolve) => {
       const index = (): void => {
         if (!this.log.replica.isReadable) return this.log.replica.whenReadable(index);
-        if (this.store.history.index(MAX_INDEXED_AT_ONCE)) return void this.#clock.setTimeout(index, 0);
+        if (this.store.history.index(MAX_INDEXED_AT_ONCE)) return void this.log.clock.setTimeout(index, 0);
         this.#indexing = undefined;
         resolve();
       };
-      this.#clock.setTimeout(index, 0);
+      this.log.clock.setTimeout(index, 0);
     });
   }
 
@@ -242,7 +223,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
 
   /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
   #startIdleTimer(): void {
-    this.#idleTimer ??= this.#clock.setTimeout(() => {
+    this.#idleTimer ??= this.log.clock.setTimeout(() => {
       this.#idleTimer = undefined;
       this.store.watchers.turn(this.store.revision + 1);
       if (this.store.watchers.size > 0) this.#startIdleTimer();
@@ -256,15 +237,11 @@ function readsKeys(query: Query | StreamQuery): boolean {
 }
 
 /** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
-function withOrder(page: ListResult | Compacted, from: string, to: string): ListResult | Compacted {
-  if (page.length === 1 || ![from, to, page[ListResultAt.rows].at(-1)?.[0] ?? ""].some(dependsOnOrder)) return page;
-  return [
-    page[ListResultAt.revision],
-    page[ListResultAt.rows],
-    page[ListResultAt.hasMore],
-    page[ListResultAt.total] ?? 0,
-    true,
-  ];
+function withOrder(page: ListResult | Compacted, query: ListQuery): ListResult | Compacted {
+  if (page.length === 1) return page;
+  const [revision, rows, hasMore, total] = page;
+  const bounds = [query[ListQueryAt.from], query[ListQueryAt.to], rows.at(-1)?.[0] ?? ""];
+  return bounds.some(dependsOnOrder) ? [revision, rows, hasMore, total ?? 0, true] : page;
 }
 
 /** Whether a query asks for the revision at which a watch begins. */

@@ -31,7 +31,6 @@ interface CompactionOptions {
 interface Compacted {
   readonly log: ReplicatedLog;
   readonly [Internal.access]: ReadableState;
-  readonly [Internal.applying]: Promise<void> | null;
   readonly lastApplied: number;
   readonly isRestoring: boolean;
   readonly [Internal.isRebuilding]: boolean;
@@ -93,9 +92,13 @@ export class Compaction {
     const index = this.#server.lastApplied;
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
-    while (this.#server[Internal.applying] !== null) await this.#server[Internal.applying];
-    // The last snapshot already covers everything applied, so a new one is not needed. One follows each rebuild, too.
-    if (index <= this.#log.status().lastIncludedIndex || this.#server.isRestoring) return;
+    // A state that is being replaced needs no snapshot: a restore begins with one, and one follows each rebuild.
+    const refuse = (): Promise<void> | null => (this.#server.isRestoring ? Promise.resolve() : null);
+    await this.#server[Internal.access].whenReadable<void>(() => this.#saveUnlessCovered(index), { refuse });
+  }
+
+  async #saveUnlessCovered(index: number): Promise<void> {
+    if (index <= this.#log.status().lastIncludedIndex) return;
     this.#saving ??= this.#save().finally(() => (this.#saving = null));
     await this.#saving;
     this.snapshotIfCaughtUp();

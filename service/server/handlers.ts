@@ -30,7 +30,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #upgrader: Upgrader;
   readonly #proposer: Proposer<C, R>;
   readonly #registrar: Registrar<C, R>;
-  readonly #batcher: ProposalBatcher<C>;
+  readonly #batcher: ProposalBatcher<C, R>;
   readonly #queries: QueryHandler<Q, A>;
   /** The request in flight for each session id. */
   readonly #inFlight = new RingMap<InFlightRequest>();
@@ -51,11 +51,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.#proposer = proposer;
     this.#registrar = new Registrar({ ...parts, proposer, maxSessions });
     parts.rsm.log.onStateChange(() => this.#registrar.queue.callAll());
-    this.#batcher = new ProposalBatcher(
-      isBatching ? runtime : {},
-      proposer.proposeCommands.bind(proposer),
-      proposer.replyTo,
-    );
+    this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
     this.#queries = new QueryHandler<Q, A>(this);
   }
 
@@ -92,8 +88,8 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   /** A follower only redirects the client, because it may not have applied the caller's latest permissions. */
   readonly #checkAccess: SharedStep<C, Q> = (request, proceed) => {
-    // A guard may read the state, so it waits while an entry is half applied.
-    if (this.#options.guard && this.isApplying()) return this.afterEntry(() => this.#checkAccess(request, proceed));
+    // A guard may read the state, so the request waits until that is readable.
+    if (this.#options.guard && !this.isReadable()) return this.whenReadable(() => this.#checkAccess(request, proceed));
     return this.#proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
   };
 
@@ -207,13 +203,15 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   // ---- the leader, as queries.ts needs it ---------------------------------------------------------------------------------
 
-  readonly isApplying = (): boolean => this.#rsm[Internal.applying] !== null;
+  readonly isReadable = (): boolean => this.#rsm[Internal.access].isReadable;
   readonly isReady = (): boolean => !this.#rsm.isRestoring && this.#rsm.failure === null;
   readonly confirmLeadership = (): Promise<void> | undefined => this.#rsm.log[Internal.confirmLeadership]?.();
   readonly #onError = (error: unknown): Reply => replyToError(this.#rsm.log, error);
 
-  afterEntry(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
-    return this.#rsm[Internal.applying]?.then(() => this.afterEntry(reply), this.#onError) ?? reply();
+  /** A restore or a rebuild takes long, so a server that could not answer afterwards redirects the client at once. */
+  whenReadable(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
+    const refuse = (): Reply | null => (this.#rsm.isRestoring ? this.#proposer.refuseUnlessLeader() : null);
+    return this.#rsm[Internal.access].whenReadable<Reply>(reply, { refuse, onError: this.#onError });
   }
 
   confirm(): Promise<Reply | null> {

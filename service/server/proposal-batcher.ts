@@ -1,14 +1,12 @@
 import type { Runtime } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
-import { EntryKind, type Batch, type Entry } from "../entries.js";
+import { EntryKind, type Batch } from "../entries.js";
 import { Status, type Reply } from "../messages.js";
+import type { Proposer } from "./proposer.js";
 import type { Results } from "./sessions.js";
 
 /** Approximate maximum bytes of a proposal batch. Larger batches would save little more. */
 const MAX_BATCH_BYTES = 16 << 10;
-
-/** Proposes an entry. Resolves to what `onResults` returns for its result, or to the refusal if there is no result. */
-export type Propose<C> = <T>(entry: Entry<C>, onResults: (results: Results) => T) => Promise<T | Reply>;
 
 interface Waiter<C> {
   readonly batch: Batch<C>;
@@ -21,24 +19,22 @@ interface Waiter<C> {
  * cost on every server, about that of a small command. Batching adds no latency, because the log also waits for the end of the
  * tick.
  */
-export class ProposalBatcher<C> {
+export class ProposalBatcher<C, R> {
   readonly #atTickEnd: Runtime["atTurnEnd"];
-  readonly #propose: Propose<C>;
-  readonly #replyTo: (results: Results) => Reply;
+  readonly #proposer: Proposer<C, R>;
   #waiters: Waiter<C>[] = [];
   #bytes = 0;
 
-  constructor({ atTurnEnd }: Pick<Runtime, "atTurnEnd">, propose: Propose<C>, replyTo: (results: Results) => Reply) {
-    this.#atTickEnd = atTurnEnd;
-    this.#propose = propose;
-    this.#replyTo = replyTo;
+  constructor(proposer: Proposer<C, R>, atTickEnd: Runtime["atTurnEnd"]) {
+    this.#atTickEnd = atTickEnd;
+    this.#proposer = proposer;
   }
 
   add(batch: Batch<C>): Promise<Reply> {
-    if (this.#atTickEnd === undefined) return this.#propose(batch, this.#replyTo);
+    if (this.#atTickEnd === undefined) return this.#proposeAlone(batch);
     const bytes = sizeOf(batch);
     if (this.#bytes + bytes > MAX_BATCH_BYTES) this.#flush();
-    if (bytes > MAX_BATCH_BYTES) return this.#propose(batch, this.#replyTo);
+    if (bytes > MAX_BATCH_BYTES) return this.#proposeAlone(batch);
     if (this.#waiters.length === 0) this.#atTickEnd(this.#flush);
     this.#bytes += bytes;
     return new Promise((resolve, reject) => void this.#waiters.push({ batch, resolve, reject }));
@@ -52,17 +48,22 @@ export class ProposalBatcher<C> {
     else this.#proposeTogether(waiters).catch((error: unknown) => waiters.forEach(({ reject }) => reject(error)));
   };
 
+  #proposeAlone(batch: Batch<C>): Promise<Reply> {
+    return this.#proposer.proposeCommands(batch, this.#proposer.replyTo);
+  }
+
   #proposeEach(waiters: readonly Waiter<C>[]): void {
-    for (const { batch, resolve, reject } of waiters) this.#propose(batch, this.#replyTo).then(resolve, reject);
+    for (const { batch, resolve, reject } of waiters) this.#proposeAlone(batch).then(resolve, reject);
   }
 
   async #proposeTogether(waiters: readonly Waiter<C>[]): Promise<void> {
-    const refusal = await this.#propose([EntryKind.bundle, waiters.map(({ batch }) => batch)], (results) => {
+    const batches = waiters.map(({ batch }) => batch);
+    const refusal = await this.#proposer.proposeCommands([EntryKind.bundle, batches], (results) => {
       waiters.forEach((waiter, i) => {
         const own = results?.[i] as Results;
         // The results of the earlier requests have filled the entry.
         if (own?.length === 0) this.#proposeEach([waiter]);
-        else waiter.resolve(this.#replyTo(own));
+        else waiter.resolve(this.#proposer.replyTo(own));
       });
       return null;
     });

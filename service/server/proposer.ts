@@ -4,15 +4,13 @@
 import { Internal, type Clock } from "../../runtime/index.js";
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
-import { EntryKind } from "../entries.js";
-import type { Entry } from "../entries.js";
+import { EntryKind, type Entry } from "../entries.js";
 import { OverloadedError } from "../errors.js";
 import { Status, type Reply } from "../messages.js";
 import { replyToError } from "./refusals.js";
 import type { Rsm } from "./rsm.js";
 import type { Sessions, Results } from "./sessions.js";
-import { writtenLimits } from "../state-machine.js";
-import type { StateLimits } from "../state-machine.js";
+import { writtenLimits, type StateLimits } from "../state-machine.js";
 import { FIRST_RULES, limitsUnder, type Upgrader } from "../versions.js";
 
 /** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
@@ -31,11 +29,7 @@ export interface ProposerOptions<C, R> {
 export class Proposer<C, R> {
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #log: ReplicatedLog;
-  readonly #state: Sessions<C, R>;
-  readonly #upgrader: Upgrader;
-  readonly #clock: Clock;
-  readonly #limits: StateLimits;
-  readonly #idleMs: number;
+  readonly #options: ProposerOptions<C, R>;
   /** The term, cluster version and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
   #settingsTerm = 0;
   #settingsVersion = 0;
@@ -44,14 +38,10 @@ export class Proposer<C, R> {
   #logTimeMs = 0;
   #logTimeSeenMs = 0;
 
-  constructor({ rsm, state, upgrader, clock, limits, idleMs }: ProposerOptions<C, R>) {
-    this.#rsm = rsm;
-    this.#log = rsm.log;
-    this.#state = state;
-    this.#upgrader = upgrader;
-    this.#clock = clock;
-    this.#limits = limits;
-    this.#idleMs = idleMs;
+  constructor(options: ProposerOptions<C, R>) {
+    this.#options = options;
+    this.#rsm = options.rsm;
+    this.#log = options.rsm.log;
   }
 
   /**
@@ -87,21 +77,22 @@ export class Proposer<C, R> {
    * `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not crowd it out again.
    */
   #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
-    if (this.#state.rules < FIRST_RULES) {
+    const { clock, idleMs, limits, state, upgrader } = this.#options;
+    if (state.rules < FIRST_RULES) {
       // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
-      return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));
+      return upgrader.begin().then(() => this.#submit(entry, isFirst));
     }
-    const now = this.#clock.now();
+    const now = clock.now();
     const { term } = this.#log.getState();
-    const isLate = isFirst && now - this.#settingsAtMs >= this.#idleMs * TIME_FRACTION;
-    const { clusterVersion } = this.#state;
-    const hasNewLimits = clusterVersion !== this.#settingsVersion && this.#limits.heapBytes !== undefined;
+    const isLate = isFirst && now - this.#settingsAtMs >= idleMs * TIME_FRACTION;
+    const { clusterVersion } = state;
+    const hasNewLimits = clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
     if (term !== this.#settingsTerm || hasNewLimits || isLate) {
       this.#settingsTerm = term;
       this.#settingsVersion = clusterVersion;
       this.#settingsAtMs = now;
-      const limits = writtenLimits(limitsUnder(clusterVersion, this.#limits));
-      const settings = [EntryKind.settings, Math.floor(this.logTime()), ...limits] as const;
+      const written = writtenLimits(limitsUnder(clusterVersion, limits));
+      const settings = [EntryKind.settings, Math.floor(this.logTime()), ...written] as const;
       this.#rsm.submit(settings).catch(() => {});
     }
     return this.#rsm.submit(entry);
@@ -109,9 +100,10 @@ export class Proposer<C, R> {
 
   /** Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions. */
   logTime(): number {
-    const now = this.#clock.now();
-    if (this.#state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
-      this.#logTimeMs = this.#state.timeMs;
+    const { clock, state } = this.#options;
+    const now = clock.now();
+    if (state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
+      this.#logTimeMs = state.timeMs;
       this.#logTimeSeenMs = now;
     }
     return this.#logTimeMs + now - this.#logTimeSeenMs;

@@ -11,12 +11,11 @@ export interface Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
   readonly host: Omit<Host<never, Q, A>, "annotate">;
-  /** Returns whether an entry is half applied. */
-  isApplying(): boolean;
-  /** Returns whether the state machine may be called: it has not failed and is not restoring a snapshot. */
+  /** Returns whether a query may skip the read barrier: the state machine has not failed, and its state is not being replaced. */
   isReady(): boolean;
-  /** Calls `reply` at once, or after the entry that is half applied. */
-  afterEntry(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply>;
+  isReadable(): boolean;
+  /** See `StateAccess.whenReadable`. */
+  whenReadable(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply>;
   /**
    * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the refusal.
    */
@@ -84,24 +83,22 @@ export class QueryHandler<Q, A> {
   /** Answers now if the state is whole and the time slice has budget left, and otherwise as soon as that is so. */
   #answerInTurn(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
-    if (this.#slices.isOpen && !leader.isApplying()) return this.#answer(read);
-    // Deferring the queries keeps them linearizable, but meanwhile permissions may change or a snapshot restore may begin.
+    if (this.#slices.isOpen && leader.isReadable()) return this.#answer(read);
+    // Deferring the queries keeps them linearizable, but meanwhile permissions may change or the state machine may fail.
     const later = (): Reply | Promise<Reply> =>
       leader.authorize(read) ?? (leader.isReady() ? this.#answer(read) : this.handle(read));
     const isUrgent = read.calls.every(this.#isUrgent);
-    const again = (): Reply | Promise<Reply> => {
-      if (leader.isApplying()) return leader.afterEntry(again);
-      if (this.#slices.isOpen) return later();
-      return this.#slices.defer(() => (leader.isApplying() ? again() : later()), isUrgent, read.caller?.name);
-    };
-    return again();
+    const inTurn = (): Reply | Promise<Reply> =>
+      this.#slices.isOpen ? later() : this.#slices.defer(resume, isUrgent, read.caller?.name);
+    const resume = (): Reply | Promise<Reply> => (leader.isReadable() ? later() : leader.whenReadable(inTurn));
+    return leader.whenReadable(inTurn);
   }
 
   #answer(read: Read<Q>): Reply | Promise<Reply> {
     const leader = this.#leader;
     const before = workDone();
     const retry = (): Reply | Promise<Reply> => leader.authorize(read) ?? this.handle(read);
-    const prepared = leader.host.prepare?.(read.calls)?.then(() => leader.afterEntry(retry));
+    const prepared = leader.host.prepare?.(read.calls)?.then(() => leader.whenReadable(retry));
     this.#slices.charge(REPLY_WORK + read.calls.length + workDone() - before);
     return prepared ?? (read.isLongPoll ? this.#answerLongPoll(read) : this.#answerAll(read));
   }
@@ -127,7 +124,7 @@ export class QueryHandler<Q, A> {
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     // The caller may lose its permissions while a long poll waits.
     return result.then((late) =>
-      this.#leader.afterEntry(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late)),
+      this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late)),
     );
   }
 

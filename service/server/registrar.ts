@@ -19,20 +19,14 @@ interface RegistrarOptions<C, R> {
 export class Registrar<C, R> {
   readonly queue: SessionQueue;
   readonly shares: SessionShares;
-  readonly #proposer: Proposer<C, R>;
-  readonly #state: Sessions<C, R>;
-  readonly #maxSessions: number;
-  readonly #idleMs: number;
+  readonly #options: RegistrarOptions<C, R>;
   /** The registrations in progress, by token. */
   readonly #registrations = new Map<string, Promise<Reply>>();
 
-  constructor({ proposer, state, clock, maxSessions, idleMs }: RegistrarOptions<C, R>) {
-    this.queue = new SessionQueue(clock);
-    this.shares = new SessionShares(state, clock, maxSessions);
-    this.#proposer = proposer;
-    this.#state = state;
-    this.#maxSessions = maxSessions;
-    this.#idleMs = idleMs;
+  constructor(options: RegistrarOptions<C, R>) {
+    this.#options = options;
+    this.queue = new SessionQueue(options.clock);
+    this.shares = new SessionShares(options.state, options.clock, options.maxSessions);
   }
 
   /**
@@ -48,25 +42,22 @@ export class Registrar<C, R> {
   }
 
   async #openSession(token: string, user: string): Promise<Reply> {
+    const { idleMs, maxSessions, proposer, state } = this.#options;
     let isNext = false;
     for (;;) {
-      const refusal = this.#proposer.refuseUnlessLeader();
+      const refusal = proposer.refuseUnlessLeader();
       if (refusal !== null) return refusal;
-      const hasRoom =
-        (isNext || this.queue.isEmpty) && this.#state.hasRoom(this.#maxSessions, this.#proposer.logTime());
+      const hasRoom = (isNext || this.queue.isEmpty) && state.hasRoom(maxSessions, proposer.logTime());
       if (hasRoom || this.shares.mayUseReserve(user)) {
-        const open = (max: number): Promise<Reply> =>
-          this.#proposer.propose([EntryKind.open, token, max], this.#proposer.replyTo);
+        const open = (max: number): Promise<Reply> => proposer.propose([EntryKind.open, token, max], proposer.replyTo);
         // The leader has checked the reserve, so the entry's own limit only has to be high enough.
-        const reply = await (hasRoom
-          ? open(this.#maxSessions)
-          : this.shares.whileOpening(user, open(2 * this.#maxSessions)));
+        const reply = await (hasRoom ? open(maxSessions) : this.shares.whileOpening(user, open(2 * maxSessions)));
         // Wake the next waiting client too, because many sessions may have become idle together.
-        if (this.#state.hasRoom(this.#maxSessions, this.#proposer.logTime())) this.queue.callNext();
+        if (state.hasRoom(maxSessions, proposer.logTime())) this.queue.callNext();
         if (reply[0] === Status.ok) {
           const [status, server, [session]] = reply;
           this.shares.note(session as number, token, user);
-          return [status, server, [session, this.#idleMs]];
+          return [status, server, [session, idleMs]];
         }
         // "expired" means that another client took the free session first, so queue again.
         if (reply[0] !== Status.expired) return reply;

@@ -19,8 +19,7 @@ import {
   type Runtime,
   type Steps,
 } from "../../runtime/index.js";
-import { Gate, NotLeaderError } from "../../consensus/index.js";
-import type { ApplyMsg, LogOptions, ReplicatedLog } from "../../consensus/index.js";
+import { Gate, NotLeaderError, type ApplyMsg, type LogOptions, type ReplicatedLog } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
 import { openChunks, SnapshotChunks } from "../snapshot-chunks.js";
@@ -133,11 +132,6 @@ export class Rsm<E, R> {
     return this.#restoring ?? this.#slices.applying;
   }
 
-  /** @internal See `ApplySlices.applying`. The state machine must not be read while this is not null. */
-  get [Internal.applying](): Promise<void> | null {
-    return this.#slices.applying;
-  }
-
   /** @internal See `ApplySlices.isBacklogged`. */
   get isBacklogged(): boolean {
     return this.#slices.isBacklogged;
@@ -167,8 +161,8 @@ export class Rsm<E, R> {
    * @throws StateMachineError if this server has failed.
    */
   submit(entry: E): Promise<R> {
-    if (this.#failure !== null) return Promise.reject(this.#failure);
-    if (this.#rebuild !== null) return Promise.reject(new NotLeaderError(this[Internal.otherLeader]));
+    const refusal = this.#refuse();
+    if (refusal !== null) return refusal;
     if (this.#isOverloaded()) return Promise.reject(new OverloadedError(this.#pendingBytes, this.#maxPendingBytes));
     return new Promise((resolve, reject) => {
       try {
@@ -194,11 +188,15 @@ export class Rsm<E, R> {
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
     checkOptions("read", options, CALL_OPTIONS);
     if (this.#rebuild === null) await this.log.readBarrier(options);
-    while (this.#change !== null) await this.#change;
-    if (this.#failure) throw this.#failure;
-    if (this.#rebuild !== null) throw new NotLeaderError(this[Internal.otherLeader]);
-    return query();
+    const read = (): T | Promise<T> => this.#refuse() ?? query();
+    return this[Internal.access].whenReadable<T>(read, { refuse: this.#refuse });
   }
+
+  /** Returns a rejection if this server has failed or is being rebuilt, so that the caller tries another one. */
+  readonly #refuse = (): Promise<never> | null => {
+    if (this.#failure !== null) return Promise.reject(this.#failure);
+    return this.#rebuild === null ? null : Promise.reject(new NotLeaderError(this[Internal.otherLeader]));
+  };
 
   /**
    * Resolves once entries are accepted again after an OverloadedError, or this server stops leading. The caller must then call

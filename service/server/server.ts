@@ -14,10 +14,9 @@ import { handlerOptionsOf, maxVersionsOf, type ServiceOptions } from "./options.
 import type { RebuildSource } from "./rebuild.js";
 import { Rsm } from "./rsm.js";
 import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
-import type { Frozen } from "./state-access.js";
+import type { Frozen, WaitLimits } from "./state-access.js";
 import { NO_LIMITS, type StateLimits } from "../state-machine.js";
-import { FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
-import type { Versions } from "../versions.js";
+import { FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, type Versions } from "../versions.js";
 import { supports } from "../features.js";
 
 /** A private key, so that no member of a user's subclass can collide with it. */
@@ -58,12 +57,9 @@ export class ReplicatedService<C, R, Q, A> {
     this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
     const isBatching = !needsUniqueIndexes(stateMachine);
     this.isBatching = isBatching;
-    const parts = {
-      state: this.#state,
-      rsm: this.#rsm,
-      upgrader: this.#startUpgrader(options, max, electionTimeoutMaxMs),
-    };
-    this[HANDLERS] = new Handlers(checked, { ...parts, clock: runtime.clock, limits, idleMs }, isBatching);
+    const upgrader = this.#startUpgrader(options, max, electionTimeoutMaxMs);
+    const parts = { state: this.#state, rsm: this.#rsm, upgrader, clock: runtime.clock, limits, idleMs };
+    this[HANDLERS] = new Handlers(checked, parts, isBatching);
     this.service = this[HANDLERS].serve();
   }
 
@@ -114,8 +110,12 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   /** @internal See `StateAccess.whenReadable`. */
-  whenReadable(read: () => void): void {
-    this.#rsm[Internal.access].whenReadable(read);
+  whenReadable(read: () => void): void;
+  /** @internal */
+  whenReadable<T>(read: () => T | Promise<T>, limits: WaitLimits<T>): T | Promise<T>;
+  /** @internal */
+  whenReadable(read: () => unknown, limits?: WaitLimits<unknown>): unknown {
+    return this.#rsm[Internal.access].whenReadable(read, limits as WaitLimits<unknown>);
   }
 
   /** @internal See `StateAccess.freeze`. */

@@ -10,6 +10,18 @@ export interface Frozen<T> {
   readonly signal: AbortSignal;
 }
 
+/** Limits the wait of a reader that has a caller to answer. */
+export interface WaitLimits<T> {
+  /** Called before each wait. Any result but null is returned in place of the read's. */
+  readonly refuse?: () => T | Promise<T> | null;
+  /** Bounds a wait: it resolves when the state has become readable, and rejects after a timeout. */
+  readonly timed?: () => Promise<void> | undefined;
+  /** Converts the error of a wait, such as StoppedError, to a result. Without it, the read rejects. */
+  readonly onError?: (error: unknown) => T;
+}
+
+const IN_BACKGROUND: WaitLimits<void> = { onError: () => {} };
+
 export type ReadableState = Pick<StateAccess, "isReadable" | "whenReadable" | "freeze">;
 
 export class StateAccess {
@@ -27,13 +39,15 @@ export class StateAccess {
 
   /**
    * Calls `read` as soon as the state is readable, or never if the server stops first. It takes a callback, because the next change
-   * could begin before the caller of an `await` resumes.
+   * could begin before the caller of an `await` resumes. If the state is readable now, it creates no promise.
    */
-  whenReadable(read: () => void): void {
+  whenReadable(read: () => void): void;
+  whenReadable<T>(read: () => T | Promise<T>, limits: WaitLimits<T>): T | Promise<T>;
+  whenReadable(read: () => unknown, limits: WaitLimits<unknown> = IN_BACKGROUND): unknown {
     const change = this.#change();
     if (change === null) return read();
-    const retry = (): void => this.whenReadable(read);
-    change.then(retry, () => {});
+    const retry = (): unknown => this.whenReadable(read, limits);
+    return limits.refuse?.() ?? (limits.timed?.() ?? change).then(retry, limits.onError);
   }
 
   /** Begins a long read. The state must be readable, and `capture` must return a view that later entries do not change. */

@@ -4,7 +4,7 @@ import { getOrMake, type CallOptions } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
 import { VersionError } from "../../service/internal.js";
 import { VERSION_GATE } from "../../kvraft/internal.js";
-import { GroupLink, type LinkOptions } from "../client/group-link.js";
+import { GroupLink, type GroupClient, type LinkOptions } from "../client/group-link.js";
 import type { ShardGroup } from "../config.js";
 import { GroupInUseError } from "../errors.js";
 import type { ShardMapState } from "../map.js";
@@ -28,16 +28,12 @@ export class Groups {
 
   submit<R = Outcome>(group: ShardGroup, command: AdminCommand, options: CallOptions): Promise<R> {
     const name = `the request to group ${group.name}`;
-    return this.#linkTo(group)
-      .newClient()
-      .submit(command, { ...options, name }) as Promise<R>;
+    return this.#clientOf(group).submit(command, { ...options, name }) as Promise<R>;
   }
 
   query<R>(group: ShardGroup, query: ShardQuery, options: CallOptions): Promise<R> {
     const name = `the request to group ${group.name}`;
-    return this.#linkTo(group)
-      .newClient()
-      .query(query, { ...options, name }) as Promise<R>;
+    return this.#clientOf(group).query(query, { ...options, name }) as Promise<R>;
   }
 
   /** @throws VersionError if the group runs a release without shards. */
@@ -76,10 +72,10 @@ export class Groups {
     await Promise.all(this.#closing);
   }
 
-  #linkTo(group: ShardGroup): GroupLink {
+  #clientOf(group: ShardGroup): GroupClient {
     const link = getOrMake(this.#links, group.name, () => new GroupLink(group, this.#options, VERSION_GATE));
     link.update(group);
-    return link;
+    return link.newClient();
   }
 }
 

@@ -3,8 +3,7 @@
 import { OpKind, TransactionAt, type WriteOp } from "../../kvraft/internal.js";
 import { checkConfig, type ShardConfig } from "../config.js";
 import { ABANDONED, CONFIG_KEY, CONFIGS, PAUSE_KEY } from "../map.js";
-import { MAP_EPOCH, MAP_SHARD, RoutedAt, ShardKind } from "../protocol.js";
-import type { ShardCommand, ShardQuery } from "../protocol.js";
+import { MAP_EPOCH, MAP_SHARD, RoutedAt, ShardKind, type ShardCommand, type ShardQuery } from "../protocol.js";
 import type { GroupStore } from "./group-store.js";
 
 const MAX_NAMED_KEYS = 5;

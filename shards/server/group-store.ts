@@ -10,17 +10,7 @@ import type { Refusal, RestoredState, WriteContext, WriteOp, WriteResult } from 
 import { supports } from "../../service/internal.js";
 import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
-import {
-  AdminCommandAt,
-  EnrollAt,
-  MAP_EPOCH,
-  MAP_SHARD,
-  minVersionOfShardCommand,
-  Outcome,
-  resumedEpoch,
-  ShardKind,
-  ShardMemberAt,
-} from "../protocol.js";
+import { MAP_EPOCH, MAP_SHARD, minVersionOfShardCommand, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
 import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
@@ -128,14 +118,12 @@ export class GroupStore extends KvStore {
   *#applyAdmin(op: AdminCommand, context: WriteContext): Steps<InstallResult | Refusal> {
     if (op[0] < ShardKind.routed) return [Refused.sharded, 0, 0];
     if (op[0] === ShardKind.createMap) return yield* this.#createMap();
-    if (op[0] === ShardKind.enroll)
-      return yield* this.#enroll({
-        member: op[EnrollAt.member],
-        count: op[EnrollAt.count],
-        mapAddress: op[EnrollAt.mapAddress],
-      });
-    if (!this.#isMember(op[AdminCommandAt.member])) return Outcome.inUse;
-    const [, , shard, epoch] = op;
+    if (op[0] === ShardKind.enroll) {
+      const [, member, count, mapAddress] = op;
+      return yield* this.#enroll({ member, count, mapAddress });
+    }
+    const [, member, shard, epoch] = op;
+    if (!this.#isMember(member)) return Outcome.inUse;
     if (shard >= (this.enrollment as Enrollment).count) return Outcome.conflict;
     switch (op[0]) {
       case ShardKind.freeze:
@@ -152,9 +140,8 @@ export class GroupStore extends KvStore {
   }
 
   #isMember([store, name]: Member): boolean {
-    return (
-      this.enrollment?.member[ShardMemberAt.store] === store && this.enrollment.member[ShardMemberAt.name] === name
-    );
+    const [ownStore, ownName] = this.enrollment?.member ?? [];
+    return ownStore === store && ownName === name;
   }
 
   *#isInUse(): Steps<boolean> {

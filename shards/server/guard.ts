@@ -24,9 +24,8 @@ export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore,
     const guardWhen = (isKnown: boolean): StoreGuard => withStreams(withLeases(users, new KvStore(), () => isKnown));
     absent ??= [guardWhen(true), guardWhen(false)];
     const { epoch: known = 0, state } = group.slots.get(shard) ?? {};
-    return absent[
-      Number(known < epoch || (known === epoch && (state === "arriving" || state === "installed")))
-    ] as StoreGuard;
+    const [past, future] = absent;
+    return known < epoch || (known === epoch && (state === "arriving" || state === "installed")) ? future : past;
   };
   const operator = (caller: Caller): string | null => {
     if (users.operator !== undefined) return users.operator(caller);

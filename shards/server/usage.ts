@@ -11,23 +11,20 @@ import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.j
 /** When the histories exceed their limit, the longest is cut by this further fraction of it, so that few writes search for it. */
 const TRIM_FRACTION = 1 / 256;
 
-interface Counts {
+/** One store's part of the totals. */
+interface Share {
+  readonly store: KvStore;
   bytes: number;
   heapBytes: number;
   keys: number;
   historyBytes: number;
 }
 
-interface Share extends Counts {
-  readonly store: KvStore;
-}
-
-export class Usage implements Counts {
+export class Usage {
   bytes = 0;
   heapBytes = 0;
   keys = 0;
   historyBytes = 0;
-  /** The part of the totals that each store has contributed. */
   readonly #counted = new Map<KvStore, Share>();
 
   add(store: KvStore): void {
@@ -50,7 +47,7 @@ export class Usage implements Counts {
 
   /** Applies a write to one store, within what the other stores leave of the group's limits. */
   *apply(store: KvStore, op: WriteOp, context: WriteContext): Steps<WriteResult> {
-    const counts = this.#counted.get(store) as Counts;
+    const counts = this.#counted.get(store) as Share;
     const share = this.#shareOf(counts, context);
     let result = store[Internal.isQuick](op) ? store.apply(op, share) : yield* store[Internal.applyInSteps](op, share);
     if (isRefusal(result, Refused.stateBytes)) {
@@ -63,10 +60,8 @@ export class Usage implements Counts {
     if (isRefusal(result, Refused.stateBytes)) {
       const others = this.bytes - counts.bytes;
       const [, , limit] = result;
-      return withOthers(
-        result,
-        limit + others === context.limits.stateBytes ? others : this.heapBytes - counts.heapBytes,
-      );
+      const isStateLimit = limit + others === context.limits.stateBytes;
+      return withOthers(result, isStateLimit ? others : this.heapBytes - counts.heapBytes);
     }
     return isRefusal(result, Refused.keys) ? withOthers(result, this.keys - counts.keys) : result;
   }
@@ -88,7 +83,7 @@ export class Usage implements Counts {
   }
 
   /** Returns the context with the limits that the other stores leave to one. */
-  #shareOf(own: Counts, { rules, limits }: WriteContext): WriteContext {
+  #shareOf(own: Share, { rules, limits }: WriteContext): WriteContext {
     const stateBytes = limits.stateBytes - (this.bytes - own.bytes);
     const heapBytes = (limits.heapBytes ?? Infinity) - (this.heapBytes - own.heapBytes);
     const keys = limits.keys - (this.keys - own.keys);
@@ -98,7 +93,7 @@ export class Usage implements Counts {
 
   #recount(
     { bytes, heapBytes, size, historyBytes }: Pick<KvStore, "bytes" | "heapBytes" | "size" | "historyBytes">,
-    counts: Counts,
+    counts: Share,
   ): void {
     this.bytes += bytes - counts.bytes;
     this.heapBytes += heapBytes - counts.heapBytes;

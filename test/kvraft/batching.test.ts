@@ -126,8 +126,8 @@ test("historical reads wait for the end of the tick, and compute no more results
       id: 0,
       runtime: withTickEnd(runtime),
       isReady: () => true,
-      isApplying: () => false,
-      afterEntry: (reply) => reply(),
+      isReadable: () => true,
+      whenReadable: (reply) => reply(),
       confirm: async () => null,
       authorize: () => null,
     };

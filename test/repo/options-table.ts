@@ -300,6 +300,7 @@ export const EXEMPT: readonly string[] = [
   // Only a node calls these.
   "ShardController.readdress",
   "ShardController.identify",
+  "ReplicatedService.whenReadable",
   // The parameter is data, or a runtime.
   "SortedList.add",
   "SortedList.replace",

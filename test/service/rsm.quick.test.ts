@@ -70,6 +70,18 @@ describe.each(["an installed snapshot", "a rebuild"])("rsm: %s", (cause) => {
       expect(seen).toEqual([0, 7]);
     }));
 
+  test("holds a linearizable read only for a restore, and never holds a snapshot", () =>
+    byHand(async (scene) => {
+      const { counter, rsm, runtime } = scene;
+      replace(scene);
+      await runtime.clock.sleep(1);
+      const read = rsm.read(() => counter.value).catch((error) => [error.constructor, counter.value]);
+      await rsm.snapshot();
+      expect(counter.value).toBe(0);
+      expect(await read).toEqual(cause === "a rebuild" ? [NotLeaderError, 0] : 7);
+      await runtime.clock.sleep(200);
+    }));
+
   test("ends frozen views as it begins, while an entry does not", () =>
     byHand(async (scene) => {
       const freeze = () => scene.rsm[Internal.access].freeze(() => scene.counter.value);

@@ -65,8 +65,8 @@ describe("a leader's queries", () => {
     id: 0,
     runtime,
     isReady: () => true,
-    isApplying: () => false,
-    afterEntry: (reply) => reply(),
+    isReadable: () => true,
+    whenReadable: (reply) => reply(),
     confirm: () => MICROTASK.then(() => null),
     authorize: (): Reply | null => null,
   });

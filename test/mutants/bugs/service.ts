@@ -77,7 +77,7 @@ export const readMutants: readonly Mutant[] = [
     name: "read-of-half-an-entry",
     bug: "a read at an applied revision is answered while an entry is paused",
     edits: [
-      ["service/server/handlers.ts", "(): boolean => this.#rsm[Internal.applying] !== null;", "(): boolean => false;"],
+      ["service/server/handlers.ts", "(): boolean => this.#rsm[Internal.access].isReadable;", "(): boolean => true;"],
     ],
     scripts: ["test/kvraft/paused-entries.test.ts"],
   },
