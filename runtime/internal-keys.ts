@@ -33,7 +33,6 @@ export const onDisconnected = Symbol.for("kvraft.key.onDisconnected");
 export const access = Symbol.for("kvraft.key.access");
 export const gate = Symbol.for("kvraft.key.gate");
 export const onApplied = Symbol.for("kvraft.key.onApplied");
-export const applying = Symbol.for("kvraft.key.applying");
 export const isRebuilding = Symbol.for("kvraft.key.isRebuilding");
 export const otherLeader = Symbol.for("kvraft.key.otherLeader");
 export const onCompare = Symbol.for("kvraft.key.onCompare");

@@ -13,7 +13,7 @@ export { Method, type Denial } from "./messages.js";
 export type { CopyStore, StateCopy } from "./server/rebuild.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export type { Host } from "./server/host.js";
-export { DEFAULT_MAX_SESSIONS } from "./server/options.js";
+export { DEFAULT_MAX_SESSIONS, REPLICA_OPTIONS } from "./server/options.js";
 export { HANDLERS } from "./server/server.js";
 export type { SharedStep, Step, Write } from "./server/steps.js";
 export { Sessions } from "./server/sessions.js";

@@ -69,42 +69,40 @@ export function maxVersionsOf(options: Pick<ServiceOptions<never, never, never, 
 
 type VersionOption = "rules" | "maxRules" | "maxClusterVersion";
 
-const SERVICE_OPTIONS = [
-  "servers",
-  "me",
-  "ids",
-  "persister",
-  "maxRaftState",
-  "growsWithState",
-  "maxLogEntries",
-  "runtime",
-  "config",
-  "maxPendingBytes",
-  "onFailure",
-  "onFollowerDataLoss",
-  "onAmnesia",
-  "onBadSnapshot",
-  "engine",
-  "name",
-  "stateMachine",
-  "readMode",
-  "maxSessions",
-  "sessionIdleMs",
-  "limits",
-  "isCommand",
-  "isQuery",
-  "isQuestion",
-  "guard",
-  "rules",
-  "maxRules",
-  "maxClusterVersion",
-  "clusterView",
-  "old",
-  "watch",
-  "endOf",
-  "incarnation",
-  "isJoining",
-];
+/** The options that describe the state machine. A key/value server sets them itself. */
+const MACHINE_OPTIONS = ["name", "stateMachine", "isCommand", "isQuery", "isQuestion", "rules", "maxRules", "old"];
+
+/** The names of all other options, as keys, so that the compiler can check a list that extends them. */
+export const REPLICA_OPTIONS = {
+  servers: 0,
+  me: 0,
+  ids: 0,
+  persister: 0,
+  maxRaftState: 0,
+  growsWithState: 0,
+  maxLogEntries: 0,
+  runtime: 0,
+  config: 0,
+  maxPendingBytes: 0,
+  onFailure: 0,
+  onFollowerDataLoss: 0,
+  onAmnesia: 0,
+  onBadSnapshot: 0,
+  engine: 0,
+  readMode: 0,
+  maxSessions: 0,
+  sessionIdleMs: 0,
+  limits: 0,
+  guard: 0,
+  maxClusterVersion: 0,
+  clusterView: 0,
+  watch: 0,
+  endOf: 0,
+  incarnation: 0,
+  isJoining: 0,
+} as const;
+
+const SERVICE_OPTIONS = [...Object.keys(REPLICA_OPTIONS), ...MACHINE_OPTIONS];
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
 const ANYTHING: Check = () => true;
