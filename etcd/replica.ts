@@ -6,7 +6,16 @@
 // has applied it. The write then waits briefly for the replica, so that serializable reads need no leader to include it. If the
 // replica lags further, those reads wait instead, for the highest revision that this node has answered.
 
-import { FairSlicer, KvraftError, poll, Shares, turnsOf, type Runtime, type TimerHandle } from "../runtime/index.js";
+import {
+  Internal,
+  FairSlicer,
+  KvraftError,
+  poll,
+  Shares,
+  turnsOf,
+  type Runtime,
+  type TimerHandle,
+} from "../runtime/index.js";
 import {
   branchesOf,
   isFailed,
@@ -96,7 +105,7 @@ export class Replica {
     this.runtime = options.runtime;
     this.#paused = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
     this.#starting = new FairSlicer(SLICE_WORK, turnsOf(this.runtime.clock));
-    this.server.onApplied = () => {
+    this.server[Internal.onApplied] = () => {
       this.onApplied?.();
       this.#wake();
     };
@@ -261,7 +270,7 @@ export class Replica {
   /** Fails the waiting reads. The caller closes the client. */
   close(): void {
     this.#isClosed = true;
-    this.server.onApplied = undefined;
+    this.server[Internal.onApplied] = undefined;
     if (this.#timer !== undefined) this.runtime.clock.clearTimeout(this.#timer);
     for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
   }

@@ -43,6 +43,7 @@ export const onHealed = Symbol.for("kvraft.key.onHealed");
 export const usedBytes = Symbol.for("kvraft.key.usedBytes");
 export const callEnds = Symbol.for("kvraft.key.callEnds");
 export const router = Symbol.for("kvraft.key.router");
+export const isBatching = Symbol.for("kvraft.key.isBatching");
 export const isBuffered = Symbol.for("kvraft.key.isBuffered");
 export const prefetch = Symbol.for("kvraft.key.prefetch");
 export const pauseIfLong = Symbol.for("kvraft.key.pauseIfLong");

@@ -1,5 +1,5 @@
 import { NotLeaderError } from "../../raft/internal.js";
-import { CALL_OPTIONS, refusal, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
+import { Internal, CALL_OPTIONS, refusal, withDeadline, type CallOptions, type Clock } from "../../runtime/index.js";
 import {
   Client,
   invalidOptions,
@@ -15,7 +15,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
   readonly #clock: Clock;
 
   constructor(group: Group, options: ClientOptions) {
-    super({ ...options, isBatching: group.own?.isBatching ?? true });
+    super({ ...options, isBatching: group.own?.[Internal.isBatching] ?? true });
     this.#group = group;
     this.#clock = options.runtime.clock;
   }

@@ -21,7 +21,10 @@ export interface Guard<C, Q> {
   question(caller: Caller, query: Q): string | null;
 }
 
-/** The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. */
+/**
+ * The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. A subclass may add its own, but
+ * `clusterView` and `onBadSnapshot` are reserved.
+ */
 export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions {
   /** The name of the RPC service. Its clients must give the same one. */
   readonly name: string;

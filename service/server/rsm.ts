@@ -5,6 +5,7 @@
 // (compaction.ts), replaces a state that has diverged (rebuild.ts), and applies backpressure when too many proposed bytes are pending.
 
 import {
+  allowShadowing,
   assert,
   CALL_OPTIONS,
   checkOptions,
@@ -440,3 +441,5 @@ function failed(what: string, cause: unknown): StateMachineError {
   const why = cause instanceof Error ? cause.message : String(cause);
   return new StateMachineError(`the state machine failed to ${what}: ${why}`, cause);
 }
+
+allowShadowing(Rsm.prototype, ["isBacklogged"]);

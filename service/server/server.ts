@@ -2,7 +2,7 @@
 // sessions (sessions.ts), which deduplicate retries, on their way to the state machine. The leader also writes versions, its clock
 // and its size limits into the log, so that all replicas agree.
 
-import { Internal, type CallOptions } from "../../runtime/index.js";
+import { allowShadowing, Internal, type CallOptions } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { needsUniqueIndexes } from "../deprecated-machine.js";
@@ -40,7 +40,7 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #lagLimitMs: number;
   /** @internal Whether commands may share a log entry. */
-  readonly isBatching: boolean;
+  readonly [Internal.isBatching]: boolean;
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
     const checked = handlerOptionsOf(options, new.target !== ReplicatedService);
@@ -56,7 +56,7 @@ export class ReplicatedService<C, R, Q, A> {
     const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
     this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
     const isBatching = !needsUniqueIndexes(stateMachine);
-    this.isBatching = isBatching;
+    this[Internal.isBatching] = isBatching;
     const upgrader = this.#startUpgrader(options, max, electionTimeoutMaxMs);
     const parts = { state: this.#state, rsm: this.#rsm, upgrader, clock: runtime.clock, limits, idleMs };
     this[HANDLERS] = new Handlers(checked, parts, isBatching);
@@ -150,7 +150,7 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   /** @internal See `Rsm.onApplied`. */
-  set onApplied(listener: (() => void) | undefined) {
+  set [Internal.onApplied](listener: (() => void) | undefined) {
     this.#rsm[Internal.onApplied] = listener;
   }
 
@@ -196,6 +196,8 @@ export class ReplicatedService<C, R, Q, A> {
     });
   }
 }
+
+allowShadowing(ReplicatedService.prototype, ["isBacklogged", "isReadable", "isRebuilding", "state"]);
 
 /**
  * Starts one server of a replicated service from the state in its persister.

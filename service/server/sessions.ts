@@ -4,6 +4,7 @@
 // is applied. Idle sessions are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
 
 import {
+  allowShadowing,
   charge,
   decode,
   encode,
@@ -407,3 +408,5 @@ const OLD_HEADER: Header = [0, 0, 0, 0, 0, 0];
 function isVersionEntry(entry: unknown): boolean {
   return Array.isArray(entry) && entry[0] === EntryKind.rules;
 }
+
+allowShadowing(Sessions.prototype, ["isComparable"]);

@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/index.js";
 import { makeRaft } from "../../raft/index.js";
 import { startNode } from "../../server/index.js";
-import { Client } from "../../service/index.js";
+import { Client, ReplicatedService, Rsm, Sessions } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { listener, withNodes } from "../harness/sim/node-story.js";
@@ -90,15 +90,18 @@ test("no exported class reads an internal member of its own by a string key", ()
 });
 
 // Other modules read the internal getters only on instances that kvraft has constructed, so a subclass may replace them.
-test.each([KvStore, Client])("a subclass of $name can use the internal names for its own members", (Base) => {
-  const type = exported.find((symbol) => symbol.name === Base.name && isValue(symbol))!;
-  for (const name of namesOf(type, "internal")) {
-    expect(name in Base.prototype, `the field ${name} would hide a subclass's method`).toBe(true);
-    const instance = Object.create(Base.prototype);
-    instance[name] = "own";
-    expect(instance[name]).toBe("own");
-  }
-});
+test.each([KvStore, Client, ReplicatedService, Rsm, Sessions])(
+  "a subclass of $name can use the internal names for its own members",
+  (Base) => {
+    const type = exported.find((symbol) => symbol.name === Base.name && isValue(symbol))!;
+    for (const name of namesOf(type, "internal")) {
+      expect(name in Base.prototype, `the field ${name} would hide a subclass's method`).toBe(true);
+      const instance = Object.create(Base.prototype);
+      instance[name] = "own";
+      expect(instance[name]).toBe("own");
+    }
+  },
+);
 
 /** Records the undocumented names that are read on objects. */
 class Spy {
