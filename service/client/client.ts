@@ -1,4 +1,5 @@
 import {
+  allowShadowing,
   closeWithin,
   decode,
   encode,
@@ -181,6 +182,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** @internal The router that relays this client's calls, if the service has turned out to be sharded. */
   get [Internal.router](): CallRouter | undefined {
     return this.#pool[Internal.router];
+  }
+
+  /** @internal @deprecated Release 0.3.0 had this name. The package itself never reads it. */
+  get router(): CallRouter | undefined {
+    return this[Internal.router];
   }
 
   /** Submits a command, and resolves to the result of applying it. */
@@ -421,3 +427,5 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }
+
+allowShadowing(Client.prototype, ["router"]);

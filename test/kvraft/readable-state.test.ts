@@ -30,8 +30,7 @@ test.each([
     expect([server.isReadable, server.store.size]).toEqual([true, 0]);
     // Background work passes no limits at first. A reader that has waited comes back with the same callback.
     const callbacks = waits.calls.map(([callback]) => callback);
-    const requests = waits.calls.filter(([callback, limits], i) => limits && callbacks.indexOf(callback) === i);
-    const [[first]] = requests;
+    const [first] = waits.calls.find(([callback, limits], i) => limits && callbacks.indexOf(callback) === i);
     expect(callbacks.filter((callback) => callback === first)).toHaveLength(2);
     await deleted;
     replica.close();
