@@ -10,9 +10,10 @@ export function reportTo(
   message: string,
   signal?: AbortSignal,
 ): (error: unknown) => undefined {
+  // Callers also pass the parts of a node, whose `group` is a method.
+  const fields = typeof group === "string" ? { group } : {};
   return (err) => {
-    if (!signal?.aborted)
-      logger[err instanceof KvraftError ? "warn" : "error"]({ ...(group && { group }), err }, message);
+    if (!signal?.aborted) logger[err instanceof KvraftError ? "warn" : "error"]({ ...fields, err }, message);
   };
 }
 

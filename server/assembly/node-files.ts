@@ -69,7 +69,9 @@ export class NodeFiles {
     const { clock } = this.#options.runtime;
     const storage = this.#storages.get(group.name);
     if (storage !== undefined)
-      this.space.keeper.groups.push(new GroupSpace(group, storage.durable, takesSnapshots, clock));
+      this.space.keeper.groups.push(
+        new GroupSpace(group, storage.durable, takesSnapshots, clock, this.#options.logger),
+      );
     return group;
   }
 

@@ -1,5 +1,6 @@
-import { poll, type Clock } from "../../runtime/index.js";
+import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";
+import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
 
 /** Covers what a snapshot holds beside the keys, such as sessions, and the first block of a new segment. */
@@ -20,17 +21,19 @@ export class GroupSpace {
   readonly #storage: DurableStorage;
   readonly #takesSnapshots: boolean;
   readonly #clock: Clock;
+  readonly #report: (error: unknown) => void;
   /** The figures after the last compaction. */
   #last: { outcome: Outcome; fileBytes: number; stateBytes: number; applied: number; retryAtMs: number } | undefined;
   /** The index of a snapshot that is known to be as small as it can be. */
   #leanIndex = 0;
   #compacting: Promise<void> | null = null;
 
-  constructor(group: Group, storage: DurableStorage, takesSnapshots: boolean, clock: Clock) {
+  constructor(group: Group, storage: DurableStorage, takesSnapshots: boolean, clock: Clock, logger: Logger) {
     this.group = group;
     this.#storage = storage;
     this.#takesSnapshots = takesSnapshots;
     this.#clock = clock;
+    this.#report = reportTo({ logger, group: group.name }, "logging a no-op entry has failed");
   }
 
   /** Whether the log has a write for which there is no space. */
@@ -139,7 +142,8 @@ export class GroupSpace {
 
   /** A segment can go only once the log has passed its highest index, truncated entries included. */
   #logNoops(count: number): void {
-    for (let i = 0; i < Math.min(count, MAX_NOOPS); i++) this.group.integrity.logNoop().catch(() => {});
+    const logNoop = (): Promise<unknown> => this.group.integrity.logNoop().catch(ignoreExpected);
+    Promise.all(Array.from({ length: Math.min(count, MAX_NOOPS) }, logNoop)).catch(this.#report);
   }
 
   async #snapshot(): Promise<boolean> {

@@ -4,7 +4,7 @@
 // the reserve follows the state in the background. While it is tight, a write is admitted only once the reserve covers it (gate.ts).
 // If the reserve cannot be filled, the node is "freeing": it replaces its logs with snapshots. If that is not enough, it is "full".
 
-import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { ignoreExpected, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Reserve } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { DiskSpace } from "../protocol/status.js";
@@ -204,12 +204,14 @@ export class SpaceKeeper {
 
   /** Frees a large log before it uses up the space in which a snapshot can be taken while writes go on. */
   #compactEarly(freeBytes: number, margin: number): void {
+    const { signal } = this.#stopped;
+    const report = reportTo(this.#options, "compacting a log early has failed", signal);
     for (const group of this.groups) {
       const { logBytes, neededBytes } = group;
       const worthBytes = Math.max(neededBytes, margin);
       if (logBytes < worthBytes || freeBytes >= neededBytes + logBytes || !group.mayFree(worthBytes, false)) continue;
       // If this fails, a later check finds the node short, and reports the error of its own attempt.
-      group.compactEarly(this.#stopped.signal).catch(() => {});
+      group.compactEarly(signal).catch(ignoreExpected).catch(report);
     }
   }
 

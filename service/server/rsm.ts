@@ -81,7 +81,8 @@ export class Rsm<E, R> {
   #failure: Error | null = null;
 
   /**
-   * Starts a server of the log that applies its entries to `machine`.
+   * Starts a server of the log that applies its entries to `machine`. All options are passed on to the log. A subclass may add its
+   * own, but `sendsChecksums` and `onBadSnapshot` are reserved.
    * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
    */
   constructor(machine: Replicated<E, R>, options: ServerOptions & Pick<LogOptions, "sendsChecksums">) {

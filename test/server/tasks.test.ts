@@ -5,6 +5,8 @@ import { KvraftError, onAbort } from "../../runtime/index.js";
 import { startTask, type Task } from "../../server/assembly/tasks.js";
 import { Comparer } from "../../server/group/comparer.js";
 import { GroupStarts } from "../../server/membership/group-starts.js";
+import { GroupSpace } from "../../server/space/group-space.js";
+import { SpaceKeeper } from "../../server/space/keeper.js";
 import { simulate } from "../../sim/index.js";
 import { silentLogger, singleFlight } from "../../transport/index.js";
 import { socketlessEtcd } from "../harness/sim/etcd-ports.js";
@@ -78,7 +80,8 @@ test("a node logs a bug in each of its loops, and goes on serving", async () => 
   vi.spyOn(Replica.prototype, "whenReadable").mockRejectedValueOnce(BUG);
   vi.spyOn(GroupStarts.prototype, "check").mockRejectedValueOnce(BUG);
   const errors: string[] = [];
-  const logger = { ...silentLogger, error: (_: object, message: string) => void errors.push(message) };
+  const error = vi.fn<(fields: object, message: string) => void>((_, message) => void errors.push(message));
+  const logger = { ...silentLogger, error };
   await withNodes(
     async (cluster) => {
       await cluster.start(1, { ...socketlessEtcd(() => {}), historyRetention: "10s", logger });
@@ -93,4 +96,31 @@ test("a node logs a bug in each of its loops, and goes on serving", async () => 
     "comparing the replicas of group kv has failed",
     "warming up the etcd port has failed",
   ]);
+  for (const [fields] of error.mock.calls) expect(fields).toEqual({ err: BUG });
+});
+
+test.each([
+  [BUG, ["logging a no-op entry has failed", "compacting a log early has failed"]],
+  [new KvraftError("TIMEOUT", "too late"), []],
+])("an early compaction reports only unforeseen errors, once each: %s", async (cause, expected) => {
+  const lines: string[] = [];
+  const log = (_: object, message: string) => void lines.push(message);
+  const logger = { ...silentLogger, warn: log, error: log };
+  const fail = vi.fn<() => Promise<never>>().mockRejectedValue(cause);
+  const service = { lastApplied: 0 };
+  const raft = { stateSize: () => 0 };
+  const group = { name: "kv", kv: null, raft, service, integrity: { logNoop: fail }, snapshot: fail };
+  const storage = { closedIndex: 3, health: {}, stats: () => ({ logBytes: 2 ** 30, snapshotBytes: 0 }) };
+  const reserve = { bytes: 2 ** 30, freeBytes: async () => 0, fill: async () => {} };
+  await simulate({ seed: 1 }, async ({ clock }) => {
+    const keeper = new SpaceKeeper({ reserve, clock, logger, demand: () => 0, onChange: () => {} } as never);
+    const space = new GroupSpace(group as never, storage as never, true, clock, logger);
+    vi.spyOn(space, "mayFree").mockReturnValue(false).mockReturnValueOnce(true);
+    keeper.groups.push(space);
+    keeper.start();
+    await clock.sleep(5000);
+    keeper.stop();
+  });
+  expect(fail).toHaveBeenCalledTimes(4);
+  expect(lines.toSorted()).toEqual(expected.toSorted());
 });
