@@ -87,7 +87,8 @@ export class GroupStore extends KvStore {
   }
 
   override [Internal.isQuick](op: WriteOp): boolean {
-    return super[Internal.isQuick](op) && !this.isSharded;
+    // Every write comes here twice, and V8 has no inline cache for `super[key]`.
+    return !this.isSharded && KvStore.prototype[Internal.isQuick].call(this, op);
   }
 
   override [Internal.applyInSteps](op: WriteOp | ShardCommand, context: WriteContext): Steps<WriteResult> {
