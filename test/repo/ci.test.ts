@@ -22,7 +22,8 @@ describe("the stages", () => {
   });
 
   test("each have a job in the workflow", () => {
-    expect(readText(".github/workflows/ci.yml").replaceAll(/\s+/g, " ")).toContain(`stage: [${stages.join(", ")}]`);
+    const [, jobs] = /stage:\s+\[([^\]]*)\]/.exec(readText(".github/workflows/ci.yml"));
+    expect(jobs.match(/\w+/g)).toEqual(stages);
   });
 
   test("are listed if the argument names none", () => {
