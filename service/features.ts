@@ -41,6 +41,11 @@ export const SINCE = {
   expireIfEmpty: 3,
   /** A restore derives its revisions from the clock on a scale that depends on the store's own. */
   scaledRestoreFloor: 3,
+
+  /** A copy and its source count once in a comparison, and an operator can settle a conflict. */
+  independentWitnesses: 4,
+  /** The source's replicas confirm a shard's digest before its move is published. */
+  confirmedMoves: 4,
 } as const;
 
 export type Feature = keyof typeof SINCE;
