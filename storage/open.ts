@@ -37,6 +37,8 @@ export interface StorageOptions extends Partial<StorageLimits> {
   onHealth?: (health: StorageHealth) => void;
   /** @internal Keeps old entries and large snapshots out of memory. */
   paging?: PagingOptions | undefined;
+  /** @internal Stores what must be durable before a snapshot is. @throws DiskFullError, after which it is called again. */
+  beforeSnapshot?: () => Promise<void>;
 }
 
 export interface LogWitness {
@@ -56,6 +58,7 @@ const OPTION_NAMES = [
   "witness",
   "onHealth",
   "paging",
+  "beforeSnapshot",
   ...Object.keys(storageLimits),
 ];
 const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
@@ -81,6 +84,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     witness = NO_WITNESS,
     onHealth,
     paging,
+    beforeSnapshot,
     ...given
   } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
@@ -100,6 +104,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     const lock = await disk.lock(dir);
     try {
       const recovered = await recover(directory, tools, upgrade, witness, paging);
+      recovered.snapshots.beforeSave = beforeSnapshot;
       return new WalStorage({ directory, lock, ...recovered }, runtime, limits, onHealth);
     } catch (error) {
       await lock.release();

@@ -83,6 +83,8 @@ class NewSnapshot {
 
 /** Manages a directory's snapshots: the newest, those being written, and older ones still being sent to a follower. */
 export class Snapshots {
+  /** See `StorageOptions.beforeSnapshot`. */
+  beforeSave: (() => Promise<void>) | undefined;
   newest: StoredSnapshot | null;
   readonly #directory: Directory;
   /** The files open for reading, newest last. Older ones may already be unlinked. */
@@ -158,6 +160,7 @@ export class Snapshots {
 
   /** Saves a snapshot atomically and durably. @throws DiskFullError; retry later. Any other error means that the disk failed. */
   async save(snapshot: StoredSnapshot): Promise<void> {
+    if (this.beforeSave !== undefined) await this.beforeSave();
     const { index, about, data } = snapshot;
     const taken = this.#taken.find((one) => one.data === data);
     const file = taken ?? (await NewSnapshot.write(this.#directory, index, chunksOf(data)));

@@ -9,7 +9,7 @@ import type { Progress } from "./progress.js";
 import type { VoteResult } from "./quorum.js";
 import { ReadRounds } from "./reads.js";
 import { snapshotOf, storedOf } from "./stored-entries.js";
-import { compactionLimit, IncomingSnapshot, pagedCompactionLimit } from "./snapshots.js";
+import { compactionLimit, IncomingSnapshot, pagedCompactionLimit, snapshotSenders } from "./snapshots.js";
 import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
 import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 
@@ -349,6 +349,7 @@ export abstract class ServerState<
     this.incomingSnapshot = null;
     const data = incoming.verified(checksum);
     if (data === null) this.effects.push({ type: "badSnapshot", server: from, index: incoming.index });
+    else snapshotSenders.set(data, from);
     return data;
   }
 

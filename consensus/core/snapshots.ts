@@ -7,6 +7,9 @@ import type { ServerLog, Slice, Snapshot } from "./types.js";
 /** A follower that has been silent for less than this may just be restarting, which takes minutes with a large state. */
 const RESTART_MS = 600_000;
 
+/** The server that has sent each received snapshot. A Paxos learner need not get it from the leader. */
+export const snapshotSenders = new WeakMap<SnapshotBlob, number>();
+
 /**
  * Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled.
  *

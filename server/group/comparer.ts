@@ -2,6 +2,7 @@
 //
 // The leader logs an entry, periodically or for an operator. Each replica hashes a copy-on-write view of its state at that entry,
 // and then asks the other voters for their digests. Each judges only itself, so a wrong leader has no more say than a follower.
+// A copy and its source count once: see lineage.ts.
 
 import type { ReplicatedLog } from "../../consensus/index.js";
 import { makeService, type ClientEnd, type Service } from "../../labrpc/internal.js";
@@ -9,8 +10,10 @@ import { ignoreExpected, Internal, InvalidArgumentError, isCount, onAbort, withD
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { supports, type ReplicatedService } from "../../service/internal.js";
 import { reportTo, type Logger } from "../../transport/index.js";
-import { majorityDigest, REPLICA_SERVICE, verdictOn, type ComparisonStatus } from "../protocol/comparison.js";
+import { isConclusive, majorityDigest, REPLICA_SERVICE, verdictOn } from "../protocol/comparison.js";
+import type { ComparisonStatus, Sources } from "../protocol/comparison.js";
 import { digestOf } from "./digest.js";
+import type { Lineage } from "./lineage.js";
 
 /** The fraction of the thread's time that hashing takes in the background, and while an operator waits. */
 const BACKGROUND_SHARE = 1 / 64;
@@ -27,6 +30,8 @@ interface DigestReply {
   readonly digest: string | null;
   /** Whether the replica has no digest for the entry yet, but will have one. */
   readonly isPending: boolean;
+  /** The sources of the state that was hashed. Release 0.3.0 names none. */
+  readonly sources?: Sources;
 }
 
 /** The replicas' digests at one entry. */
@@ -34,8 +39,10 @@ export interface Digests {
   /** By node id. */
   readonly digests: ReadonlyMap<number, string>;
   readonly voters: readonly number[];
-  /** The voters that have the digest of a majority. It is empty if there is no such digest. */
+  /** The voters that have the digest of a plain majority. It is empty if there is no such digest. */
   readonly majority: readonly number[];
+  /** Whether that majority holds without copies. */
+  readonly isConclusive: boolean;
   /** Whether a voter is still working on its digest, and whether one has not answered. */
   readonly isPending: boolean;
   readonly isSilent: boolean;
@@ -50,6 +57,9 @@ export interface ComparerOptions {
   readonly intervalMs: number;
   /** Reads the node's files back at once, and resolves to the number of damaged ones. */
   readonly scrub: (onRead: (bytes: number) => void) => Promise<number>;
+  readonly lineage: Lineage;
+  /** Called when a conclusive majority agrees with this replica. */
+  readonly onConfirmed: (index: number) => void;
   /** Called when a majority contradicts this replica. */
   readonly onDiverged: (index: number, majority: readonly number[]) => void;
   readonly clock: Clock;
@@ -66,7 +76,7 @@ export class Comparer {
   /** Ends the work on the latest comparison. */
   #cancel = new AbortController();
   /** This replica's recent digests, by index. */
-  readonly #digests = new Map<number, string>();
+  readonly #digests = new Map<number, DigestReply>();
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
@@ -75,7 +85,8 @@ export class Comparer {
     this.#log = options.replica.raft;
     options.replica.state[Internal.onCompare] = (index, isUrgent) => this.#onEntry(index, isUrgent);
     this.service = makeService(REPLICA_SERVICE, {
-      Compare: async () => [await this.#propose(true)],
+      Compare: async (args) => [await this.#propose(!Array.isArray(args) || args[0] !== false)],
+      Sources: () => [options.lineage.sources],
       Digest: (args) => {
         const [index] = Array.isArray(args) ? (args as unknown[]) : [];
         if (!isCount(index)) throw new InvalidArgumentError("malformed request: expected a log index");
@@ -94,21 +105,30 @@ export class Comparer {
     this.schedule();
   }
 
-  /** Asks the leader for an urgent comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
-  async request(): Promise<number | null> {
+  /** Asks the leader for a comparison. Resolves to the index of its entry, or to null if no leader has taken it. */
+  async request(isUrgent = true): Promise<number | null> {
     const leader = this.#log.leaderHint();
-    const [index = null] = (leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [])) ?? [];
+    const [index = null] =
+      (leader === null ? null : await this.#call<[number | null]>(leader, "Compare", [isUrgent])) ?? [];
     return index;
+  }
+
+  /** Asks a node for the sources of its state. Resolves to undefined if it does not answer. */
+  async sourcesOf(node: number): Promise<Sources | undefined> {
+    const [sources] = (await this.#call<[Sources]>(node, "Sources", [])) ?? [];
+    return sources;
   }
 
   /** Asks the voters for their digests of the entry `index` until `isEnough` returns true. @throws the signal's reason */
   async collect(index: number, signal: AbortSignal, isEnough: (found: Digests) => boolean): Promise<Digests> {
     const digests = new Map<number, string>();
+    const sources = new Map<number, Sources>();
     for (let pauseMs = MIN_POLL_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_POLL_MS)) {
       const voters = this.#log.members().committed.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
       const ask = async (id: number): Promise<DigestReply | null> => {
         const reply = await this.#call<DigestReply>(id, "Digest", [index]);
         if (typeof reply?.digest === "string") digests.set(id, reply.digest);
+        if (reply?.sources !== undefined) sources.set(id, reply.sources);
         return reply;
       };
       const replies = await Promise.all(voters.filter((id) => !digests.has(id)).map(ask));
@@ -116,7 +136,14 @@ export class Comparer {
       const common = majorityDigest(digests, voters);
       const majority = voters.filter((id) => common !== undefined && digests.get(id) === common);
       const isPending = replies.some((reply) => reply?.isPending === true);
-      const found = { digests, voters, majority, isPending, isSilent: replies.includes(null) };
+      const found = {
+        digests,
+        voters,
+        majority,
+        isConclusive: isConclusive(majority, voters.length, sources),
+        isPending,
+        isSilent: replies.includes(null),
+      };
       if (isEnough(found)) return found;
       await this.#options.clock.sleep(pauseMs, signal);
     }
@@ -130,10 +157,9 @@ export class Comparer {
 
   #digestAt(index: number): DigestReply {
     const { replica } = this.#options;
-    const digest = this.#digests.get(index) ?? null;
     const isHashing = this.#latest?.index === index && !this.#latest.isDone;
     const isBehind = replica.lastApplied < index && !replica.isRebuilding;
-    return { digest, isPending: digest === null && (isHashing || isBehind) };
+    return this.#digests.get(index) ?? { digest: null, isPending: isHashing || isBehind };
   }
 
   /** Restarts the timer after which this node begins a comparison if it leads. */
@@ -176,6 +202,7 @@ export class Comparer {
       damagedFiles: 0,
       failure: null,
       verdict: null,
+      isCopy: this.#options.lineage.isCopy,
     };
     this.#latest = comparison;
     this.#compare(comparison, isUrgent, signal).catch((err: unknown) => {
@@ -199,7 +226,8 @@ export class Comparer {
   }
 
   async #hash(comparison: Comparison, isUrgent: boolean, signal: AbortSignal): Promise<string> {
-    const { clock, replica } = this.#options;
+    const { clock, lineage, replica } = this.#options;
+    const { sources } = lineage;
     const onProgress = (bytes: number): number => (comparison.bytes = bytes);
     const paced = isUrgent ? URGENT_SHARE : BACKGROUND_SHARE;
     const share = replica.state.hasStableSnapshots ? paced : 1;
@@ -207,26 +235,32 @@ export class Comparer {
     const stopListening = onAbort(frozen.signal, () => this.#cancel.abort());
     const digest = await digestOf(frozen.view, { clock, signal, share, onProgress }).finally(stopListening);
     comparison.digest = digest;
-    this.#digests.set(comparison.index, digest);
+    this.#digests.set(comparison.index, { digest, isPending: false, sources });
     if (this.#digests.size > KEPT_DIGESTS) this.#digests.delete(Math.min(...this.#digests.keys()));
     return digest;
   }
 
   /** Polls the voters until a majority agrees, or none can add anything. A voter that returns may still replay the entry. */
   async #judge(comparison: Comparison, digest: string, signal: AbortSignal): Promise<void> {
-    const { group, logger, onDiverged } = this.#options;
+    const { group, logger, onConfirmed, onDiverged, replica } = this.#options;
     const { index } = comparison;
-    const { majority } = await this.collect(index, signal, ({ digests, voters, isPending, isSilent }) => {
-      const verdict = verdictOn(digest, digests, voters);
+    const countsCopies = !supports(replica.versions.cluster, "independentWitnesses");
+    const result = await this.collect(index, signal, (found) => {
+      const { digests, voters, majority, isPending, isSilent } = found;
+      const right = found.isConclusive || countsCopies ? majorityDigest(digests, voters) : undefined;
+      const verdict = verdictOn(digest, digests, right);
       const isFinal = verdict === "agrees" || verdict === "differs";
       if (!isFinal && isPending) return false;
       if (verdict === "conflict" && comparison.verdict !== verdict) {
         const what = `the replicas differ at entry ${index}, and no majority agrees, so none is rebuilt`;
-        logger.error({ group, index }, `${what}; start all voters, and run "kvraft verify"`);
+        const copies =
+          majority.length > 0 ? ` (nodes ${majority.join(", ")} agree, but a copy and its source count once)` : "";
+        logger.error({ group, index }, `${what}${copies}; start all voters, and run "kvraft verify"`);
       }
       comparison.verdict = verdict;
       return isFinal || !isSilent;
     });
-    if (comparison.verdict === "differs") onDiverged(index, majority);
+    if (comparison.verdict === "differs") onDiverged(index, result.majority);
+    if (comparison.verdict === "agrees" && result.isConclusive) onConfirmed(index);
   }
 }

@@ -296,6 +296,7 @@ export class Group {
   #withEvents(inner: Storage): Storage {
     const { listener } = this.#options;
     return withWrite(inner, (write, done) => {
+      if (write.snapshot !== null) this.integrity.onSnapshot(write.snapshot);
       inner.write(write, this.resignation.track(write, done));
       if (write.snapshot === null) return;
       const { isForeign, snapshot } = write;

@@ -1,17 +1,24 @@
 // Keeps one replica free of wrong bytes. The scrubber checks its files against their checksums, the comparer checks its state against
 // the other replicas, and the rebuilder replaces a state that a majority contradicts.
 
+import { snapshotSenders } from "../../consensus/index.js";
 import type { Service } from "../../labrpc/internal.js";
 import { poll, type Clock } from "../../runtime/index.js";
-import { Method, NEVER_OPENED } from "../../service/internal.js";
+import { Method, NEVER_OPENED, supports } from "../../service/internal.js";
+import type { StoredSnapshot } from "../../storage/index.js";
+import { reportTo } from "../../transport/index.js";
 import type { GroupStatus } from "../protocol/status.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Comparer, type ComparerOptions } from "./comparer.js";
+import { Lineage } from "./lineage.js";
 import { Rebuilder, type RebuilderOptions } from "./rebuilder.js";
 import { Scrubber, type ScrubberOptions } from "./scrubber.js";
 import type { GroupStorage } from "./storage.js";
 
 const LEADER_WAIT = { intervalMs: 50, timeoutMs: 2500 };
+const SOURCES_WAIT = { intervalMs: 1000, timeoutMs: 10_000 };
+/** The comparison that confirms a rebuild waits this long, so that `kvraft verify` still sees the one that has caused it. */
+const CONFIRM_AFTER_MS = 3000;
 
 export interface IntegritySettings extends Pick<RebuilderOptions, "copyFrom"> {
   /** The setting `verifyInterval`. */
@@ -20,7 +27,8 @@ export interface IntegritySettings extends Pick<RebuilderOptions, "copyFrom"> {
   readonly scrubOthers?: () => Promise<number>;
 }
 
-interface IntegrityOptions extends IntegritySettings, Omit<ComparerOptions, "scrub" | "onDiverged"> {
+interface IntegrityOptions
+  extends IntegritySettings, Omit<ComparerOptions, "scrub" | "lineage" | "onConfirmed" | "onDiverged"> {
   readonly myid: number;
   /** Null without persistence. */
   readonly storage: GroupStorage | null;
@@ -34,11 +42,15 @@ export class Integrity {
   readonly #scrubber: Scrubber | undefined;
   readonly #comparer: Comparer;
   readonly #rebuilder: Rebuilder;
+  readonly #lineage: Lineage;
+  readonly #stopped = new AbortController();
+  #confirmingAtMs = -Infinity;
   #badSnapshots = 0;
 
   constructor(options: IntegrityOptions) {
     const { replica, storage } = options;
     this.#options = options;
+    this.#lineage = storage?.lineage ?? new Lineage(null);
     const logNoop = (this.logNoop = async (): Promise<unknown> => {
       const leader = options.endOf(replica.raft.leaderHint() ?? -1);
       return leader?.call(`${replica.service.name}.${Method.endSession}`, NEVER_OPENED);
@@ -49,17 +61,41 @@ export class Integrity {
     const comparer = (this.#comparer = new Comparer({
       ...options,
       scrub: async (onRead) => ((await scrubber?.scrubNow(onRead)) ?? 0) + ((await options.scrubOthers?.()) ?? 0),
+      lineage: this.#lineage,
+      onConfirmed: (index) => {
+        this.#lineage.confirm(index);
+        this.#saveLineage();
+      },
       onDiverged: (index, majority) =>
         this.#rebuilder.begin(majority, `this replica differs from nodes ${majority.join(", ")} at entry ${index}`),
     }));
     const replaceFiles = (): Promise<void> => scrubber?.replaceAll() ?? replica.snapshot();
-    this.#rebuilder = new Rebuilder({ ...options, comparer, logNoop, replaceFiles });
+    this.#rebuilder = new Rebuilder({
+      ...options,
+      comparer,
+      logNoop,
+      replaceFiles,
+      onCopied: (node, index) => this.#onCopied(node, index),
+      onRebuilt: () => this.#confirmSoon(),
+    });
     if (storage?.divergedFrom) this.#rebuilder.begin(storage.divergedFrom, "this replica had diverged when it stopped");
   }
 
   /** The RPC service for the other replicas. */
   get service(): Service {
     return this.#comparer.service;
+  }
+
+  /** Whether the state is this replica's own, or a copy that independent replicas have confirmed. */
+  get isConfirmed(): boolean {
+    const { replica } = this.#options;
+    return supports(replica.versions.cluster, "independentWitnesses") && !replica.isRebuilding && !this.#lineage.isCopy;
+  }
+
+  /** Call it for each snapshot, before the storage gets it. */
+  onSnapshot({ data, index }: StoredSnapshot): void {
+    const sender = snapshotSenders.get(data);
+    if (sender !== undefined && this.#options.replica.state.isComparable) this.#onCopied(sender, index);
   }
 
   /** See `Comparer.request`. */
@@ -100,6 +136,36 @@ export class Integrity {
     this.#scrubber?.stop();
     this.#comparer.stop();
     this.#rebuilder.stop();
+    this.#stopped.abort();
+  }
+
+  #onCopied(node: number, index: number): void {
+    const { signal } = this.#stopped;
+    const resolve = async (): Promise<void> => {
+      const sources = await poll(this.#options.clock, { ...SOURCES_WAIT, signal }, () =>
+        this.#comparer.sourcesOf(node),
+      );
+      this.#lineage.resolve(node, sources ?? null);
+      this.#saveLineage();
+    };
+    this.#lineage.addCopy(node, index);
+    resolve().catch(reportTo(this.#options, "asking for the sources of a copy has failed", signal));
+  }
+
+  /** A failure only leaves an older and more cautious record, and the next snapshot tries again. */
+  #saveLineage(): void {
+    const { signal } = this.#stopped;
+    if (signal.aborted) return;
+    this.#lineage.save().catch(reportTo(this.#options, "storing the sources of a copy has failed", signal));
+  }
+
+  /** Asks for at most one extra comparison per interval, or a replica that always goes wrong would rebuild without pause. */
+  async #confirmSoon(): Promise<void> {
+    const { clock, intervalMs } = this.#options;
+    if (intervalMs === 0 || clock.now() < this.#confirmingAtMs + intervalMs) return;
+    this.#confirmingAtMs = clock.now();
+    await clock.sleep(CONFIRM_AFTER_MS, this.#stopped.signal);
+    if (this.#lineage.isCopy) await this.#comparer.request(false);
   }
 }
 

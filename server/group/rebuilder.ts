@@ -19,8 +19,8 @@ const LEADER_POLL_MS = 100;
 const SEARCH_MS = 60_000;
 
 /** Returns the nodes that the marker in a group's directory names, or null if there is no marker. */
-export async function readMarker(directory: Directory): Promise<number[] | null> {
-  if (!(await directory.disk.list(directory.path)).includes(DIVERGED_FILE)) return null;
+export async function readMarker(directory: Directory, names: readonly string[]): Promise<number[] | null> {
+  if (!names.includes(DIVERGED_FILE)) return null;
   // Without these ids, the replica finds a majority by a new comparison.
   const text = await directory.read(DIVERGED_FILE).then(
     (bytes) => new TextDecoder().decode(bytes),
@@ -38,6 +38,9 @@ export interface RebuilderOptions {
   readonly storage: { readonly directory: Directory | null; readonly durable: DurableStorage } | null;
   /** Copies the group's state from this node, if it leads. @throws KvraftError */
   readonly copyFrom: (id: number, signal: AbortSignal, store: CopyStore) => Promise<StateCopy>;
+  /** Called when the state up to entry `index` has arrived from `node`, and before it replaces the wrong one. */
+  readonly onCopied: (node: number, index: number) => void;
+  readonly onRebuilt: () => Promise<void>;
   /** Asks the leader for a log entry without an effect. */
   readonly logNoop: () => Promise<unknown>;
   /** Resolves once a snapshot of the present state has replaced all of the group's files, which are kept aside. */
@@ -84,6 +87,7 @@ export class Rebuilder {
     logger.warn({ group }, "this replica has the state of the majority, and serves again; check this machine's memory");
     await replaceFiles();
     if (number === this.count) this.#mark((directory) => directory.remove([DIVERGED_FILE]));
+    await this.#options.onRebuilt();
   }
 
   #mark(change: (directory: Directory) => Promise<void>): void {
@@ -118,14 +122,16 @@ export class Rebuilder {
   }
 
   async #tryLeader(): Promise<StateCopy | undefined> {
-    const { copyFrom, logNoop, myid, replica } = this.#options;
+    const { copyFrom, logNoop, myid, onCopied, replica } = this.#options;
     const leader = replica.raft.leaderHint();
     if (leader === null || leader === myid) return undefined;
     if (!this.#trusted.includes(leader)) await this.#findMajority();
     if (!this.#trusted.includes(leader)) return undefined;
     // In an idle group, the copy would be no later than the snapshots of the wrong state.
     await logNoop();
-    return copyFrom(leader, this.#stopped.signal, this.#store);
+    const copy = await copyFrom(leader, this.#stopped.signal, this.#store);
+    onCopied(leader, copy.index);
+    return copy;
   }
 
   /** A large copy waits in a temporary file, because memory may not hold it beside the wrong state. The next snapshot removes that. */
@@ -138,7 +144,10 @@ export class Rebuilder {
     return new SnapshotBlob(parts);
   };
 
-  /** Has the other replicas compare their states again, because the leader took no part in the last comparison, or was wrong too. */
+  /**
+   * Has the other replicas compare their states again, because the leader took no part in the last comparison, or was wrong too.
+   * A plain majority suffices, because this replica's state is already known to be wrong.
+   */
   async #findMajority(): Promise<void> {
     const { clock, comparer } = this.#options;
     const index = await comparer.request();

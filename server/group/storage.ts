@@ -2,6 +2,7 @@ import { poll, type Disk, type Runtime } from "../../runtime/index.js";
 import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
 import type { DurableStorage, LogWitness, PagingOptions, StorageHealth, StoredState } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
+import { Lineage } from "./lineage.js";
 import { DIVERGED_FILE, readMarker } from "./rebuilder.js";
 import { describeRecovery } from "./status.js";
 
@@ -25,11 +26,13 @@ export class GroupStorage {
   onFull: () => void = () => {};
   /** If the replica had diverged when it stopped, the nodes that were found right. Otherwise null. */
   divergedFrom: readonly number[] | null = null;
+  readonly lineage: Lineage;
   readonly #options: GroupStorageOptions;
   #durable: DurableStorage | undefined;
 
   private constructor(options: GroupStorageOptions) {
     this.#options = options;
+    this.lineage = new Lineage(this.directory);
   }
 
   /** @throws what `openStorage` throws. */
@@ -37,7 +40,9 @@ export class GroupStorage {
     const storage = new GroupStorage(options);
     storage.#durable = await storage.#open();
     try {
-      storage.divergedFrom = await readMarker(storage.directory);
+      const names = await options.disk.list(options.dir);
+      storage.lineage.load(names);
+      storage.divergedFrom = await readMarker(storage.directory, names);
     } catch (error) {
       await storage.durable.close();
       throw error;
@@ -50,6 +55,7 @@ export class GroupStorage {
     const { dir, disk, paging } = options;
     const storage = new GroupStorage(options);
     await disk.makeDirectory(dir, true);
+    storage.lineage.load(await disk.list(dir));
     storage.#durable = new DeferredStorage(dir, await disk.lock(dir), paging);
     return storage;
   }
@@ -90,7 +96,16 @@ export class GroupStorage {
       else logger.error({ group, err: health.error }, `the disk is ${health.state}`);
       if (health.state === "full") this.onFull();
     };
-    const durable = await openStorage({ dir, witness: witness(), runtime, upgrade, disk, onHealth, paging });
+    const durable = await openStorage({
+      dir,
+      witness: witness(),
+      runtime,
+      upgrade,
+      disk,
+      onHealth,
+      paging,
+      beforeSnapshot: () => this.lineage.save(),
+    });
     const recovered = describeRecovery(durable.recovery);
     if (recovered !== null) logger.warn({ group, dir }, recovered);
     return durable;

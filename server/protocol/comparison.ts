@@ -4,7 +4,7 @@
 export const REPLICA_SERVICE = "Replica";
 
 /**
- * The outcome of a comparison for one replica.
+ * The outcome of a comparison for one replica. From cluster version 4 on, a copy and its source count once towards a majority.
  * - `agrees`: a majority of the voters have the same state as this replica.
  * - `differs`: a majority have the same state as each other, and this replica has another. It stops serving and rebuilds.
  * - `conflict`: some replicas differ, and no majority says which are right. Nothing is changed.
@@ -28,16 +28,39 @@ export interface ComparisonStatus {
   readonly failure: string | null;
   /** It is null until the other replicas have been asked. */
   readonly verdict: Verdict | null;
+  /** Whether the state was a copy of another replica's, which no earlier comparison had confirmed. Absent before 0.4.0. */
+  readonly isCopy?: boolean;
 }
 
-/** Returns the digest that a majority of the voters have, if there is one. `digests` is by node id. */
+/** The nodes from which a state was copied, directly or not. It is empty for an independent replica, and null if they are unknown. */
+export type Sources = readonly number[] | null;
+
+/** Returns the digest that a plain majority of the voters have, if there is one. `digests` is by node id. */
 export function majorityDigest(digests: ReadonlyMap<number, string>, voters: readonly number[]): string | undefined {
   const found = voters.flatMap((id) => digests.get(id) ?? []);
   return found.find((digest) => 2 * found.filter((other) => other === digest).length > voters.length);
 }
 
-export function verdictOn(digest: string, digests: ReadonlyMap<number, string>, voters: readonly number[]): Verdict {
-  const majority = majorityDigest(digests, voters);
-  if (majority !== undefined) return majority === digest ? "agrees" : "differs";
+/** Returns whether the voters that agree are all voters, or are still a majority if each copy and its source count once. */
+export function isConclusive(
+  agreeing: readonly number[],
+  voters: number,
+  sources: ReadonlyMap<number, Sources>,
+): boolean {
+  // Each family lists the nodes whose states may have a common origin.
+  let families: (readonly number[])[] = [];
+  for (const id of agreeing) {
+    const own = sources.get(id);
+    if (own === null) continue;
+    const relatives = [id, ...(own ?? [])];
+    const related = families.filter((family) => family.some((member) => relatives.includes(member)));
+    families = [...families.filter((family) => !related.includes(family)), [...relatives, ...related.flat()]];
+  }
+  return 2 * families.length > voters || (agreeing.length === voters && voters > 0);
+}
+
+/** `right` is the digest that a majority has established, if any. */
+export function verdictOn(digest: string, digests: ReadonlyMap<number, string>, right: string | undefined): Verdict {
+  if (right !== undefined) return right === digest ? "agrees" : "differs";
   return [...digests.values()].every((other) => other === digest) ? "unconfirmed" : "conflict";
 }

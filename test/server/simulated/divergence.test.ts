@@ -25,15 +25,105 @@ const outcomesOf = ({ replicas }, group = "kv") =>
   replicas.flatMap((each) => (each.group === group ? each.outcome : []));
 
 /** Starts the nodes, with node 1 as the leader of a store with one key. */
-async function begin(net: NodeCluster) {
+async function begin(net: NodeCluster, version = CLUSTER_VERSION) {
   await net.startAll();
   const client = net.connect();
   await client.clerk.put("account", RIGHT);
   await client.transferLeadership(1);
   await net.until(() => net.running.every((node) => valueOn(net, node.id) === RIGHT));
-  await net.until(() => net.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
+  await net.until(() => net.running.every((node) => node.status().clusterVersion === version));
   return client;
 }
+
+/** Lets a node miss so much that it catches up from the leader's snapshot. */
+async function refill(net: NodeCluster, client, id: number): Promise<void> {
+  const leader = (await net.leader()).id;
+  net.crash(id);
+  await net.runtime.clock.sleep(3000);
+  await client.clerk.put("missed", "");
+  await net.runtime.clock.sleep(500);
+  // After a restart, a node has no entries from before its snapshot.
+  for (const node of net.running) await node.snapshot("kv");
+  await net.runtime.clock.sleep(500);
+  net.crash(leader);
+  await net.start(leader);
+  await client.clerk.put("restarted", "");
+  await client.transferLeadership(leader);
+  await net.start(id);
+  await net.runtime.clock.sleep(3000);
+  expect(sourcesOf(net, id)).not.toEqual([]);
+}
+
+const sourcesOf = (net: NodeCluster, id: number) =>
+  filesOf(net, id)
+    .filter((name) => name.startsWith("copy-of-"))
+    .sort();
+
+describe.each(ENGINE_NAMES)("%s: a copy", (engine) => {
+  const settings = { engine };
+
+  test("and its wrong source do not outvote the right replica, also after a power loss", () =>
+    withNodes(
+      async (net) => {
+        const client = await begin(net);
+        corrupt(net, 1, "balance=9000");
+        await refill(net, client, 2);
+        for (let round = 0; round < 2; round++) {
+          expect(outcomesOf(await client.verify())).toEqual(Array(3).fill("conflict"));
+          expect(net.ids.map((id) => valueOn(net, id))).toEqual(["balance=9000", "balance=9000", RIGHT]);
+          for (const id of net.ids) net.crash(id, true);
+          await net.startAll();
+          await client.clerk.put("round", String(round));
+        }
+      },
+      { settings },
+    ));
+
+  test("counts beside a replica that is not its source", () =>
+    withNodes(
+      async (net) => {
+        const client = await begin(net);
+        await refill(net, client, 2);
+        corrupt(net, 1);
+        expect(outcomesOf(await client.verify())).toEqual(["differs", "agrees", "agrees"]);
+        await net.until(() => isRepaired(net, 1));
+        expect(net.node(1).groupOf("kv").integrity.isConfirmed).toBe(false);
+        await net.until(() => net.ids.every((id) => sourcesOf(net, id).length === 0));
+      },
+      { settings },
+    ));
+
+  test("inherits the sources of its source, and is independent once all voters agree", () =>
+    withNodes(
+      async (net) => {
+        const client = await begin(net);
+        await refill(net, client, 2);
+        await client.transferLeadership(2);
+        await refill(net, client, 3);
+        expect(sourcesOf(net, 3)).toEqual(["copy-of-1", "copy-of-2"]);
+        net.crash(2);
+        await client.clerk.put("elected", "");
+        expect(outcomesOf(await client.verify())).toEqual(["unconfirmed", "unchecked", "unconfirmed"]);
+        await net.start(2);
+        await net.until(() => net.ids.every((id) => sourcesOf(net, id).length === 0));
+        await net.runtime.clock.sleep(3000);
+        corrupt(net, 1);
+        expect(outcomesOf(await client.verify())).toEqual(["differs", "agrees", "agrees"]);
+      },
+      { settings },
+    ));
+
+  test("counts below cluster version 4, as it does on the nodes of 0.3.0", () =>
+    withNodes(
+      async (net) => {
+        const client = await begin(net, 3);
+        await refill(net, client, 2);
+        corrupt(net, 3);
+        expect(outcomesOf(await client.verify())).toEqual(["agrees", "agrees", "differs"]);
+      },
+      { settings: { ...settings, maxClusterVersion: 3 } },
+    ));
+});
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
   test("a leader that differs is found without an operator, and keeps its old files aside", () =>
