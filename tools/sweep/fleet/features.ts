@@ -9,6 +9,7 @@ export const STEP_WEIGHTS = {
   moveMachine: 3,
   readdress: 3,
   loseData: 2,
+  returnVolume: 3,
   corrupt: 6,
   diverge: 3,
   fillDisks: 2,

@@ -4,6 +4,7 @@ import { clientName, LinkNetwork, socketsOf, type Host, type SimRuntime } from "
 import { silentLogger, type Logger } from "../../../transport/index.js";
 import { INVARIANTS, type Invariant, type Violation } from "../index.js";
 import { SECRET } from "../nodes/index.js";
+import { Interruptions } from "./interruptions.js";
 import { nameOf, type Service, type Site, type Store } from "./inventory.js";
 import { FleetMachine } from "./machine.js";
 import type { FleetPlan } from "./plan.js";
@@ -43,6 +44,7 @@ export class Fleet {
   readonly clock: Clock;
   readonly network: LinkNetwork;
   readonly pool: Pool;
+  readonly interruptions: Interruptions;
   readonly stores: Store[] = [];
   /** The machine on which the operator runs commands. */
   readonly operatorHost: Host;
@@ -69,6 +71,8 @@ export class Fleet {
     this.#onLine = onLine;
     this.broken = new Promise((resolve) => (this.#break = resolve));
     this.network = new LinkNetwork(runtime, { conditions: plan.network });
+    const random = forkRandom(runtime.random, "interruptions");
+    this.interruptions = new Interruptions(this.clock, random, (text) => this.note(text));
     this.operatorHost = this.makeHost();
     const { engine, electionTimeout, maxRaftState, verifyInterval, machines: servers, disk } = plan;
     const context: ConstructorParameters<typeof FleetMachine>[1] = {
@@ -164,22 +168,33 @@ export class Fleet {
 
   /**
    * Runs a command as the command line does, with a client of its own, and repeats it if a fault makes it fail. `act` may report
-   * its progress, which explains a command that never ends.
+   * its progress, which explains a command that never ends. If it uses `signal`, it is also interrupted at any step.
    */
   async command<T>(
     site: Site,
     name: string,
-    act: (client: KvClient, report: (progress: string) => void) => Promise<T>,
+    act: (client: KvClient, report: (progress: string) => void, signal: AbortSignal) => Promise<T>,
     secret = this.secret,
   ): Promise<T> {
     const what = `"${name}" on ${site.name}`;
     let state = "it has reported nothing";
+    const attempt = async (signal: AbortSignal, onStep: () => void): Promise<T> => {
+      const client = this.connect(site, { secret });
+      const report = (progress: string): void => {
+        state = progress;
+        onStep();
+      };
+      try {
+        return await act(client, report, signal);
+      } finally {
+        void client.close();
+      }
+    };
     const run = async (): Promise<T> => {
       for (; ; await this.clock.sleep(RETRY_MS)) {
         const beganAtMs = this.clock.now();
-        const client = this.connect(site, { secret });
         try {
-          return await act(client, (progress) => void (state = progress));
+          return await this.interruptions.run(what, attempt);
         } catch (error) {
           state = `${codeOf(error)}: ${(error as Error).message}`;
           this.note(`${what} fails with ${state}`);
@@ -187,8 +202,6 @@ export class Fleet {
           if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
             return this.abandon("commandsWork", `${what} has failed with ${state}`);
           }
-        } finally {
-          void client.close();
         }
       }
     };

@@ -21,6 +21,8 @@ export interface Service {
   isRemoved: boolean;
   /** Whether the operator has removed some of the node's files, so that it may exit with advice. */
   hasLostData: boolean;
+  /** Whether an earlier directory of the node has returned. The node exits if no majority confirms that at its start. */
+  mayBeOutdated?: boolean;
 }
 
 export const directoryOf = ({ settings, address }: Service): string => `${settings.dataDir}/node-${address.id}`;

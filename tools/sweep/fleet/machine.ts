@@ -115,6 +115,7 @@ export class FleetMachine extends Machine {
     // Damage in data that a node has yet to apply stops it. The next start repairs that, as it does any damage.
     const [, causeCode] = codes;
     if (causeCode === "CORRUPT_LOG" && service.settings.replaceLostData === true) return this.#startSoon();
+    if (service.mayBeOutdated && !service.hasLostData && codes.includes("DATA_LOST")) return this.#startSoon();
     if (!service.hasLostData) return this.#context.fail("noExit", `${nameOf(service)} has exited: ${error.message}`);
     if (!hasLossAdvice(error)) {
       return this.#context.fail(

@@ -18,6 +18,7 @@ import { fillDisks } from "./steps/space.js";
 import { killSpares } from "./steps/spares.js";
 import type { Step } from "./steps/step.js";
 import * as users from "./steps/users.js";
+import { returnVolume } from "./steps/volumes.js";
 import { checkStore } from "./verdict.js";
 
 const STEPS: Readonly<Record<StepKind, Step>> = {
@@ -33,6 +34,7 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   fillDisks,
   killSpares,
   rotateSecret,
+  returnVolume,
 };
 const STORE_NAMES = "abcdefghijklmnopqrstuvwxyz";
 

@@ -15,7 +15,7 @@ const MOVE_MS = 120;
 /** A client that waits for a silent group reads the map at least once in this time. */
 const MAP_READ_MS = 6000;
 
-/** Destroys a group, often in the middle of a move, and abandons it. The command may be killed, and the group may return. */
+/** Destroys a group, often in the middle of a move, and abandons it. The command may be interrupted, and the group may return. */
 export const abandonGroup: Step = {
   fits: (site) => site.isGroup && !isHome(site) && site.store.groups.length > 1,
   claims: wholeStore,
@@ -38,7 +38,7 @@ export const abandonGroup: Step = {
     for (const shard of doomed) store.lostUntilMs.set(shard, Infinity);
     store.ledger.restore(backup?.beganAtMs ?? -Infinity, (key) => doomed.includes(shardOf(key, store.plan.shards)));
     const options = { abandon: true, ...(backup && { from: backup.bytes }) };
-    await abandon(fleet, site, options, chance(random, 0.3) ? random.int(0, MOVE_MS) : null);
+    await abandon(fleet, site, options, random);
     for (const shard of doomed) store.lostUntilMs.set(shard, clock.now());
     site.isGroup = false;
     store.sites.splice(store.sites.indexOf(site), 1);
@@ -79,33 +79,36 @@ async function doomedShards(fleet: Fleet, { store, name }: Site): Promise<number
   );
 }
 
-/** Runs the command until it succeeds. Its first run is killed `killAfterMs` after it has fenced the group, unless that is null. */
-async function abandon(
-  fleet: Fleet,
-  site: Site,
-  options: ShardLeaveOptions,
-  killAfterMs: number | null,
-): Promise<void> {
+/** Runs the command until it succeeds. When the operator repeats it, the backup is sometimes forgotten at first. */
+async function abandon(fleet: Fleet, site: Site, options: ShardLeaveOptions, random: Random): Promise<void> {
   const { store, name } = site;
-  let kills = killAfterMs !== null;
-  const run = async (client: KvClient, report: (progress: string) => void): Promise<void> => {
-    const kill = new AbortController();
-    const onProgress = (progress: unknown): void => {
-      report(JSON.stringify(progress));
-      if (kills) fleet.clock.setTimeout(() => kill.abort(), killAfterMs as number);
-      kills = false;
-    };
+  const run = async (client: KvClient, report: (progress: string) => void, signal: AbortSignal): Promise<void> => {
     try {
-      await client.shards.leave(name, { ...options, onProgress, signal: kill.signal });
+      if (options.from !== undefined && chance(random, 0.7)) await forgetBackup(fleet, client, name);
+      await client.shards.leave(name, {
+        ...options,
+        signal,
+        onProgress: (progress) => report(JSON.stringify(progress)),
+      });
     } catch (error) {
       // A fault can make the other groups miss the command's question.
-      if (codeOf(error) === "MOVE_BLOCKED") throw new KvraftError("UNAVAILABLE", (error as Error).message);
-      if (!kill.signal.aborted) throw error;
-      fleet.note("the command is killed, and repeated");
-      await run(client, report);
+      throw codeOf(error) === "MOVE_BLOCKED" ? new KvraftError("UNAVAILABLE", (error as Error).message) : error;
     }
   };
   await fleet.command(store.home, `shards leave ${name} --abandon${options.from ? " --from BACKUP" : ""}`, run);
+}
+
+/** Repeats an abandon that has begun, but without its backup. No shard may begin empty because of that. */
+async function forgetBackup(fleet: Fleet, { shards }: KvClient, name: string): Promise<void> {
+  const { config } = await shards.controller().state();
+  if (config.groups.some((group) => group.name === name)) return;
+  fleet.note("the operator forgets the backup");
+  try {
+    const { abandoned } = await shards.leave(name, { abandon: true });
+    if (abandoned?.lost.length) fleet.fail("commandsWork", `the abandon of ${name} has forgotten its backup`);
+  } catch (error) {
+    if (codeOf(error) !== "INVALID_ARGUMENT") throw error;
+  }
 }
 
 /** Starts an abandoned group again, and waits until it serves nothing. A client with an old map could use it until then. */

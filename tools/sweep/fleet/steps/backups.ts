@@ -14,10 +14,10 @@ import { isHome, wholeStore, type Step, type StepContext } from "./step.js";
 export async function takeBackup({ fleet, involved }: StepContext, store: Store): Promise<Backup> {
   involved.push(...store.sites);
   const sites = store.sites.map(({ name, clusterId, isGroup }) => ({ name, clusterId, isGroup }));
-  return (store.backup = await fleet.command(store.home, "backup", async (client) => {
+  return (store.backup = await fleet.command(store.home, "backup", async (client, _, signal) => {
     const beganAtMs = fleet.clock.now();
     const bytes: Uint8Array[] = [];
-    for await (const chunk of client.backup()) bytes.push(chunk);
+    for await (const chunk of client.backup({ signal })) bytes.push(chunk);
     return { bytes, beganAtMs, sites, guests: new Map(store.guests) };
   }));
 }
@@ -46,7 +46,9 @@ async function restoreTo(
   const shardGroups =
     groups.length === 0 ? undefined : Object.fromEntries(groups.map(({ name, nodes }) => [name, nodes]));
   const options = { dataDir: pool.makeDataDir(), nodes: home.nodes, shardGroups, trial, runtime, disk };
-  const report = await restoreBackup(backup.bytes, options);
+  const report = await fleet.interruptions.run("the restore", (signal) =>
+    restoreBackup(backup.bytes, { ...options, signal }),
+  );
   const writtenFor = (site: Site): RestoredCluster =>
     report.shardClusters?.find((cluster) => cluster.shardGroups?.some(({ name }) => name === site.name)) ?? report;
   // The directories have the addresses, so a node needs no other than its own.

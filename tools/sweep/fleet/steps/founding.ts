@@ -33,8 +33,8 @@ export function awaitCluster(fleet: Fleet, site: Site): Promise<void> {
 /** Makes a cluster a shard group of its store, or tells the map its new addresses. */
 export async function joinGroup(fleet: Fleet, site: Site): Promise<void> {
   const { name, addresses, clusterId, store } = site;
-  await fleet.command(store.home, `shards join ${name} ${addresses.join(",")}`, ({ shards }, report) =>
-    shards.join(name, addresses, { clusterId, onProgress: (progress) => report(JSON.stringify(progress)) }),
+  await fleet.command(store.home, `shards join ${name} ${addresses.join(",")}`, ({ shards }, report, signal) =>
+    shards.join(name, addresses, { clusterId, signal, onProgress: (progress) => report(JSON.stringify(progress)) }),
   );
   site.isGroup = true;
 }

@@ -23,8 +23,8 @@ const removable = ({ members, voters }: Site): Service[] =>
 type Change = (client: KvClient, options: MemberChangeOptions) => Promise<unknown>;
 
 function change({ fleet }: StepContext, site: Site, name: string, act: Change): Promise<unknown> {
-  return fleet.command(site, `member ${name}`, (client, report) =>
-    act(client, { onProgress: ({ message }) => report(message) }),
+  return fleet.command(site, `member ${name}`, (client, report, signal) =>
+    act(client, { signal, onProgress: ({ message }) => report(message) }),
   );
 }
 

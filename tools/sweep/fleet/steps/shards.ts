@@ -8,7 +8,8 @@ import { isHome, type Step } from "./step.js";
 
 const MAX_CLUSTERS = 4;
 
-const reporting = (report: (progress: string) => void): ShardChangeOptions => ({
+const reporting = (report: (progress: string) => void, signal: AbortSignal): ShardChangeOptions => ({
+  signal,
   onProgress: (progress) => report(JSON.stringify(progress)),
 });
 
@@ -39,8 +40,8 @@ export const leaveGroup: Step = {
     const { store, name } = site;
     involved.push(...store.sites);
     store.shardMap.haveGroupsLeft = true;
-    await fleet.command(store.home, `shards leave ${name}`, ({ shards }, report) =>
-      shards.leave(name, reporting(report)),
+    await fleet.command(store.home, `shards leave ${name}`, ({ shards }, report, signal) =>
+      shards.leave(name, reporting(report, signal)),
     );
     site.isGroup = false;
     if (isHome(site)) return;
@@ -59,8 +60,8 @@ export const moveShard: Step = {
   async run({ store, name }, { fleet, random, involved }) {
     const shard = random.int(0, store.plan.shards - 1);
     involved.push(...store.sites);
-    await fleet.command(store.home, `shards move ${shard} ${name}`, ({ shards }, report) =>
-      shards.move(shard, name, reporting(report)),
+    await fleet.command(store.home, `shards move ${shard} ${name}`, ({ shards }, report, signal) =>
+      shards.move(shard, name, reporting(report, signal)),
     );
   },
 };
