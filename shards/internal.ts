@@ -2,6 +2,7 @@
 
 export * from "./index.js";
 export { Abandoner, type SavedShards } from "./abandon/abandoner.js";
+export { checkApplied, checkNeedsNoBackup, Intents, type Intent, type RefillFlags } from "./abandon/intent.js";
 export { AbandonKeeper, type KeeperOptions } from "./abandon/keeper.js";
 export {
   isHalfAbandoned,

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 
 import { InvalidArgumentError, KvraftError, withDeadline, timeOfDay, type CallOptions } from "../../runtime/index.js";
 import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon } from "../../shards/internal.js";
+import { checkApplied, checkNeedsNoBackup, type Intent, type RefillFlags } from "../../shards/internal.js";
 import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
 import { revisionOfClock } from "../backup/floor.js";
@@ -12,6 +13,7 @@ import type { BackupBytes } from "../backup/format.js";
 import { findShards, type SavedCopies } from "../backup/saved-shards.js";
 import { Spool } from "../backup/spool.js";
 import type { ShardsAccess } from "./access.js";
+import { lastConfigWith } from "./last-config.js";
 import { checkLost } from "./lost-group.js";
 import { planOf } from "./plan.js";
 import type { AbandonReport, LostShard, PlannedMove, ShardPlan, ShardProgress } from "./plan.js";
@@ -20,6 +22,7 @@ export interface AbandonRequest {
   readonly name: string;
   readonly from: BackupBytes | string | undefined;
   readonly above: number | undefined;
+  readonly withoutBackup: boolean;
   readonly dryRun: boolean;
   readonly onProgress: ((progress: ShardProgress) => void) | undefined;
 }
@@ -36,6 +39,8 @@ export class Abandoning {
   readonly #call: CallOptions;
   /** The shards that this call has refilled, or would. */
   readonly #lost = new Map<number, LostShard>();
+  /** The newest intent record of the group: that of an earlier command, until this one has made a plan. */
+  #intent: Intent | undefined;
 
   constructor(access: ShardsAccess<unknown>, request: AbandonRequest, call: CallOptions) {
     this.#access = access;
@@ -45,26 +50,75 @@ export class Abandoning {
 
   /** `state` must have the group. */
   async run(state: ShardMapState): Promise<ShardPlan> {
-    const { name, from } = this.#request;
+    const { name, from, withoutBackup } = this.#request;
     const { runtime } = this.#access;
     const group = groupsOf(state).get(name) as ShardGroup;
+    await this.#recall(state);
+    if (from === undefined && !withoutBackup) checkNeedsNoBackup(name, this.#intent);
     // A group that returns after the fence cannot take its shards back, so it must not keep them from getting an owner.
     const check = async (): Promise<string[]> =>
       isHalfAbandoned(state, name) ? [] : checkLost(this.#access, state, group, this.#call);
     let running = await check();
-    const retryAdvice = "then repeat the command, or set TMPDIR to another directory";
-    const spool = new Spool({ directory: tmpdir(), disk: nodeDisk, runtime, retryAdvice });
+    const spool = this.#makeSpool();
     try {
       const checkedAtMs = runtime.clock.now();
       const saved = from === undefined ? undefined : await this.#read(from, state, spool);
       if (runtime.clock.now() - checkedAtMs > RECHECK_MS) running = await check();
       const { revision, ...plan } = await this.#giveAway(group, saved);
+      this.isFenced = false;
+      checkApplied(name, this.#intent, this.#flagsOf(saved));
       const lost = [...this.#lost.values()].sort((a, b) => a.shard - b.shard);
       const abandoned: AbandonReport = { lost, revision, running, backup: saved?.header ?? null };
       return { ...plan, abandoned };
     } finally {
       await spool.close();
     }
+  }
+
+  /** For a group that has left and has no shards: checks that the command which took them had the same flags. */
+  async checkRepeat(state: ShardMapState): Promise<void> {
+    const { name, from } = this.#request;
+    await this.#recall(state);
+    const spool = this.#makeSpool();
+    try {
+      const saved = from === undefined ? undefined : await this.#read(from, state, spool);
+      checkApplied(name, this.#intent, this.#flagsOf(saved));
+    } finally {
+      await spool.close();
+    }
+  }
+
+  /** Reads the intent record. Returns the number of the last configuration with the group. */
+  async #recall({ config }: ShardMapState): Promise<number> {
+    const { routes } = this.#access;
+    const { name } = this.#request;
+    const lastConfig = await lastConfigWith(routes.controller(), name, config, this.#call);
+    this.#intent = await routes.abandonIntents().read(name, lastConfig, this.#call);
+    return lastConfig;
+  }
+
+  #flagsOf(saved: SavedCopies | undefined): RefillFlags {
+    return { backupAtMs: saved?.header.createdAtMs, above: this.#request.above };
+  }
+
+  /** A repeated command inherits `above`. */
+  get #above(): number | undefined {
+    return this.#request.above ?? this.#intent?.above;
+  }
+
+  #nextIntent(lastConfig: number, { fates }: AbandonPlan, floor: number, saved: SavedCopies | undefined): Intent {
+    const { backupAtMs } = this.#flagsOf(saved);
+    const refills = { ...this.#intent?.refills };
+    for (const { kind, placement } of fates) {
+      if (kind === "refill") refills[placement.shard] = { backupAtMs, floor };
+      else delete refills[placement.shard];
+    }
+    return { lastConfig, backupAtMs, above: this.#above, refills };
+  }
+
+  #makeSpool(): Spool {
+    const retryAdvice = "then repeat the command, or set TMPDIR to another directory";
+    return new Spool({ directory: tmpdir(), disk: nodeDisk, runtime: this.#access.runtime, retryAdvice });
   }
 
   async #read(from: BackupBytes | string, state: ShardMapState, spool: Spool): Promise<SavedCopies> {
@@ -81,6 +135,7 @@ export class Abandoning {
     const { name, dryRun, onProgress } = this.#request;
     const controller = this.#access.routes.controller();
     const abandoner = this.#access.routes.abandoner(this.#call);
+    const intents = this.#access.routes.abandonIntents();
     const lostShard = ({ placement: { shard }, to }: Fate & { readonly to: string }): LostShard => {
       const { keys = null, bytes = null } = saved?.contents.get(shard) ?? {};
       return { shard, to, keys, bytes };
@@ -90,11 +145,14 @@ export class Abandoning {
     try {
       for (;;) {
         const state = await controller.state(this.#call);
+        const lastConfig = await this.#recall(state);
         // The reports must be newer than the placements that they are compared with.
         samples = await this.#sampleOthers(state, samples);
         const reports: Reports = new Map(samples.flatMap(({ group: g, report }) => (report ? [[g.name, report]] : [])));
         const plan = planAbandon(state, name, reports, saved?.contents ?? new Map());
         const floor = this.#floorOf(state, reports, saved);
+        this.#intent = this.#nextIntent(lastConfig, plan, floor, saved);
+        if (!dryRun && !(await intents.write(name, this.#intent, state, this.#call))) continue;
         const refills = plan.fates.filter((fate) => fate.kind === "refill");
         first = { config: plan.config, moves: first?.moves ?? movesWithData(state, plan, samples) };
         if (dryRun) for (const fate of refills) this.#lost.set(fate.placement.shard, lostShard(fate));
@@ -134,7 +192,7 @@ export class Abandoning {
 
   /** Nobody knows how far the lost group had counted, so the floor follows the clock, on the scale that the store's numbers have. */
   #floorOf(state: ShardMapState, reports: Reports, saved: SavedCopies | undefined): number {
-    const { above } = this.#request;
+    const above = this.#above;
     const { runtime } = this.#access;
     const copies = [...reports.values()].flatMap(({ shards }) => shards);
     const numbers = [

@@ -24,6 +24,7 @@ import { DEFAULT_GROUP } from "../config/settings.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Abandoning, withRepeatAdvice } from "./abandon.js";
 import type { BasicAccess } from "./access.js";
+import { hasGroup, lastConfigWith } from "./last-config.js";
 import { MAP_IS_LOST } from "./lost-group.js";
 import { sharesAddress, withoutTakenOver } from "./shared-addresses.js";
 import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
@@ -55,6 +56,8 @@ export interface ShardLeaveOptions extends ShardChangeOptions {
   readonly abandon?: boolean | undefined;
   /** With `abandon`: a backup of the store or of the lost group, as a file name or as bytes. */
   readonly from?: BackupBytes | string | undefined;
+  /** With `abandon`: finishes a call that had `from` without that backup, so the remaining shards begin empty. Default: false. */
+  readonly withoutBackup?: boolean | undefined;
   /** With `abandon`: a number above every revision of the lost group. It is needed only if those are ahead of the clock. */
   readonly above?: number | undefined;
 }
@@ -152,16 +155,23 @@ export class ClusterShards<Client = unknown> {
    * Moves all shards of a group to the other groups, and takes the group out of the store. Keep it running for another 30 seconds,
    * so that its clients get their last replies.
    * @throws InvalidArgumentError if the group is unknown, or is the last one. With `abandon`: GroupInUseError if it is not lost;
-   * BackupFileError; MoveBlockedError if no group can take a shard.
+   * BackupFileError; MoveBlockedError if no group can take a shard; InvalidArgumentError if a repeated call lacks the backup of the
+   * first, or if `from` or `above` comes too late for a shard.
    * @example
    * const { abandoned } = await client.shards.leave("west", { abandon: true, from: "kv.backup", dryRun: true });
    */
   async leave(name: string, options: ShardLeaveOptions = {}): Promise<ShardPlan> {
     // A file's stream reports a failure to open as an event, which would end the process while nothing reads the stream.
     (options?.from as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
-    checkOptions("shards.leave", options, [...CHANGE_OPTIONS, "abandon", "from", "above"]);
-    const { abandon = false, from, above, ...others } = options;
+    checkOptions("shards.leave", options, [...CHANGE_OPTIONS, "abandon", "from", "above", "withoutBackup"]);
+    const { abandon = false, from, above, withoutBackup = false, ...others } = options;
     if (typeof abandon !== "boolean") throw mustBe("abandon", "true or false", abandon);
+    if (typeof withoutBackup !== "boolean") throw mustBe("withoutBackup", "true or false", withoutBackup);
+    if (withoutBackup && (!abandon || from !== undefined))
+      throw new InvalidArgumentError(
+        "withoutBackup (--without-backup) needs abandon, and excludes from",
+        "withoutBackup",
+      );
     if (abandon) return this.#abandon(name, options);
     if (from !== undefined || above !== undefined)
       throw new InvalidArgumentError("from and above need abandon; a group that replies takes its data along");
@@ -170,7 +180,8 @@ export class ClusterShards<Client = unknown> {
 
   #leave(name: string, options: ShardChangeOptions): Promise<ShardPlan> {
     return this.#change("shards.leave", options, async ({ config }, call) => {
-      if (!hasGroup(config, name) && (await this.#hasLeft(name, config.number, call))) return config;
+      // The earlier configurations tell a repeated call from a mistyped name.
+      if (!hasGroup(config, name) && (await lastConfigWith(this.controller(), name, config, call)) > 0) return config;
       const next = leaveGroups(config, [name]);
       if (next.groups.length > 0) return next;
       throw new InvalidArgumentError(
@@ -181,7 +192,16 @@ export class ClusterShards<Client = unknown> {
 
   async #abandon(name: string, options: ShardLeaveOptions): Promise<ShardPlan> {
     checkChangeOptions(options);
-    const { abandon: _, from, above, dryRun = false, wait = true, onProgress, ...limits } = options;
+    const {
+      abandon: _,
+      from,
+      above,
+      withoutBackup = false,
+      dryRun = false,
+      wait = true,
+      onProgress,
+      ...limits
+    } = options;
     if (above !== undefined) integer(0, MAX_FLOOR)(above, "above");
     const { runtime, status } = this.#access;
     if (runtime === undefined || status === undefined)
@@ -189,14 +209,17 @@ export class ClusterShards<Client = unknown> {
     let abandoning: Abandoning | undefined;
     const work = async (call: CallOptions): Promise<ShardPlan> => {
       const state = await this.#state({ ...call, timeoutMs: MAP_TIMEOUT_MS });
-      if (!groupsOf(state).has(name)) return this.#leave(name, { ...call, dryRun, wait, onProgress });
       abandoning = new Abandoning(
         { ...this.#access, runtime, status },
-        { name, from, above, dryRun, onProgress },
+        { name, from, above, withoutBackup, dryRun, onProgress },
         call,
       );
+      if (!groupsOf(state).has(name)) {
+        const left = await this.#leave(name, { ...call, dryRun, wait, onProgress });
+        await abandoning.checkRepeat(state);
+        return left;
+      }
       const plan = await abandoning.run(state);
-      abandoning.isFenced = false;
       if (!dryRun && wait) await this.#settled(plan, call, onProgress);
       return plan;
     };
@@ -359,13 +382,6 @@ export class ClusterShards<Client = unknown> {
     }
   }
 
-  /** Tells a repeated `leave` from a mistyped name. */
-  async #hasLeft(name: string, newest: number, call: CallOptions): Promise<boolean> {
-    for (let each = newest - 1; each > 0; each--)
-      if (hasGroup(await this.controller().query(each, call), name)) return true;
-    return false;
-  }
-
   /** Leaves no timer behind if the call is aborted. */
   async #sleep(ms: number, call: CallOptions): Promise<void> {
     const { clock } = this.#access;
@@ -382,8 +398,6 @@ function checkChangeOptions({ dryRun = false, wait = true, onProgress }: ShardCh
   if (onProgress !== undefined && typeof onProgress !== "function")
     throw mustBe("onProgress", "a function", onProgress);
 }
-
-const hasGroup = ({ groups }: ShardConfig, name: string): boolean => groups.some((group) => group.name === name);
 
 /** Returns a text that is equal for groups that differ only in the order of their addresses. */
 const textOf = ({ servers, group, clusterId }: ShardGroup): string =>

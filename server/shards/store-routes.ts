@@ -5,6 +5,7 @@ import {
   Abandoner,
   AbandonKeeper,
   createMap,
+  Intents,
   makeMapClerk,
   makeRouter,
   ShardController,
@@ -52,6 +53,10 @@ export class StoreRoutes {
   /** The caller must close it. */
   abandoner(call: CallOptions): Abandoner {
     return new Abandoner(this.#shardOptions(), call);
+  }
+
+  abandonIntents(): Intents {
+    return new Intents(this.#shardOptions().map);
   }
 
   abandonKeeper(options: Omit<KeeperOptions, keyof ShardOptions>): AbandonKeeper {

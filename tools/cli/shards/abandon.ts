@@ -16,6 +16,7 @@ import { counted, numberText } from "./status.js";
 export const abandonFlags = {
   abandon: setting(boolean, false, "", "for leave: give up a lost group and its data; switch its machines off first"),
   from: setting(nonEmpty, undefined, "<backup>", 'with --abandon: refill its shards from a backup; "-" is a pipe'),
+  withoutBackup: setting(boolean, false, "", "with --abandon: finish without the backup that it began with"),
   above: setting(
     integer(0, MAX_FLOOR),
     undefined,
@@ -26,7 +27,8 @@ export const abandonFlags = {
 
 /** @throws InvalidArgumentError */
 export function checkAbandonFlags(texts: Texts): void {
-  const { abandon, from, above } = readFlags(abandonFlags, texts);
+  const { abandon, from, above, withoutBackup } = readFlags(abandonFlags, texts);
+  if (withoutBackup && !abandon) throw new InvalidArgumentError("--without-backup needs --abandon");
   if (!abandon && (from !== undefined || above !== undefined))
     throw new InvalidArgumentError("--from and --above need --abandon; a group that replies takes its data along");
 }
@@ -38,7 +40,7 @@ export async function abandonGroup(
   outside: Outside,
 ): Promise<CommandResult> {
   const { dryRun, noWait } = readFlags(changeFlags, texts);
-  const { from: file, above } = readFlags(abandonFlags, texts);
+  const { from: file, above, withoutBackup } = readFlags(abandonFlags, texts);
   const from = file === "-" ? fileBytes(file, outside) : file;
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal, columns: process.stderr.columns });
   const reported = new Set<string>();
@@ -53,7 +55,7 @@ export async function abandonGroup(
   if (!dryRun) warn(outside, `all machines of group ${name} must be switched off; if they are not, press Ctrl-C now`);
   bar.update(null, "checking that the group is lost");
   const plan = await interruptible((signal) =>
-    client.shards.leave(name, { abandon: true, from, above, dryRun, wait: !noWait, signal, onProgress }),
+    client.shards.leave(name, { abandon: true, from, above, withoutBackup, dryRun, wait: !noWait, signal, onProgress }),
   ).finally(() => bar.clear());
   return { json: { ...plan, dryRun, isDone: !dryRun && !noWait }, text: describe(name, plan, dryRun) };
 }

@@ -1,0 +1,71 @@
+// The intent record of an abandon: the flags that the command was given. It is written to the map before any other change, so that a
+// repeated command cannot drop the backup by mistake. It outlives the command, so that a flag which comes too late is reported.
+
+import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
+import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type MapClerk, type ShardMapState } from "../map.js";
+
+/** The flags that decide what a lost shard begins with. */
+export interface RefillFlags {
+  /** The time of day at which the backup began, which identifies it. */
+  readonly backupAtMs: number | undefined;
+  readonly above: number | undefined;
+}
+
+export interface Intent extends RefillFlags {
+  /** The number of the last configuration with the group. It tells apart the groups that have had the same name. */
+  readonly lastConfig: number;
+  /** For each lost shard, the backup and the first revision that it has got, or is about to get. */
+  readonly refills: Readonly<Record<number, { readonly backupAtMs: number | undefined; readonly floor: number }>>;
+}
+
+/** The key is outside the state that every client reads, and earlier releases ignore it. */
+const keyOf = (name: string): string => `${MAP_FOLDER}/abandons/${name}/intent`;
+
+export class Intents {
+  readonly #map: MapClerk;
+
+  constructor(map: MapClerk) {
+    this.#map = map;
+  }
+
+  async read(name: string, lastConfig: number, call: CallOptions): Promise<Intent | undefined> {
+    const { entries } = await this.#map.list(keyOf(name), call);
+    const intents = entries.map(({ value }) => JSON.parse(value as string) as Intent);
+    return intents.find((intent) => intent.lastConfig === lastConfig);
+  }
+
+  /** Returns false if the configuration has changed since `state`. */
+  async write(name: string, intent: Intent, state: ShardMapState, call: CallOptions): Promise<boolean> {
+    return (await this.#map.compare([unchanged(CONFIG_KEY, state)], [put(keyOf(name), intent)], [], call)).ok;
+  }
+}
+
+/** Refuses to continue without a backup what has begun with one. @throws InvalidArgumentError */
+export function checkNeedsNoBackup(name: string, intent: Intent | undefined): void {
+  if (intent?.backupAtMs === undefined) return;
+  const what = `the abandon of group ${name} has begun with the backup of ${new Date(intent.backupAtMs).toISOString()}`;
+  const advice =
+    "repeat it with from (--from), or with withoutBackup (--without-backup) to leave the other shards empty";
+  throw new InvalidArgumentError(`${what}; ${advice}`, "from");
+}
+
+/** Reports a flag that has had no effect on some shard, because an earlier command had placed it. @throws InvalidArgumentError */
+export function checkApplied(name: string, intent: Intent | undefined, { backupAtMs, above }: RefillFlags): void {
+  const check = (flag: string, isMissed: (refill: Intent["refills"][number]) => boolean, advice: string): void => {
+    const missed = Object.entries(intent?.refills ?? {}).flatMap(([shard, refill]) => (isMissed(refill) ? shard : []));
+    if (intent !== undefined && missed.length === 0) return;
+    const shards = intent === undefined ? "its shards" : `shard ${missed.join(", ")}`;
+    const what = `${flag} (--${flag}) comes too late for ${shards}, which an earlier command gave away`;
+    throw new InvalidArgumentError(`group ${name} has left, but ${what}; ${advice}`, flag);
+  };
+  if (backupAtMs !== undefined) {
+    const advice = 'to get the keys, run "kvraft restore --trial" with the backup, and copy them from there';
+    check("from", (refill) => refill.backupAtMs !== backupAtMs, advice);
+  }
+  if (above !== undefined)
+    check(
+      "above",
+      ({ floor }) => floor <= above,
+      "to raise the revisions, back the store up and restore it with --above",
+    );
+}
