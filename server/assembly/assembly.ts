@@ -40,6 +40,7 @@ import { awaitName } from "../peers/await-name.js";
 import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
+import { shareRetiredKeys } from "../shards/retired-keys.js";
 import { Access } from "../users/access.js";
 import { confirmUsers, Dismissals } from "../users/native-port.js";
 import { NodeCredentials } from "../users/node-credentials.js";
@@ -131,7 +132,7 @@ export class Assembly implements NodeParts {
     this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
     this.credentials = new NodeCredentials(config, options, this.runtime.clock, this.logger);
     this.keyring = this.credentials.keyring;
-    this.rotation = new Rotation(this);
+    this.rotation = new Rotation(this, (keys) => shareRetiredKeys(this, keys));
     this.system = new System(this, users);
     this.access = new Access(users, this.runtime.clock, this.logger, () => node.users());
     const { listed: groups, access, keyring, logger, runtime } = this;

@@ -169,7 +169,7 @@ function rotationNotes(samples: readonly Sample[]): Finding[] {
   if (rotating.length === 0) return [];
   const next = rotating.every(({ status }) => status?.previousSecret === "removable")
     ? "remove it once every node and client has the new one"
-    : "keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3";
+    : "keep it until the cluster has stored the users' keys, which takes a majority and cluster version 3, and until every shard group runs with the new one";
   const text = `node ${rotating.map(({ id }) => id).join(", ")}: the previous secret is still accepted; ${next}`;
   return [{ severity: "note", text }];
 }

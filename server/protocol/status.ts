@@ -156,7 +156,10 @@ export interface NodeStatus {
   readonly etcd?: EtcdStatus;
   /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
   readonly isOpeningEtcd?: true;
-  /** Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users' secrets rest on. */
+  /**
+   * Present while the node has a `previousSecret`. It is "needed" until the cluster has stored the keys that users' secrets rest on.
+   * If the cluster holds a shard map, every shard group must have those keys and the new secret too.
+   */
   readonly previousSecret?: "needed" | "removable" | undefined;
   /** Present while the user "default" may read every key, although there are named users. */
   readonly isDefaultOpen?: true;

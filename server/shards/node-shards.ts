@@ -32,7 +32,8 @@ export function startMovers(
 ): void {
   const { runtime, logger, shutdown: signal } = parts;
   const connectTo = (group: ShardGroup): KvClient => clientOf(parts, group);
-  const accounts = parts.users === null ? null : { connectTo, users };
+  const retiredKeys = (): readonly Uint8Array[] => parts.users?.retiredKeys ?? [];
+  const accounts = parts.users === null ? null : { connectTo, users, retiredKeys };
   for (const group of parts.listed.values()) {
     if (group.kv === null) continue;
     const routes = (): StoreRoutes => parts.clients.routesOf(group);

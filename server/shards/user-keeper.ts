@@ -17,6 +17,8 @@ export interface UserKeeperOptions {
   readonly connectTo: (group: ShardGroup) => KvClient;
   /** Returns the users of the map's cluster, with a linearizable read. */
   readonly users: () => Promise<UserTable>;
+  /** Returns the sealed signing keys of the nodes' earlier secrets, on which the secrets of older users rest. */
+  readonly retiredKeys: () => readonly Uint8Array[];
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -52,7 +54,7 @@ export class UserKeeper {
   }
 
   async #reconcile(group: ShardGroup, store: string): Promise<void> {
-    const { clock, logger, users } = this.#options;
+    const { clock, logger, retiredKeys, users } = this.#options;
     const followed = this.#followed.get(JSON.stringify(group)) as Followed;
     const theirs = await followed.client.users.read(CALL_TIMEOUT_MS);
     const { status } = theirs;
@@ -65,6 +67,9 @@ export class UserKeeper {
     if (isLasting && (await copyUsers(followed.client, { own, theirs }, clock))) {
       logger.info({ audit: true, shardGroup: group.name }, `group ${group.name} has got the users of the store`);
     }
+    const known = theirs.overview?.retiredKeys ?? [];
+    const missing = retiredKeys().filter((record) => !known.some((each) => Buffer.compare(each, record) === 0));
+    if (own.users.length > 0) await followed.client.users.addRetiredKeys(missing, CALL_TIMEOUT_MS);
   }
 
   #follow(groups: readonly ShardGroup[]): void {

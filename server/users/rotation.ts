@@ -1,5 +1,5 @@
 // A node's part in changing credentials while it runs: it reloads them, stores the signing keys of a previous secret in the system
-// group (see transport/signing-keys.ts), and ends the overlap of a user's two secrets.
+// group (see transport/signing-keys.ts), has them copied to the shard groups, and ends the overlap of a user's two secrets.
 
 import { ignoreExpected, poll, timeOfDay, type Runtime } from "../../runtime/index.js";
 import { reportTo, type Keyring, type Logger, type SigningKeys } from "../../transport/index.js";
@@ -29,6 +29,7 @@ interface Parts {
 const CLOCK_CHECK_MS = 60_000;
 const MAX_NAMED_USERS = 20;
 const RETRY_MS = 200;
+const SHARE_RETRY_MS = 1000;
 const SUBMIT_TIMEOUT_MS = 5000;
 
 export class Rotation {
@@ -37,8 +38,13 @@ export class Rotation {
   /** The keys for which `#missing` was computed. */
   #examined: SigningKeys | undefined;
   #missing: Uint8Array | null = null;
+  readonly #share: (keys: SigningKeys) => Promise<boolean>;
+  /** The secrets of which no shard group needs the previous one. */
+  #shared: SigningKeys["secrets"] | undefined;
 
-  constructor(parts: Parts) {
+  /** `share` copies the keys to the groups in this node's shard maps, and returns whether all can do without the previous secret. */
+  constructor(parts: Parts, share: (keys: SigningKeys) => Promise<boolean>) {
+    this.#share = share;
     this.#parts = parts;
   }
 
@@ -59,12 +65,12 @@ export class Rotation {
     this.start();
   }
 
-  /** Stores the signing keys of the previous secret in the background, unless the cluster has them. */
+  /** Stores the signing keys of the previous secret in the background, unless the cluster and its shard groups have them. */
   start(): void {
     const { keyring, runtime, shutdown: signal } = this.#parts;
     if (this.#isStoring || keyring.secrets.length < 2) return;
     this.#isStoring = true;
-    poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => this.#store())
+    poll(runtime.clock, { intervalMs: RETRY_MS, signal }, () => this.#advance())
       .catch(reportTo(this.#parts, "the keys of the previous secret could not be stored", signal))
       .finally(() => (this.#isStoring = false));
   }
@@ -72,8 +78,26 @@ export class Rotation {
   status(): NodeStatus["previousSecret"] {
     const { keyring, users } = this.#parts;
     if (keyring.secrets.length < 2 || users === null) return undefined;
-    if (this.#missingRecord() === null) return "removable";
-    return users.isCurrent() && users.list().every(({ verifier }) => verifier === null) ? "removable" : "needed";
+    const hasNoMap = this.#knowsItsMaps && ![...this.#parts.groups.values()].some(({ holdsMap }) => holdsMap);
+    return this.#isClusterReady && (hasNoMap || this.#isShared) ? "removable" : "needed";
+  }
+
+  /** Whether this node's own cluster can do without the previous secret. */
+  get #isClusterReady(): boolean {
+    const { users } = this.#parts;
+    if (users === null || this.#missingRecord() === null) return true;
+    return users.isCurrent() && users.list().every(({ verifier }) => verifier === null);
+  }
+
+  /** After a restart, a replica shows its shard map only once it has caught up. */
+  get #knowsItsMaps(): boolean {
+    return [...this.#parts.groups.values()].every(
+      ({ kv, holdsMap, service }) => kv === null || holdsMap || service.isCurrent,
+    );
+  }
+
+  get #isShared(): boolean {
+    return this.#shared === this.#signingKeys().secrets;
   }
 
   /** Returns what an operator's client needs to issue secrets, or undefined if the cluster has no secret. */
@@ -124,6 +148,19 @@ export class Rotation {
       "a secret of the nodes was removed too early, so the users that were added under it cannot connect; " +
         'set it as previousSecret until "kvraft status" says that it can be removed',
     );
+  }
+
+  /** Takes the next step towards a removable secret. Returns whether none is left. */
+  async #advance(): Promise<boolean> {
+    const { keyring, runtime, shutdown } = this.#parts;
+    if (keyring.secrets.length < 2) return true;
+    const isStored = await this.#store();
+    if (!this.#isShared && this.#isClusterReady && this.#knowsItsMaps) {
+      const keys = this.#signingKeys();
+      if (await this.#share(keys).catch(ignoreExpected)) this.#shared = keys.secrets;
+      else await runtime.clock.sleep(SHARE_RETRY_MS, shutdown);
+    }
+    return isStored && this.#isShared;
   }
 
   /** Returns whether nothing is left to store. */
