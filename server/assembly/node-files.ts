@@ -1,6 +1,7 @@
 // Opens a node's files, guards their space (../space/), and repairs them with `replaceLostData`. A node that finds damage takes a new incarnation, and
 // starts the affected groups empty, on a storage that leaves their files alone. It then asks its cluster to replace it (joining.ts).
-// Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up.
+// Once the cluster has done so, `Identity` moves the files aside, and the groups get new logs and catch up. An outdated directory
+// (../membership/outdated.ts) takes the same path, with all its groups.
 
 import { join } from "node:path";
 
@@ -13,6 +14,7 @@ import { engines } from "../group/engines.js";
 import { CloseTimeoutError, groupDirectory, type Group } from "../group/group.js";
 import { GroupStorage, type GroupStorageOptions } from "../group/storage.js";
 import { Identity } from "../identity/identity.js";
+import { isOutdated } from "../membership/outdated.js";
 import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
 import type { Peers } from "../peers/peers.js";
 import { SpaceGate } from "../space/gate.js";
@@ -34,6 +36,9 @@ export interface NodeFilesOptions {
 /** Each group keeps this many bytes of committed entries in memory, and streams a larger snapshot through its file. */
 const LOG_MEMORY_BYTES = 32 << 20;
 const SAMPLE_MS = 2000;
+const OUTDATED =
+  "this data directory is outdated, because the cluster has since replaced it by another; this node asks for a fresh copy, " +
+  "and keeps the files; check that its volume is mounted before it starts";
 const OUTLOOK = "this node asks its cluster for a fresh copy, and keeps the files; check the disk";
 
 export class NodeFiles {
@@ -86,8 +91,11 @@ export class NodeFiles {
     const { identity } = this;
     if (!config.enableDataPersistence) return;
     await this.space.keeper.open();
+    const isSuperseded = config.replaceLostData && (await isOutdated(identity, config.address, this.#options.peers()));
+    if (isSuperseded) await identity.noteOutdated(runtime);
     const nothingLost = config.replaceLostData ? await identity.replaceLost(groups, runtime) : null;
-    if (identity.isDamaged) logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
+    if (isSuperseded) logger.warn({ dir: identity.directory }, OUTDATED);
+    else if (identity.isDamaged) logger.error({ dir: identity.directory }, `${identity.damage}; ${OUTLOOK}`);
     // Wait for all groups even if one fails, so that those that did open can be closed.
     const results = await Promise.allSettled(groups.map((group) => this.#open(group)));
     for (const result of results) if (result.status === "rejected") throw result.reason as Error;

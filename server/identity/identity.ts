@@ -322,6 +322,22 @@ export class Identity {
     });
   }
 
+  /** Like `noteDamage`, for all groups of a directory that the cluster has replaced. Call it before any log is opened. */
+  noteOutdated(runtime: Runtime): Promise<void> {
+    return this.#change(async () => {
+      const damaged = await groupsWithLogs(this.directory, this.#disk);
+      this.#content = {
+        ...this.#content,
+        incarnation: randomIncarnation(runtime),
+        admitted: false,
+        groups: {},
+        damaged,
+      };
+      this.#state = this.#firstState();
+      this.#isTentative = true;
+    });
+  }
+
   /**
    * Persists the new incarnation of a damaged node, before the node asks to be replaced. Until then, a node whose files become
    * readable again starts as it was, so a passing fault of most disks does no harm. A damaged node.json stays until the cluster

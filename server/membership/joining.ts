@@ -21,6 +21,8 @@ import { Staying } from "./staying.js";
 
 /** How often a node repeats its request to be replaced. */
 const CHECK_MS = 1000;
+const REPLACING =
+  "asking the cluster to replace this node's lost data; if no disk was changed, check the node's volume";
 
 /** The replies of the intended cluster's admitted nodes in one polling round. */
 interface View {
@@ -172,7 +174,10 @@ export class Joining {
     const canChange = isChanged || reports.some(({ clusterVersion }) => supports(clusterVersion, "memberChanges"));
     const hasLost = reports.some(({ known }) => known !== null && known !== self.incarnation);
     const needsChange = canChange && hasLost && !this.#isHalfConfirmed(view);
-    if (state.name === "replacing" && mayBeListed && !needsChange) return this.#roundOf(view, founders);
+    if (state.name === "replacing" && mayBeListed && !needsChange) {
+      if (hasLost) this.#logOnce("warn", REPLACING);
+      return this.#roundOf(view, founders);
+    }
     if (state.name !== "waiting" && listed !== undefined && canChange) await this.#requestReplacement(view);
     else this.#logCommand(view);
     return null;
@@ -258,7 +263,7 @@ export class Joining {
     if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
       return;
     this.#requestedAtMs = nowMs;
-    this.#logOnce("info", "asking the cluster to replace this node's lost data");
+    this.#logOnce("warn", REPLACING);
     // The peers take turns, because one of them may be cut off from the leader.
     const { node } = reports[Math.floor(nowMs / CHECK_MS) % reports.length] as Report;
     const args = [addressText(config.address), this.#self.incarnation];

@@ -5,7 +5,15 @@ import type { MemberList } from "../../consensus/index.js";
 import { supports } from "../../service/internal.js";
 import { addressText } from "../config/address-text.js";
 import { displace, RemovedError } from "../identity/admission.js";
-import { mayBe, namesExactly, newestOf, provesRemoval, type Self, type Standing } from "../protocol/standing.js";
+import {
+  intendedOf,
+  mayBe,
+  namesExactly,
+  newestOf,
+  provesRemoval,
+  type Self,
+  type Standing,
+} from "../protocol/standing.js";
 import { listsOf, selfOf, type JoiningOptions, type Persist } from "./joining-options.js";
 import { addedAt } from "./member-state.js";
 import { Moves } from "./moves.js";
@@ -128,8 +136,8 @@ export class Staying {
     return nodes.map(textOf).includes(textOf(node)) ? [] : ["--nodes", [address, node].map(textOf).join(",")];
   }
 
-  #hasSuccessorHere({ lists }: Standing): boolean {
-    const successor = newestOf(lists).members.find(({ id }) => id === this.#self.id);
+  #hasSuccessorHere(standing: Standing): boolean {
+    const successor = intendedOf(standing).members.find(({ id }) => id === this.#self.id);
     return successor?.address === addressText(this.#options.config.address);
   }
 

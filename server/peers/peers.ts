@@ -336,9 +336,10 @@ export class Peers {
     const end = this.#connections.to(node)?.end;
     if (end === undefined) return null;
     const deadline = { timeoutMs: ADMIN_TIMEOUT_MS };
-    // A connection that was opened for this call may need longer than a call waits for it.
+    // A connection that was opened for this call, or by a node that is still starting, may need longer than a call waits for it.
     const { status, error } = end.state();
-    if (status === "connecting" && error === null && !this.#peers.some((peer) => peer.end === end)) {
+    const isNew = this.#logs.length === 0 || !this.#peers.some((peer) => peer.end === end);
+    if (status === "connecting" && error === null && isNew) {
       await end.ready(deadline);
     }
     return withDeadline(this.#clock, method, deadline, groupEnd(end, NODE_GROUP).call<R>(method, args));

@@ -51,6 +51,11 @@ export function newestOf(lists: readonly MemberList[]): MemberList {
   return lists.reduce((newest, list) => (list.generation >= newest.generation ? list : newest), none);
 }
 
+/** Returns the members that a peer's cluster has, or is changing to. During a replacement, its lists may have neither node. */
+export function intendedOf({ lists, desired }: Standing): MemberList {
+  return newestOf(desired === null ? lists : [...lists, desired]);
+}
+
 /** Whether `list` has exactly this incarnation. An unknown one does not count: it may stand for a disk that is lost. */
 export function namesExactly(list: MemberList | null, self: Self): boolean {
   return list?.members.some((member) => isExactly(member, self)) === true;
