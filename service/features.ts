@@ -46,6 +46,8 @@ export const SINCE = {
   independentWitnesses: 4,
   /** The source's replicas confirm a shard's digest before its move is published. */
   confirmedMoves: 4,
+  /** A move or an abandon reserves disk space at its target. */
+  diskClaims: 4,
 } as const;
 
 export type Feature = keyof typeof SINCE;

@@ -21,6 +21,7 @@ export const ShardKind = {
   export: 27,
   activate: 28,
   resume: 29,
+  claim: 32,
 } as const;
 
 /** The shard number and the epoch under which a group keeps the shard map. The map never moves. */
@@ -94,6 +95,8 @@ export type ShardCommand = Routed<WriteOp> | AdminCommand;
 
 export type ShardQuery =
   | Routed<Query | StreamQuery>
+  /** Reserves disk space for a shard that will arrive at this epoch, and returns whether it fits. It needs cluster version 4. */
+  | readonly [kind: typeof ShardKind.claim, shard: number, epoch: number, bytes: number]
   /** Returns a `GroupReport`. */
   | readonly [kind: typeof ShardKind.report]
   /** Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. */
@@ -148,6 +151,8 @@ export interface ShardReport {
   readonly bytes: number;
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
+  /** The size of the history, which moves with the shard. Releases before 0.4.0 omit it. */
+  readonly historyBytes?: number;
   /** The shard's revision. It rises by one with each write, so two reports give the write rate. */
   readonly revision: number;
   /** The queries that this server has answered since the shard arrived or the server started. */
@@ -167,6 +172,8 @@ export interface GroupReport {
   readonly freeKeys: number | null;
   /** The capacity that is left on V8's heap, if that has a limit of its own. */
   readonly freeHeapBytes?: number;
+  /** How many more bytes of state the disks of a majority can take, if they have a fixed size. Releases before 0.4.0 omit it. */
+  readonly freeDiskBytes?: number;
   /** Set while the group refuses writes, and so installs, for lack of disk space. */
   readonly isDiskFull?: true;
   /** The largest part that the group's log takes. */
@@ -220,6 +227,7 @@ const COMMAND_FIELDS: Fields = new Map([
 ]);
 
 const QUERY_FIELDS: Fields = new Map([
+  [ShardKind.claim, [isShard, isEpoch, isCount]],
   [ShardKind.report, []],
   [ShardKind.export, [isShard, isEpoch, isCount, isEpoch]],
 ]);

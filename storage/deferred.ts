@@ -105,8 +105,12 @@ export class DeferredStorage implements DurableStorage {
     else this.#waiting.push([write, done]);
   }
 
-  async take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-    if (this.#inner?.take !== undefined) return this.#inner.take(index, chunks);
+  async closeSuperseded(): Promise<void> {
+    await this.#inner?.closeSuperseded?.();
+  }
+
+  async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch?: boolean): Promise<SnapshotBlob> {
+    if (this.#inner?.take !== undefined) return this.#inner.take(index, chunks, isScratch);
     const parts: Uint8Array[] = [];
     for await (const chunk of chunks) parts.push(chunk.slice());
     return new SnapshotBlob(parts);

@@ -1,6 +1,6 @@
 import type { Disk, DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull, isOutOfFiles, type CorruptLogError } from "./errors.js";
-import { DAMAGED, TEMPORARY } from "./format.js";
+import { KEPT_PREFIX, TEMPORARY } from "./format.js";
 
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const CHUNK_BYTES = 1024 * 1024;
@@ -9,8 +9,8 @@ export const CHUNK_BYTES = 1024 * 1024;
 export class Directory {
   readonly path: string;
   readonly disk: Disk;
-  /** The names of the files that are known to be damaged, and are still in use. */
-  readonly damaged = new Set<string>();
+  /** The names of the files that are known to be damaged, and are still in use, each with the prefix that it will be kept under. */
+  readonly damaged = new Map<string, string>();
   /** Called once for each damaged file. */
   onDamage: (error: CorruptLogError) => void = () => {};
 
@@ -29,7 +29,7 @@ export class Directory {
 
   noteDamage(name: string, error: CorruptLogError): void {
     if (this.damaged.has(name)) return;
-    this.damaged.add(name);
+    this.damaged.set(name, KEPT_PREFIX.scrub);
     this.onDamage(error);
   }
 
@@ -40,7 +40,7 @@ export class Directory {
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
       if (this.damaged.has(name)) {
-        await this.moveAside([name]);
+        await this.moveAside([name], this.damaged.get(name));
       } else {
         await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
         await this.syncNames();
@@ -49,18 +49,18 @@ export class Directory {
     }
   }
 
-  /** Returns `damaged-`, or `damaged-2-` and so on if an earlier repair has used that prefix for one of these names. */
-  async damagedPrefixFor(names: readonly string[]): Promise<string> {
+  /** Returns `base`, followed by `2-` and so on if an earlier repair has used that prefix for one of these names. */
+  async damagedPrefixFor(names: readonly string[], base: string = KEPT_PREFIX.any): Promise<string> {
     const taken = new Set(await this.retryable(() => this.disk.list(this.path)));
     const isFree = (prefix: string): boolean => names.every((name) => !taken.has(prefix + name));
-    let prefix = DAMAGED;
-    for (let number = 2; !isFree(prefix); number++) prefix = `${DAMAGED}${number}-`;
+    let prefix = base;
+    for (let number = 2; !isFree(prefix); number++) prefix = `${base}${number}-`;
     return prefix;
   }
 
   /** Gives damaged files names that no release reads, durably. @throws DiskFullError if some remain; retry later. */
-  async moveAside(names: readonly string[]): Promise<void> {
-    const prefix = await this.damagedPrefixFor(names);
+  async moveAside(names: readonly string[], base?: string): Promise<void> {
+    const prefix = await this.damagedPrefixFor(names, base);
     for (const name of names) {
       const to = this.pathOf(prefix + name);
       await this.retryable(() => this.disk.rename(this.pathOf(name), to).catch(ignoreAbsence));

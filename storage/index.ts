@@ -11,6 +11,7 @@ export {
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./deferred.js";
 export { coalesce, Directory, writeAll } from "./files.js";
+export { KEPT_PREFIX } from "./format.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";

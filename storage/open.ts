@@ -3,7 +3,7 @@ import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
 import { CorruptLogError, DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
 import { Directory, writeAll } from "./files.js";
-import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
+import { checksum, KEPT_PREFIX, oldSnapshotName, segmentName, snapshotName } from "./format.js";
 import { type Checksum, EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
 import { storageLimits, type StorageLimits } from "./limits.js";
 import type { LogReader } from "./log-reader.js";
@@ -214,7 +214,7 @@ async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment
 
 /** Removes temporary files, superseded snapshots and files in the old format. */
 async function removeObsolete(directory: Directory, { names, oldSegments, snapshots }: Survey): Promise<string[]> {
-  for (const { name, problem } of snapshots) if (problem !== null) directory.damaged.add(name);
+  for (const { name, problem } of snapshots) if (problem !== null) directory.damaged.set(name, KEPT_PREFIX.scrub);
   // Sync the directory before removing files, because a rename by the previous process may not be durable yet.
   await directory.disk.syncDirectory(directory.path);
   const removed = [

@@ -58,6 +58,11 @@ export class Reserve {
     };
   }
 
+  /** The space that the reserve and this node's unfinished snapshots take together. */
+  get heldBytes(): number {
+    return this.bytes + this.#snapshotBytes;
+  }
+
   /** Finds the reserve of an earlier run. One that is missing or cannot be opened counts as empty. */
   load(): Promise<void> {
     return this.#inTurn(async () => {

@@ -96,6 +96,7 @@ export class Snapshots {
   #isReceiving = false;
   /** The snapshots whose first chunk `receive` has seen. A write is repeated after a full disk, but must not begin again. */
   readonly #begun = new WeakSet<SnapshotBlob>();
+  readonly #scratch = new WeakSet<NewSnapshot>();
   #count = 0;
   /** The file names of superseded snapshots that have yet to be removed. */
   #old: string[] = [];
@@ -116,11 +117,20 @@ export class Snapshots {
     };
   }
 
-  /** Streams a snapshot to a temporary file for `save` to commit. @throws DiskFullError after removing the file. */
-  async take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+  /**
+   * Streams a snapshot to a temporary file for `save` to commit. A scratch file is never saved: it is pinned until its reader
+   * releases it, and then makes room for the next snapshot. @throws DiskFullError after removing the file.
+   */
+  async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch = false): Promise<SnapshotBlob> {
+    const isSpent = (one: NewSnapshot): boolean => this.#scratch.has(one) && !one.file.isPinned;
+    if (this.#taken.some(isSpent)) await this.#discard(isSpent);
     const taken = await NewSnapshot.write(this.#directory, index, chunks, `-${++this.#count}`);
     const data = (taken.data = SnapshotBlob.inFile(taken.file, taken.checksums.length));
     data.checksum = taken.checksums.total;
+    if (isScratch) {
+      this.#scratch.add(taken);
+      data.pin();
+    }
     // A snapshot from another server was installed meanwhile, so this one will never be saved.
     if (index <= (this.newest?.index ?? 0)) await taken.abandon();
     else this.#taken.push(taken);
@@ -191,6 +201,13 @@ export class Snapshots {
       else await old.close();
       old.wasRead = false;
     }
+  }
+
+  /** Closes the superseded snapshots that are open only for followers, whose transfers then begin again with the newest. */
+  async closeSuperseded(): Promise<void> {
+    const superseded = this.#files.slice(0, -1).filter(({ isPinned }) => !isPinned);
+    this.#files = this.#files.filter((file) => !superseded.includes(file));
+    for (const file of superseded) await file.close();
   }
 
   /** Removes the temporary snapshots that `isObsolete` selects. */

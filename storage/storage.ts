@@ -3,7 +3,7 @@ import { Contents, sizeOfRow } from "./contents.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogError } from "./errors.js";
 import type { Directory } from "./files.js";
-import { segmentName, snapshotName } from "./format.js";
+import { KEPT_PREFIX, segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
 import type { RecoveredStorage } from "./recovered.js";
 import { chunkOf } from "./paging.js";
@@ -149,8 +149,9 @@ export class WalStorage implements DurableStorage {
 
   condemn(): void {
     const { newest } = this.#snapshots;
-    if (newest !== null) this.#directory.damaged.add(snapshotName(newest.index));
-    for (const { sequence } of this.#wal.segments) this.#directory.damaged.add(segmentName(sequence));
+    if (newest !== null) this.#directory.damaged.set(snapshotName(newest.index), KEPT_PREFIX.rebuild);
+    for (const { sequence } of this.#wal.segments)
+      this.#directory.damaged.set(segmentName(sequence), KEPT_PREFIX.rebuild);
     this.#rotateSoon = true;
   }
 
@@ -159,6 +160,10 @@ export class WalStorage implements DurableStorage {
     this.#wal.endRetention();
     this.#pauses.endAll();
     this.#tidy();
+  }
+
+  closeSuperseded(): Promise<void> {
+    return this.#snapshots.closeSuperseded();
   }
 
   get closedIndex(): number | null {
@@ -306,17 +311,17 @@ export class WalStorage implements DurableStorage {
     this.#announced = null;
   }
 
-  take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-    const taken = this.#take(index, chunks);
+  take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch = false): Promise<SnapshotBlob> {
+    const taken = this.#take(index, chunks, isScratch);
     this.#taking = taken.catch(() => {});
     return taken;
   }
 
-  async #take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+  async #take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch: boolean): Promise<SnapshotBlob> {
     await this.#taking;
     const source: { error?: unknown } = {};
     try {
-      return await this.#snapshots.take(index, this.#whileOpen(chunks, source));
+      return await this.#snapshots.take(index, this.#whileOpen(chunks, source), isScratch);
     } catch (error) {
       if (error instanceof DiskFullError || error === source.error) throw error;
       this.#fail(error);

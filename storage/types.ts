@@ -81,10 +81,10 @@ export interface Storage {
   stateSize(): number;
   /**
    * Optional. Streams the snapshot up to `index` to disk, so that it need not be held in memory. A `write` with the returned
-   * blob commits it; a later call or a restart discards it.
+   * blob commits it; a later call or a restart discards it. With `isScratch`, the blob is only read, and stays until it is released.
    * @throws DiskFullError after discarding the partial snapshot.
    */
-  take?(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
+  take?(index: number, chunks: AsyncIterable<Uint8Array>, isScratch?: boolean): Promise<SnapshotBlob>;
   /** @internal Present if the storage was opened with this option. See paging.ts. */
   readonly [Internal.paging]?: Paging | undefined;
 }

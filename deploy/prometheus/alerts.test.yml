@@ -333,6 +333,19 @@ tests:
           - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
             exp_annotations:
               summary: "The state of a has differed from the majority's. It rebuilds by itself; check its memory."
+  - name: KvraftRepeatedRebuilds
+    interval: 1m
+    input_series:
+      - series: 'kvraft_rebuilds{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x9 0x9 1x60
+    alert_rule_test:
+      - { alertname: KvraftRepeatedRebuilds, eval_time: 29m, exp_alerts: [] }
+      - alertname: KvraftRepeatedRebuilds
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "The state of a has been rebuilt repeatedly within a day. Replace the machine, or look for a bug in your state machine."
   - name: KvraftReplicasConflict
     interval: 1m
     input_series:

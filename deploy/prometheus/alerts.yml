@@ -100,6 +100,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The state of {{ $labels.instance }} has differed from the majority's. It rebuilds by itself; check its memory."
+      - alert: KvraftRepeatedRebuilds
+        # The count starts over at a restart, which increase() allows for. It extrapolates, so one rebuild may count a little more.
+        expr: increase(kvraft_rebuilds[1d]) > 1.5
+        labels: { severity: critical }
+        annotations:
+          summary: "The state of {{ $labels.instance }} has been rebuilt repeatedly within a day. Replace the machine, or look for a bug in your state machine."
       - alert: KvraftReplicasConflict
         expr: kvraft_replicas_conflict == 1
         labels: { severity: critical }

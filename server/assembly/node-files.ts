@@ -19,6 +19,7 @@ import { timedDisk, type GroupObserver } from "../monitoring/observer.js";
 import type { Peers } from "../peers/peers.js";
 import { SpaceGate } from "../space/gate.js";
 import { GroupSpace } from "../space/group-space.js";
+import { KeptFiles } from "../space/kept-files.js";
 
 export interface NodeFilesOptions {
   readonly config: ResolvedNode;
@@ -56,6 +57,7 @@ export class NodeFiles {
     this.#options = options;
     this.reserve = new Reserve(dir, disk);
     this.space = new SpaceGate({ reserve: this.reserve, dir, myid: config.myid, peers, clock: runtime.clock, logger });
+    this.space.keeper.kept.push(new KeptFiles({ dir, disk, clock: runtime.clock, logger }));
   }
 
   get identity(): Identity {
@@ -73,10 +75,12 @@ export class NodeFiles {
   adopt(group: Group, takesSnapshots: boolean): Group {
     const { clock } = this.#options.runtime;
     const storage = this.#storages.get(group.name);
-    if (storage !== undefined)
-      this.space.keeper.groups.push(
-        new GroupSpace(group, storage.durable, takesSnapshots, clock, this.#options.logger),
-      );
+    if (storage === undefined) return group;
+    const { logger } = this.#options;
+    const { keeper } = this.space;
+    const replica = { group, storage: storage.durable };
+    keeper.groups.push(new GroupSpace(group, storage.durable, takesSnapshots, clock, logger));
+    keeper.kept.push(new KeptFiles({ dir: storage.dir, disk: this.reserve.disk, replica, clock, logger }));
     return group;
   }
 
@@ -155,11 +159,12 @@ export class NodeFiles {
     }
   }
 
-  /** An idle node writes nothing, so no failed write would show that its disk is full. */
+  /** An idle node writes nothing, so no failed write would show that its disk is full. An operator may delete kept files at any time. */
   sampleFreeSpace(signal: AbortSignal): Promise<unknown> {
     return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {
       const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);
       this.freeBytes = Number.isFinite(bytes) ? bytes : undefined;
+      for (const kept of this.space.keeper.kept) if (!signal.aborted) await kept.survey();
     });
   }
 

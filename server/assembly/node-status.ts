@@ -7,6 +7,7 @@ import { addedAt, takesPart, type MemberState } from "../membership/member-state
 import type { Sample } from "../monitoring/rates.js";
 import { hasItsPlace } from "../protocol/standing.js";
 import type { GroupStatus, NodeStatus } from "../protocol/status.js";
+import { keptFilesStatus } from "../space/kept-files.js";
 import type { NodeParts } from "./node-parts.js";
 
 /** The parts that a node's status describes. */
@@ -58,6 +59,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const isUsed = unlisted !== undefined && (supports(clusterVersion, "memberChanges") || unlisted.failure !== null);
   const state = currentState(parts);
   const changeWaitsFor = parts.system.announcements.obstacle();
+  const keptFiles = keptFilesStatus(parts.files.space.keeper.kept);
   const previousSecret = parts.rotation.status();
   return {
     id: parts.id,
@@ -78,6 +80,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     freeDiskBytes: parts.files.freeBytes ?? null,
     diskSpace: parts.files.space.keeper.state,
     reserveBytes: parts.files.reserve.bytes,
+    ...(keptFiles && { keptFiles }),
     isDamaged: parts.identity.isDamaged,
     damageFound: parts.identity.damageFound,
     engine: parts.config.engine,

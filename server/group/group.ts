@@ -134,6 +134,7 @@ export class Group {
         for (const listener of this.#shardListeners) listener();
       };
       this.kv.isDiskFull = () => space.refusesWrites(name);
+      this.kv.diskRoom = () => space.roomFor(name);
       this.own = null;
       this.#serveStore(this.kv, state.audit);
     } else {

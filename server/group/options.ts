@@ -41,6 +41,7 @@ export interface GroupSpaceGate {
   stepFor<C>(group: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined;
   hasRoomForHistory(bytes: number): boolean;
   refusesWrites(group: string): boolean;
+  roomFor(group: string): number;
 }
 
 /** The consensus engine of a group, and its limits. */

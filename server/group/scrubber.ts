@@ -95,7 +95,10 @@ export class Scrubber {
       await poll(clock, { intervalMs: POLL_MS, timeoutMs, signal }, isRepaired);
     }
     this.#repairing = undefined;
-    logger.warn({ group }, 'the damaged files are replaced, and kept under names that begin with "damaged-"');
+    logger.warn(
+      { group },
+      'the damaged files are replaced, and kept under names that begin with "damaged-" while there is room',
+    );
   }
 
   /** Only a later index can replace a snapshot, and only a write begins a new segment. So an idle group first needs an entry. */

@@ -36,7 +36,9 @@ export function findingsOf(health: Health): Finding[] {
       ...historyFindings(samples, name),
     ]),
     ...nodeErrors(health, outage.length > 0),
-    ...samples.flatMap(({ status }) => (status === null ? [] : [...spaceOf(status), ...versionNotes(status)])),
+    ...samples.flatMap(({ status }) =>
+      status === null ? [] : [...spaceOf(status), ...keptFilesOf(status), ...versionNotes(status)],
+    ),
     ...warnings.map((text): Finding => ({ severity: "warning", text })),
     ...rotationNotes(samples),
   ];
@@ -149,6 +151,16 @@ function spaceOf({ id, diskSpace }: NodeStatus): Finding[] {
   if (diskSpace !== "freeing") return [];
   const text = `node ${id} is short of disk space, and is freeing its log`;
   return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];
+}
+
+function keptFilesOf({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {
+  if (keptFiles === undefined || keptFiles.operatorCount === 0) return [];
+  const { operatorBytes, operatorCount, operatorPaths } = keptFiles;
+  const more = operatorCount > operatorPaths.length ? `, and ${count(operatorCount - operatorPaths.length)} more` : "";
+  const text = `node ${id} keeps ${bytes(operatorBytes)} of old files that only an operator deletes: ${operatorPaths.join(", ")}${more}`;
+  const advice =
+    'they may be the last copy of some data, so delete them once "kvraft verify" passes and you miss nothing';
+  return [{ severity: diskSpace === "ok" ? "note" : "warning", text, advice, node: id }];
 }
 
 function versionNotes(status: NodeStatus): Finding[] {

@@ -172,6 +172,16 @@ export interface NodeStatus {
   readonly diskSpace?: DiskSpace;
   /** The part of `freeDiskBytes` that the node holds in reserve. Release 0.2.0 omits it. */
   readonly reserveBytes?: number;
+  /** The files that repairs have set aside, sampled every two seconds. It is omitted if there are none, and before release 0.4.0. */
+  readonly keptFiles?: {
+    /** The size of all these files. */
+    readonly bytes: number;
+    /** The size and the number of those that only an operator deletes, because they may be the last copy. */
+    readonly operatorBytes: number;
+    readonly operatorCount: number;
+    /** The paths of the ten largest of those. */
+    readonly operatorPaths: readonly string[];
+  };
   /** Whether the node has started with damaged files, and waits for its cluster to replace it. Release 0.2.0 omits it. */
   readonly isDamaged?: boolean;
   /** How often the node has found damage at its start, or later in node.json. Release 0.2.0 omits it. */

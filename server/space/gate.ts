@@ -1,10 +1,12 @@
 // Admission control by disk space. The leader lets a write that adds data into the log only if it and a majority have room for it.
 // Otherwise the write would block their logs, and with them the deletes that could make room. A node that is short of space tells its
 // peers so at every tick, and hands its groups to one that is not. A node of release 0.2.0 ignores that, and counts as having room.
+// Any other node with a disk of a fixed size reports how much room it has, for the shards that may move there. Release 0.3.0 reads that as "ok".
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { ignoreExpected } from "../../runtime/index.js";
 import { Status, type Denial, type Reply, type Step, type Write } from "../../service/internal.js";
+import { ShardKind, type ShardCommand } from "../../shards/internal.js";
 import { sizeOf } from "../../storage/index.js";
 import { reportTo } from "../../transport/index.js";
 import { USERS_GROUP } from "../config/settings.js";
@@ -31,6 +33,8 @@ interface Pending {
   readonly group: Group;
   readonly indexes: readonly number[];
   readonly bytes: number;
+  /** Whether it only has parts of arriving shards, which may use the space that is claimed for them. */
+  readonly isArrival: boolean;
   readonly sinceMs: number;
   readonly submit: () => Reply | Promise<Reply>;
   readonly resolve: (reply: Reply | Promise<Reply>) => void;
@@ -43,6 +47,8 @@ export class SpaceGate {
   readonly #options: GateOptions;
   /** The peers that are short of space, by id. */
   readonly #reports = new Map<number, { readonly state: DiskSpace; readonly atMs: number }>();
+  /** The room that peers have reported, by id. */
+  readonly #rooms = new Map<number, { readonly bytes: number; readonly atMs: number }>();
   #reported: DiskSpace = "ok";
   #shortSinceMs = 0;
   #waiting: Pending[] = [];
@@ -66,6 +72,7 @@ export class SpaceGate {
         const id = Number(caller?.name);
         if (state === "freeing" || state === "full") this.#reports.set(id, { state, atMs: options.clock.now() });
         else this.#reports.delete(id);
+        if (typeof state === "number") this.#rooms.set(id, { bytes: state, atMs: options.clock.now() });
         this.#release();
         return true;
       },
@@ -88,6 +95,18 @@ export class SpaceGate {
     return group !== undefined && typeof this.#verdictOn(group, 0) === "object";
   }
 
+  /** Returns by how much a group that this node leads can grow on the disks of a majority. It is Infinity if that is unknown. */
+  roomFor(name: string): number {
+    const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
+    if (group === undefined) return Infinity;
+    const roomOf = (id: number): number =>
+      this.#stateOf(id) === "full" ? 0 : (this.#rooms.get(id)?.bytes ?? Infinity);
+    const claimedElsewhere = this.#claimedBytes() - (group.kv?.diskClaims.bytes ?? 0);
+    const rooms = [this.keeper.roomBytes, ...activeFollowersOf(group).map(roomOf)].sort((a, b) => b - a);
+    const majority = Math.floor(votersOf(group).length / 2) + 1;
+    return Math.max(0, Math.min(...rooms.slice(0, majority)) - claimedElsewhere);
+  }
+
   /** Returns the step that admits the writes of a group. */
   stepFor<C>(name: string, addsNoData: (command: C) => boolean): Step<Write<C>> | undefined {
     // Users and members must stay changeable, because a change of members is a way out.
@@ -96,26 +115,38 @@ export class SpaceGate {
       const group = this.#guarded(name);
       const data = group && dataIn(request, addsNoData);
       if (!group || !data) return next(request);
+      const isPart = (index: number): boolean => (request.calls[index] as ShardCommand)[0] === ShardKind.install;
+      const isArrival = group.kv !== null && data.indexes.every(isPart);
+      if (isArrival) group.kv?.diskClaims.renew();
       return new Promise<Reply>((resolve) => {
-        const write = { group, ...data, sinceMs: this.#options.clock.now(), submit: () => next(request), resolve };
+        const write = {
+          group,
+          ...data,
+          isArrival,
+          sinceMs: this.#options.clock.now(),
+          submit: () => next(request),
+          resolve,
+        };
         // A write does not overtake those that wait, or a large one might wait forever.
-        if (this.#waiting.some((each) => each.group === group) || !this.#decide(write)) this.#waiting.push(write);
+        // A part does, because they may be waiting for the end of its claim.
+        if ((!isArrival && this.#waiting.some((each) => each.group === group)) || !this.#decide(write))
+          this.#waiting.push(write);
         if (this.#waiting.length > 0) this.keeper.check();
       });
     };
   }
 
-  /** Returns a group if this node leads it, and any node is short of space. */
+  /** Returns a group if this node leads it, and any node is short of space or a shard has claimed some. */
   #guarded(name: string): Group | undefined {
-    if (!this.keeper.isTight && this.#reports.size === 0) return undefined;
+    if (!this.keeper.isTight && this.#reports.size === 0 && this.#claimedBytes() === 0) return undefined;
     const group = this.keeper.groups.find((each) => each.group.name === name)?.group;
     return group?.isLeader === true ? group : undefined;
   }
 
   /** Submits or refuses a write. Returns false if it has to wait. */
-  #decide({ group, indexes, bytes, sinceMs, submit, resolve }: Pending): boolean {
+  #decide({ group, indexes, bytes, isArrival, sinceMs, submit, resolve }: Pending): boolean {
     const { clock, myid } = this.#options;
-    const verdict = group.isLeader ? this.#verdictOn(group, bytes) : "admit";
+    const verdict = group.isLeader ? this.#verdictOn(group, bytes, !isArrival) : "admit";
     if (verdict === "admit") {
       this.#admittedBytes += bytes;
       const reply = new Promise<Reply>((settle) => settle(submit()));
@@ -132,7 +163,7 @@ export class SpaceGate {
     return true;
   }
 
-  #verdictOn(group: Group, bytes: number): "admit" | "wait" | { why: string } {
+  #verdictOn(group: Group, bytes: number, heedsClaims = false): "admit" | "wait" | { why: string } {
     const { myid } = this.#options;
     const { keeper } = this;
     const voters = votersOf(group);
@@ -145,10 +176,21 @@ export class SpaceGate {
       return { why: `the ${whose} full` };
     }
     if (keeper.state !== "ok" || (having("freeing").length > 0 && !isMajority(having("ok")))) return "wait";
+    // The claim soon ends or becomes state, and only then is it certain whether this write fits.
+    if (heedsClaims && this.#claimedBytes() > 0) {
+      const unclaimedBytes = this.roomFor(group.name) - (group.kv?.diskClaims.bytes ?? 0);
+      if (this.#admittedBytes + bytes > unclaimedBytes) return "wait";
+    }
     if (keeper.covers(this.#admittedBytes + bytes)) return "admit";
     return bytes > keeper.largestWrite
       ? { why: `the disk of node ${myid} is too full for ${bytes} more bytes` }
       : "wait";
+  }
+
+  #claimedBytes(): number {
+    let bytes = 0;
+    for (const { group } of this.keeper.groups) bytes += group.kv?.diskClaims.bytes ?? 0;
+    return bytes;
   }
 
   #stateOf(id: number): DiskSpace {
@@ -158,24 +200,33 @@ export class SpaceGate {
   #release(): void {
     const held = new Set<Group>();
     this.#waiting = this.#waiting.filter((write) => {
-      const isWaiting = (held.has(write.group) && !this.#isStopped) || !this.#decide(write);
+      const isWaiting = (held.has(write.group) && !write.isArrival && !this.#isStopped) || !this.#decide(write);
       if (isWaiting) held.add(write.group);
       return isWaiting;
     });
   }
 
   #onChange(isTick: boolean): void {
-    const { clock, peers } = this.#options;
+    const { clock } = this.#options;
     const { state } = this.keeper;
     const nowMs = clock.now();
     if (this.#reported === "ok") this.#shortSinceMs = nowMs;
     if (state !== this.#reported || (isTick && state !== "ok")) {
-      for (const id of peers().ids) void peers().call(id, `${SPACE_SERVICE}.Report`, state);
+      this.#tellPeers(state);
       if (state === "full" || (state === "freeing" && nowMs >= this.#shortSinceMs + PATIENCE_MS)) this.#handOver();
+    } else if (isTick) {
+      const { roomBytes } = this.keeper;
+      if (roomBytes < Infinity) this.#tellPeers(roomBytes);
     }
     this.#reported = state;
-    for (const [id, { atMs }] of this.#reports) if (nowMs >= atMs + REPORT_MS) this.#reports.delete(id);
+    for (const reports of [this.#reports, this.#rooms])
+      for (const [id, { atMs }] of reports) if (nowMs >= atMs + REPORT_MS) reports.delete(id);
     this.#release();
+  }
+
+  #tellPeers(report: DiskSpace | number): void {
+    const peers = this.#options.peers();
+    for (const id of peers.ids) void peers.call(id, `${SPACE_SERVICE}.Report`, report);
   }
 
   /** Transfers each group to a follower with room, if those are a majority. A transfer that fails is repeated at the next tick. */

@@ -1,4 +1,5 @@
 import { ignoreExpected, poll, type Clock } from "../../runtime/index.js";
+import { MAP_SHARD } from "../../shards/internal.js";
 import { DiskFullError, type DurableStorage } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { Group } from "../group/group.js";
@@ -72,8 +73,13 @@ export class GroupSpace {
     return historyBytes > OVERHEAD_BYTES && this.#storage.stats().snapshotBytes > this.neededBytes;
   }
 
+  /** A snapshot also holds the shard map and the parts of arriving shards, which the store's status leaves out. */
   get #stateBytes(): number {
-    return this.group.kv?.status().bytes ?? 0;
+    const { kv } = this.group;
+    if (kv === null) return 0;
+    let bytes = kv.status().bytes + (kv.group.slots.get(MAP_SHARD)?.store?.bytes ?? 0);
+    for (const { arrival } of kv.group.slots.values()) bytes += arrival?.received ?? 0;
+    return bytes;
   }
 
   /**
@@ -109,6 +115,11 @@ export class GroupSpace {
     await this.#until(() => service.lastApplied > snapshotIndex, signal);
     await this.compactEarly(signal);
     if (this.#storage.stats().snapshotIndex > snapshotIndex) this.#leanIndex = this.#storage.stats().snapshotIndex;
+  }
+
+  /** A removed snapshot takes space for as long as it is open. */
+  async closeSuperseded(): Promise<void> {
+    await this.#storage.closeSuperseded?.();
   }
 
   #until(isDone: () => boolean, signal: AbortSignal): Promise<unknown> {

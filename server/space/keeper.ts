@@ -2,13 +2,15 @@
 //
 // The node holds a reserve (storage/reserve.ts) for the next snapshot of each group, plus a margin for the log. While space is ample,
 // the reserve follows the state in the background. While it is tight, a write is admitted only once the reserve covers it (gate.ts).
-// If the reserve cannot be filled, the node is "freeing": it replaces its logs with snapshots. If that is not enough, it is "full".
+// If the reserve cannot be filled, the node is "freeing": it deletes the files that repairs have kept (kept-files.ts), and replaces
+// its logs with snapshots. If that is not enough, it is "full".
 
 import { ignoreExpected, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Reserve } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { DiskSpace } from "../protocol/status.js";
 import type { GroupSpace } from "./group-space.js";
+import type { KeptFiles } from "./kept-files.js";
 
 export const TICK_MS = 500;
 /** The margin is this fraction of the snapshots, so that a disk that is nearly full is not rewritten after every few writes. */
@@ -45,6 +47,7 @@ export class SpaceKeeper {
   /** The largest write for which the last check could make room, if it failed to meet the demand. */
   largestWrite = Infinity;
   readonly groups: GroupSpace[] = [];
+  readonly kept: KeptFiles[] = [];
   readonly #options: KeeperOptions;
   readonly #stopped = new AbortController();
   #timer: TimerHandle | undefined;
@@ -53,6 +56,8 @@ export class SpaceKeeper {
   #shortageAtMs = -Infinity;
   #shortSinceMs = 0;
   #freeBytes = Infinity;
+  /** The space that the groups' files and the reserve have or could get, as of the last check. */
+  #budgetBytes = Infinity;
   /** Whether the latest snapshot was begun with a history that the reserve does not cover. */
   #keepsLargeHistory = false;
   #writtenBytes = 0;
@@ -103,6 +108,14 @@ export class SpaceKeeper {
     return !this.isTight || this.#options.reserve.bytes >= needed + marginOf(needed) + WRITE_FACTOR * bytes;
   }
 
+  /** By how much the state can grow before the disk is full. The budget must hold two sets of snapshots and two margins. */
+  get roomBytes(): number {
+    if (this.#budgetBytes === Infinity) return Infinity;
+    const half = this.kept.reduce((sum, { freeableBytes }) => sum + freeableBytes, this.#budgetBytes) / 2;
+    const largestState = Math.min(half - MIN_MARGIN_BYTES, half / (1 + MARGIN_FRACTION));
+    return Math.max(0, Math.floor(largestState - this.#neededBytes()));
+  }
+
   /** Whether a snapshot may hold a history of this size. The reserve has no room for a large one, and no write depends on it. */
   hasRoomForHistory(bytes: number): boolean {
     const needed = this.#neededBytes();
@@ -144,6 +157,7 @@ export class SpaceKeeper {
   #judge(freeBytes: number | undefined): void {
     const needed = this.#neededBytes();
     this.#freeBytes = freeBytes ?? Infinity;
+    this.#budgetBytes = this.#freeBytes + this.#options.reserve.heldBytes + this.#fileBytes();
     this.isTight = this.#isDistrusted() || (freeBytes ?? 0) < AMPLE_BYTES + 2 * needed;
     this.#checkAfterBytes = this.isTight ? marginOf(needed) / 4 : AMPLE_CHECK_BYTES;
   }
@@ -162,6 +176,17 @@ export class SpaceKeeper {
       this.largestWrite = Infinity;
       return this.#compactEarly(freeBytes ?? Infinity, margin);
     }
+    const giveUpKeptFiles = async (): Promise<void> => {
+      for (const kept of this.kept) {
+        if (spare >= wanted && !this.#isBlocked()) return;
+        if (await kept.giveUp(this.#stopped.signal)) spare = await this.#fill(wanted);
+      }
+    };
+    // Deleting is cheaper than a snapshot, and may make the room for one.
+    if (this.kept.some(({ freeableBytes }) => freeableBytes > 0)) {
+      if (this.state === "ok") this.#enter("freeing");
+      await giveUpKeptFiles();
+    }
     const isSure = this.state === "full";
     for (const group of this.groups.toSorted((a, b) => b.logBytes - a.logBytes)) {
       if (spare >= wanted && !this.#isBlocked()) break;
@@ -172,15 +197,23 @@ export class SpaceKeeper {
       await group.compact(this.#stopped.signal);
       spare = await this.#fill(wanted);
     }
+    // The snapshots may have finished a repair, which has set more files aside.
+    await giveUpKeptFiles();
+    // This comes last, because it restarts the transfer to a follower.
+    if (spare < wanted) {
+      for (const group of this.groups) await group.closeSuperseded();
+      spare = await this.#fill(wanted);
+    }
+    const mayFreeMore = this.kept.some(({ isPending }) => isPending);
     const fits = spare >= 0 && !this.#isBlocked();
     this.#hasNoFloor ||= this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
-    this.largestWrite = spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
+    this.largestWrite = mayFreeMore || spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
     if (fits) return this.#enter("ok");
     if (this.state === "ok") this.#enter("freeing");
     // A log that is blocked although the reserve is complete may only have yet to retry.
     const mayPass = reserve.bytes < needed || spare >= wanted;
     const isInGrace = mayPass && this.#options.clock.now() < this.#shortSinceMs + GRACE_MS;
-    if (!isInGrace && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
+    if (!isInGrace && !mayFreeMore && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
   }
 
   /** Moves the reserve towards `bytes` in the background. A state that is still being loaded looks small, so the files count too. */
@@ -189,8 +222,7 @@ export class SpaceKeeper {
     this.largestWrite = Infinity;
     if (reserve.bytes < bytes)
       return reserve.fill(Math.min(bytes * (1 + MARGIN_FRACTION), reserve.bytes + AMPLE_GROWTH_BYTES));
-    const fileBytes = this.groups.reduce((sum, group) => sum + group.fileBytes, 0);
-    if (reserve.bytes > 2 * Math.max(bytes, fileBytes)) await reserve.trim(bytes);
+    if (reserve.bytes > 2 * Math.max(bytes, this.#fileBytes())) await reserve.trim(bytes);
   }
 
   /** Fills the reserve for the snapshots, two margins and `extra`. Returns by how much it exceeds the first two, or falls short. */
@@ -213,6 +245,10 @@ export class SpaceKeeper {
       // If this fails, a later check finds the node short, and reports the error of its own attempt.
       group.compactEarly(signal).catch(ignoreExpected).catch(report);
     }
+  }
+
+  #fileBytes(): number {
+    return this.groups.reduce((sum, group) => sum + group.fileBytes, 0);
   }
 
   #neededBytes(): number {
@@ -239,7 +275,7 @@ export class SpaceKeeper {
     const figures = { dir, reserveBytes: reserve.bytes, snapshotBytes: this.#neededBytes() };
     if (state === "freeing") logger.warn(figures, "disk space is short; replacing the logs with snapshots");
     if (state === "full") {
-      const remedy = 'delete keys, enlarge the disk, or remove other files, such as those named "damaged-*"';
+      const remedy = 'delete keys, enlarge the disk, or remove other files, such as those that "kvraft status" names';
       logger.error(figures, `the disk is full, and has no room for more data; ${remedy}`);
     }
     if (before === "full") logger.info(figures, "the disk has room for more data again");

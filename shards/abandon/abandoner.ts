@@ -60,7 +60,18 @@ export class Abandoner {
   }
 
   /** Carries out a plan whose configuration is the newest. Returns false if the map has changed, so that it needs a new plan. */
-  async run({ state: before, group, plan: { fates }, floor, saved, onFenced, onPlaced }: AbandonRun): Promise<boolean> {
+  async run({
+    state: before,
+    group,
+    plan: { fates, claims },
+    floor,
+    saved,
+    onFenced,
+    onPlaced,
+  }: AbandonRun): Promise<boolean> {
+    const targets = groupsOf(before);
+    for (const { to, report, ...size } of claims)
+      await this.#groups.claim(targets.get(to) as ShardGroup, report, { ...size, epoch: floor + 1 }, this.#request);
     if (!(await this.#records.fence(before, group, floor, fates, this.#call))) return false;
     onFenced();
     const state = await this.#readInTurn(group, floor);

@@ -9,7 +9,7 @@ import type { GroupReport, ShardReport } from "../protocol.js";
 /** The reports of the other groups that reply, by name. */
 export type Reports = ReadonlyMap<string, GroupReport>;
 
-export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes">;
+export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "historyBytes">;
 
 export type Fate =
   /** Only the lost group had the shard. Another group gets it empty, or from a backup. */
@@ -23,10 +23,19 @@ export type Fate =
   /** The other end of the shard's move may have the only copy, and does not reply. */
   | { readonly kind: "undecided"; readonly placement: Placement; readonly other: string };
 
+interface Claim {
+  readonly shard: number;
+  readonly bytes: number;
+  readonly to: string;
+  readonly report: GroupReport;
+}
+
 export interface AbandonPlan {
   /** The configuration without the lost group. It is that of the map if nothing has to change. */
   readonly config: ShardConfig;
   readonly fates: readonly Fate[];
+  /** The disk space to reserve for the shards, with the report of each one's target. */
+  readonly claims: readonly Claim[];
 }
 
 const NOTHING: Size = { keys: 0, bytes: 0 };
@@ -76,7 +85,11 @@ export function planAbandon(
     return { kind: "refill", placement, to: shards[shard] };
   });
   const isSame = !isMember && shards.every((owner, shard) => owner === left.shards[shard]);
-  return { config: isSame ? state.config : { ...left, number: state.config.number + 1, shards }, fates };
+  return {
+    config: isSame ? state.config : { ...left, number: state.config.number + 1, shards },
+    fates,
+    claims: targets.claims,
+  };
 }
 
 function isWholeCopy(copy: ShardReport, { shard, epoch }: Placement): boolean {
@@ -89,9 +102,17 @@ function isAbandoned({ abandoned = [], config }: ShardMapState, name: string): b
 
 /** The groups that reply, with the capacity that each has left. */
 class Targets {
+  readonly claims: Claim[] = [];
   readonly #config: ShardConfig;
   readonly #reports: Reports;
-  readonly #groups: { readonly name: string; keys: number; bytes: number; heapBytes: number; shards: number }[];
+  readonly #groups: {
+    readonly name: string;
+    keys: number;
+    bytes: number;
+    heapBytes: number;
+    diskBytes: number;
+    shards: number;
+  }[];
 
   constructor(config: ShardConfig, reports: Reports) {
     this.#config = config;
@@ -100,16 +121,26 @@ class Targets {
       const report = reports.get(name);
       if (report === undefined) return [];
       const shards = config.shards.filter((owner) => owner === name).length;
-      const { freeKeys, freeBytes, freeHeapBytes = Infinity } = report;
-      return { name, keys: freeKeys ?? Infinity, bytes: freeBytes ?? Infinity, heapBytes: freeHeapBytes, shards };
+      const { freeKeys, freeBytes, freeHeapBytes = Infinity, freeDiskBytes: diskBytes = Infinity } = report;
+      return {
+        name,
+        keys: freeKeys ?? Infinity,
+        bytes: freeBytes ?? Infinity,
+        heapBytes: freeHeapBytes,
+        diskBytes,
+        shards,
+      };
     });
   }
 
   /** Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError */
-  choose(shard: number, { keys, bytes, heapBytes = bytes }: Size, except: string | null): string {
+  choose(shard: number, { keys, bytes, heapBytes = bytes, historyBytes = 0 }: Size, except: string | null): string {
     const others = this.#groups.filter(({ name }) => name !== except);
+    // An install also frees the disk space of the parts that an interrupted one has left.
+    const diskBytesAt = (name: string): number =>
+      bytes + historyBytes - (this.#reports.get(name)?.shards.find((each) => each.shard === shard)?.bytes ?? 0);
     const roomy = others.filter((group) => {
-      if (this.#reports.get(group.name)?.isDiskFull) return false;
+      if (this.#reports.get(group.name)?.isDiskFull || diskBytesAt(group.name) > group.diskBytes) return false;
       const old = this.#copyAt(group.name, shard);
       const fitsHeap = heapBytes <= Math.max(0, group.heapBytes + (old.heapBytes ?? 0));
       return fitsHeap && keys <= Math.max(0, group.keys + old.keys) && bytes <= Math.max(0, group.bytes + old.bytes);
@@ -118,6 +149,9 @@ class Targets {
     const target = wanted ?? roomy.toSorted((a, b) => a.shards - b.shards)[0];
     if (target !== undefined) {
       const old = this.#copyAt(target.name, shard);
+      const report = this.#reports.get(target.name) as GroupReport;
+      this.claims.push({ shard, bytes: bytes + historyBytes, to: target.name, report });
+      target.diskBytes -= diskBytesAt(target.name);
       target.keys -= keys - old.keys;
       target.bytes -= bytes - old.bytes;
       target.heapBytes -= heapBytes - (old.heapBytes ?? 0);

@@ -2,11 +2,11 @@
 
 import { getOrMake, type CallOptions } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/internal.js";
-import { VersionError } from "../../service/internal.js";
+import { supports, VersionError } from "../../service/internal.js";
 import { VERSION_GATE } from "../../kvraft/internal.js";
 import { GroupLink, type GroupClient, type LinkOptions } from "../client/group-link.js";
 import type { ShardGroup } from "../config.js";
-import { GroupInUseError } from "../errors.js";
+import { GroupInUseError, MoveBlockedError } from "../errors.js";
 import type { ShardMapState } from "../map.js";
 import {
   Outcome,
@@ -15,6 +15,7 @@ import {
   type AdminCommand,
   type GroupReport,
   type ShardQuery,
+  type ShardReport,
 } from "../protocol.js";
 
 export class Groups {
@@ -55,6 +56,19 @@ export class Groups {
     await this.submit(group, [ShardKind.enroll, [store.id, group.name], config.shards.length, store.address], options);
     // The next report shows the reason if the group has refused.
     return this.enroll(state, group, options);
+  }
+
+  /** Reserves disk space for a shard, if the group's report says that it can. @throws MoveBlockedError */
+  async claim(
+    group: ShardGroup,
+    { clusterVersion = 0, freeDiskBytes }: GroupReport,
+    { shard, epoch, bytes }: Pick<ShardReport, "shard" | "epoch" | "bytes">,
+    options: CallOptions,
+  ): Promise<void> {
+    if (freeDiskBytes === undefined || bytes === 0 || !supports(clusterVersion, "diskClaims")) return;
+    if (await this.query<boolean>(group, [ShardKind.claim, shard, epoch, Math.ceil(bytes)], options)) return;
+    const what = `group ${group.name} cannot reserve ${bytes} bytes of disk space for shard ${shard}`;
+    throw new MoveBlockedError(`${what}; enlarge its disks, or wait until its other shards have arrived`);
   }
 
   /** Closes the links to all groups but these. No call to the others may be pending. */

@@ -33,7 +33,7 @@ export interface MoveEvent {
 /** The capacity that moves have claimed at their targets, by shard. A target's report lacks a shard until it is installed there. */
 export type Reservations = Map<
   number,
-  Required<Pick<ShardReport, "bytes" | "heapBytes" | "keys">> & { readonly to: string }
+  Required<Pick<ShardReport, "bytes" | "heapBytes" | "keys">> & { readonly to: string; readonly diskBytes: number }
 >;
 
 export interface MoveContext {
@@ -112,7 +112,11 @@ export class Move {
     const size = source && this.#find(source);
     // A target that does not reply stops the move here, while the shard still serves.
     const target = await this.#enroll();
-    if (size !== null) this.#reserve(size, target);
+    if (size !== null) {
+      this.#reserve(size, target);
+      const claim = { shard, epoch: size.epoch + 1, bytes: size.bytes + (size.historyBytes ?? 0) };
+      await this.#at(this.#to, this.#context.groups.claim(this.#to, target, claim, options));
+    }
     const isLive =
       source !== null &&
       [source, target].every(hasLiveMoves) &&
@@ -171,7 +175,7 @@ export class Move {
     let result = await (this.#isFrozen ? copy.step() : copy.catchUp());
     if (result === "caughtUp" && !this.#isFrozen) {
       // A shard may have outgrown its target during a long copy.
-      if (copy.offset > partBytes && (target.freeBytes ?? target.freeKeys) !== null) {
+      if (copy.offset > partBytes && (target.freeDiskBytes ?? target.freeBytes ?? target.freeKeys) !== null) {
         const size = this.#find(await this.#report(owner));
         if (size !== null) this.#reserve(size, await this.#atTarget((limits) => groups.report(this.#to, limits)));
         result = await copy.catchUp();
@@ -244,7 +248,7 @@ export class Move {
   }
 
   /** Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits. */
-  #reserve({ shard, bytes, heapBytes = bytes, keys }: ShardReport, target: GroupReport): void {
+  #reserve({ shard, bytes, heapBytes = bytes, historyBytes = 0, keys }: ShardReport, target: GroupReport): void {
     const { reservations } = this.#context;
     const to = this.#to.name;
     if (target.isDiskFull)
@@ -254,6 +258,10 @@ export class Move {
     let freeBytes = target.freeBytes ?? Infinity;
     let freeHeapBytes = target.freeHeapBytes ?? Infinity;
     let freeKeys = target.freeKeys ?? Infinity;
+    // The parts that have arrived have taken their disk space already.
+    const arrived = new Map(target.shards.map((each) => [each.shard, each.state === "arriving" ? each.bytes : 0]));
+    let freeDiskBytes = (target.freeDiskBytes ?? Infinity) + (arrived.get(shard) ?? 0);
+    const diskBytes = bytes + historyBytes;
     const counted = new Set(
       target.shards.flatMap((each) => (["serving", "installed"].includes(each.state) ? each.shard : [])),
     );
@@ -262,18 +270,20 @@ export class Move {
       freeBytes -= reserved.bytes;
       freeHeapBytes -= reserved.heapBytes;
       freeKeys -= reserved.keys;
+      freeDiskBytes -= Math.max(0, reserved.diskBytes - (arrived.get(other) ?? 0));
     }
     const limits = [
       [keys, freeKeys, "keys", "maxKeys"],
       [bytes, freeBytes, "bytes", "maxStateBytes"],
       [heapBytes, freeHeapBytes, "bytes on the heap", "--max-old-space-size"],
+      [diskBytes, freeDiskBytes, "bytes with its history", "disk space"],
     ] as const;
     for (const [needed, free, unit, setting] of limits) {
       if (needed <= Math.max(0, free)) continue;
       const what = `shard ${shard} has ${needed} ${unit}, but group ${to} has capacity for ${Math.max(0, free)}`;
       throw new MoveBlockedError(`${what}; raise its ${setting}, or move the shard to another group`);
     }
-    reservations.set(shard, { to, bytes, heapBytes, keys });
+    reservations.set(shard, { to, bytes, heapBytes, diskBytes, keys });
   }
 
   #report(group: ShardGroup): Promise<GroupReport> {

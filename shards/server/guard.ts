@@ -48,7 +48,7 @@ export function withShards(plain: StoreGuard, users: KvGuard, group: GroupStore,
     },
     question: (caller, query: unknown) => {
       if (!isShardCall(query)) return plain.question(caller, query as Query);
-      if (query[0] === ShardKind.export) return operator(caller);
+      if (query[0] === ShardKind.export || query[0] === ShardKind.claim) return operator(caller);
       return isRouted<Query>(query) ? guardOf(query).question(caller, query[RoutedAt.inner]) : null;
     },
   };

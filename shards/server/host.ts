@@ -11,6 +11,7 @@ import { SHARDED } from "../errors.js";
 import { isWithinFolder } from "../folders.js";
 import { isShardCall, MAP_SHARD, Outcome, RoutedAt, ShardKind, ShardMemberAt } from "../protocol.js";
 import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery } from "../protocol.js";
+import { DiskClaims } from "./disk-claims.js";
 import { Exports } from "./exports.js";
 import type { GroupStore } from "./group-store.js";
 import type { Slot } from "./slot.js";
@@ -33,6 +34,9 @@ interface Hosted {
 
 export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly partBytes: number;
+  readonly diskClaims: DiskClaims;
+  /** Returns how many more bytes of state the group's disks can take. */
+  diskRoom: () => number = () => Infinity;
   readonly hosted = new Map<number, Hosted>();
   /** The hub of each shard that has last stopped serving. It may still be detaching its streams. */
   readonly #retired = new Map<number, StreamHub>();
@@ -45,6 +49,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   constructor(plain: StoreHost, group: GroupStore, options: KVServerOptions, report: () => GroupReport) {
     this.#plain = plain;
     this.#group = group;
+    this.diskClaims = new DiskClaims((shard) => group.slots.get(shard), options.runtime.clock);
     this.#options = options;
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
@@ -174,6 +179,10 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   answer(query: AnyQuery, caller: Caller | undefined): unknown {
     if (!isShardCall(query)) return this.#plain.answer(query, caller);
+    if (query[0] === ShardKind.claim) {
+      const [, shard, epoch, bytes] = query;
+      return this.diskClaims.claim(shard, epoch, bytes, this.diskRoom());
+    }
     if (query[0] === ShardKind.report) return this.#report();
     if (query[0] === ShardKind.export) return this.#export(query);
     const hosted = this.#hostedAt(query);

@@ -6,6 +6,7 @@ import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from
 import type { KVServerOptions, KVServerStatus } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
 import { isShardCommand, isShardQuery, MAP_SHARD, type GroupReport, type ShardReport } from "../protocol.js";
+import type { DiskClaims } from "./disk-claims.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
 import { ShardHost } from "./host.js";
@@ -35,6 +36,8 @@ export class ShardServer extends KVServerBase {
   onShards: (() => void) | undefined;
   /** @internal Returns whether the group refuses writes for lack of disk space. */
   isDiskFull: (() => boolean) | undefined;
+  /** @internal Returns how many more bytes of state the group's disks can take. */
+  diskRoom: (() => number) | undefined;
 
   /** @internal Use `startShardServer`. */
   constructor({ shardOf, ...options }: ShardServerOptions) {
@@ -50,9 +53,15 @@ export class ShardServer extends KVServerBase {
     this.#host = new ShardHost(this.host, group, options, () => this.#report());
     // The base class declares only plain commands, queries and results.
     this[HANDLERS].host = this.#host as never;
+    this.#host.diskRoom = () => this.diskRoom?.() ?? Infinity;
     group.onSlots = (changed, old) => this.#onSlots(changed, old);
     this.#onSlots();
     this.raft.onStateChange(() => this.#host.onStateChange());
+  }
+
+  /** @internal */
+  get diskClaims(): DiskClaims {
+    return this.#host.diskClaims;
   }
 
   /** Returns the shards that this server's replica has or had, by number. A follower's may be out of date. */
@@ -64,7 +73,7 @@ export class ShardServer extends KVServerBase {
       state,
       keys: store?.size ?? 0,
       bytes: store?.bytes ?? arrival?.received ?? 0,
-      ...(store !== undefined && { heapBytes: store.heapBytes }),
+      ...(store !== undefined && { heapBytes: store.heapBytes, historyBytes: store.historyBytes }),
       revision: store?.revision ?? 0,
       reads: this.#host.hosted.get(shard)?.reads ?? 0,
       attempt: arrival?.attempt ?? 0,
@@ -133,6 +142,7 @@ export class ShardServer extends KVServerBase {
     // The log learns this leader's limits only with the next write, which a group that waits for a shard may never get.
     const limits = limitsUnder(this.versions.cluster, this.#options.limits ?? NO_LIMITS);
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
+    const freeDiskBytes = this.#host.diskRoom();
     return {
       member: enrollment?.member ?? null,
       mapOf,
@@ -143,6 +153,7 @@ export class ShardServer extends KVServerBase {
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
       ...(limits.heapBytes !== undefined && { freeHeapBytes: limits.heapBytes - usage.heapBytes }),
+      ...(freeDiskBytes < Infinity && { freeDiskBytes }),
       ...(this.isDiskFull?.() === true && { isDiskFull: true }),
     };
   }

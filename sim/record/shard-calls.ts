@@ -31,6 +31,10 @@ export function describeShardCall(call: ShardCommand | ShardQuery, describeInner
       return `resume shard ${call[AdminCommandAt.shard]} after epoch ${call[AdminCommandAt.epoch]}`;
     case ShardKind.drop:
       return `drop shard ${call[DropAt.shard]} epoch ${call[DropAt.epoch]}`;
+    case ShardKind.claim: {
+      const [, shard, epoch, bytes] = call;
+      return `reserve ${bytes} bytes for shard ${shard} epoch ${epoch}`;
+    }
     case ShardKind.report:
       return "report the group's shards";
     case ShardKind.export:

@@ -134,6 +134,7 @@ export function shardCalls(bytes: number, { member, shard, epoch }: ServedShard)
     },
     queries: {
       report: [ShardKind.report],
+      claim: [ShardKind.claim, shard, epoch, 1 << 30],
       export: [ShardKind.export, shard, epoch, 0, 1 << 30],
       readMap: [ShardKind.routed, MAP_SHARD, MAP_EPOCH, [QueryKind.list, "", "", "", 0, false, 0]],
       scan: [ShardKind.routed, shard, epoch, [QueryKind.list, "", "", "", 0, false, 0]],

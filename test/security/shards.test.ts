@@ -39,6 +39,7 @@ test(
     ] as const)
       await expect(groups.submit(west, command, {})).rejects.toMatchObject(DENIED);
     await expect(groups.query(west, [ShardKind.export, 0, 2, 0, 100], {})).rejects.toMatchObject(DENIED);
+    await expect(groups.query(west, [ShardKind.claim, 0, 2, 100], {})).rejects.toMatchObject(DENIED);
     expect(nodes.log).toContain("3: denied: manage shards");
 
     // An operator needs no right to keys, and no account at the cluster that joins.

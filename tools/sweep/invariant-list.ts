@@ -54,6 +54,7 @@ export const INVARIANTS = {
   adviceIsSafe: "following an error's advice loses no data",
   usersAgree: "every cluster of a store has the store's users",
   damageRepaired: "damage to a minority is repaired without an operator",
+  staysWritable: "repairs and moves leave the store able to write",
   spaceReturns: "a full disk serves reads and deletes, and frees itself",
   replicasAgree: "replicas differ only if a step has made them",
   abandonedIsSilent: "an abandoned group that returns serves nothing",

@@ -45,7 +45,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         await client.transferLeadership(2);
         expect(await client.clerk.get("account")).toBe(VALUE);
         expect(kvOf(net, 1).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
-        expect(net.machine(1).disk.names(directoryOf(1))).toContain(`damaged-${name}`);
+        expect(net.machine(1).disk.names(directoryOf(1))).toContain(`damaged-scrub-${name}`);
       },
       { nodes: 0, spares: 2, settings: { engine } },
     ));

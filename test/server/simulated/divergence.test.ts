@@ -136,7 +136,7 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
         expect(notReady(net.node(1).status())).toEqual([expect.stringContaining("diverged")]);
         expect(await clerk.get("account")).toBe(RIGHT);
         await net.until(() => isRepaired(net, 1));
-        expect(filesOf(net, 1).filter((name) => /^damaged-(snapshot|wal)/.test(name))).toHaveLength(2);
+        expect(filesOf(net, 1).filter((name) => /^damaged-rebuild-(snapshot|wal)/.test(name))).toHaveLength(2);
         net.crash(1, true);
         await net.start(1);
         await net.until(() => kvOf(net, 1).isCaughtUp!);

@@ -13,6 +13,7 @@ export const STEP_WEIGHTS = {
   corrupt: 6,
   diverge: 3,
   fillDisks: 2,
+  sizedDisks: 2,
   killSpares: 3,
   mistake: 1,
   oldNode: 3,

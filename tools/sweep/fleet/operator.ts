@@ -14,6 +14,7 @@ import * as members from "./steps/members.js";
 import * as nodes from "./steps/nodes.js";
 import { rotateSecret } from "./steps/secrets.js";
 import * as shards from "./steps/shards.js";
+import { onSizedDisks } from "./steps/sized-disks.js";
 import { fillDisks } from "./steps/space.js";
 import { killSpares } from "./steps/spares.js";
 import type { Step } from "./steps/step.js";
@@ -32,6 +33,7 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   trial,
   abandonGroup,
   fillDisks,
+  sizedDisks: onSizedDisks([damage.corrupt, damage.diverge, shards.moveShard, abandonGroup]),
   killSpares,
   rotateSecret,
   returnVolume,

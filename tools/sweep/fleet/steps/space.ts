@@ -10,7 +10,7 @@ import { isHome, wholeStore, type Step } from "./step.js";
 /** The space that a disk has left when the step begins. About half of it goes into the smallest reserve. */
 const ROOM_BYTES = [900_000, 1_300_000] as const;
 const MIN_RESERVE_BYTES = 512 << 10;
-const VALUE = "v".repeat(30_000);
+export const VALUE = "v".repeat(30_000);
 /** This many values exceed the room. */
 const VALUES = 45;
 const FOLDER = "bulk/";
@@ -67,7 +67,7 @@ export const fillDisks: Step = {
 };
 
 /** Resolves to null once the key is written, or to the reason why the disks have no room for it. */
-async function refusalOf(clerk: Clerk, key: string, value = VALUE): Promise<string | null> {
+export async function refusalOf(clerk: Clerk, key: string, value = VALUE): Promise<string | null> {
   try {
     await clerk.put(key, value);
     return null;
