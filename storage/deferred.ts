@@ -109,6 +109,10 @@ export class DeferredStorage implements DurableStorage {
     await this.#inner?.closeSuperseded?.();
   }
 
+  get hasIntactSnapshot(): boolean {
+    return this.#inner?.hasIntactSnapshot === true;
+  }
+
   async take(index: number, chunks: AsyncIterable<Uint8Array>, isScratch?: boolean): Promise<SnapshotBlob> {
     if (this.#inner?.take !== undefined) return this.#inner.take(index, chunks, isScratch);
     const parts: Uint8Array[] = [];

@@ -73,6 +73,8 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   condemn?(): void;
   /** @internal Closes the active segment soon, even without a write, so that the next snapshot frees all of the log. */
   shrink?(): void;
+  /** @internal Whether there is a snapshot that is neither known to be damaged nor condemned. */
+  readonly hasIntactSnapshot?: boolean;
   /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */
   closeSuperseded?(): Promise<void>;
   /** @internal The index that a snapshot must reach to replace all closed segments, or null until `shrink` has taken effect. */

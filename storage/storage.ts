@@ -166,6 +166,11 @@ export class WalStorage implements DurableStorage {
     return this.#snapshots.closeSuperseded();
   }
 
+  get hasIntactSnapshot(): boolean {
+    const { newest } = this.#snapshots;
+    return newest !== null && !this.#directory.damaged.has(snapshotName(newest.index));
+  }
+
   get closedIndex(): number | null {
     return this.#isShrinking ? null : this.#wal.active.start;
   }

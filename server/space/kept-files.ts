@@ -150,14 +150,17 @@ export function keptFilesStatus(directories: readonly KeptFiles[]): NodeStatus["
   };
 }
 
-/** Reads the snapshot and the log at full speed, because writes may be waiting. Resolves to whether both are intact. */
+/**
+ * Scrubs at full speed, and resolves to whether the snapshot is intact, which has replaced every kept file. A later segment that is
+ * still to be replaced is no obstacle, because its repair may need the very space that the kept files take.
+ */
 async function readsBack(storage: DurableStorage, signal: AbortSignal): Promise<boolean> {
   const before = storage.stats();
-  if (storage.scrub === undefined || before.snapshotIndex === 0 || before.damagedFiles !== 0) return false;
+  if (storage.scrub === undefined || storage.hasIntactSnapshot !== true) return false;
   await storage.scrub(() => (signal.aborted ? Promise.reject(signal.reason as Error) : Promise.resolve()));
-  const { damagedFiles, health, snapshotIndex } = storage.stats();
+  const { health, snapshotIndex } = storage.stats();
   // A scrub does not read a snapshot that was saved after it had begun.
-  return !signal.aborted && health !== "failed" && damagedFiles === 0 && snapshotIndex === before.snapshotIndex;
+  return !signal.aborted && health !== "failed" && storage.hasIntactSnapshot && snapshotIndex === before.snapshotIndex;
 }
 
 async function fileSize(disk: Disk, path: string): Promise<number> {
