@@ -111,6 +111,12 @@ function leaderOf({ leader }: M.ResignRequest): M.LeaderKey {
   return leader;
 }
 
+/** The revision alone will not do, because a diverged replica may have served another value under it. */
+function isSameWrite(kv: M.KeyValue, other: M.KeyValue | undefined): boolean {
+  const bytesOf = ({ value = "" }: M.KeyValue): Buffer => Buffer.from(value);
+  return other !== undefined && kv.modRevision === other.modRevision && bytesOf(kv).equals(bytesOf(other));
+}
+
 function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): Inbound<M.LeaderRequest> {
   const stop = new AbortController();
   let hasBegun = false;
@@ -223,15 +229,17 @@ class Queues {
   /** Yields the leader of an election, and then each new value or leader. It skips those that are gone before it gets to them. */
   async *leaders(name: ByteString, call: Call, signal: AbortSignal): AsyncGenerator<M.LeaderResponse> {
     const queue = queueOf(name);
-    let lastModified = 0;
+    let last: M.KeyValue | undefined;
     for (let serializable = false; ; serializable = true) {
       if (serializable) await untilConfirmed(call, Infinity);
       const { header, kvs } = await this.#kv.range({ ...RANGE, ...queue, serializable }, call);
       let [leader] = kvs ?? [];
-      if (leader !== undefined && leader.modRevision !== lastModified) yield { header, kv: leader };
+      if (leader !== undefined && !isSameWrite(leader, last)) yield { header, kv: leader };
       // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
       for (let revision = header.revision as number, isCurrent = true; isCurrent;) {
-        const events = await this.#nextEvents([leader ? { key: leader.key } : queue], revision, call, signal);
+        // A watch of the key alone would count as a lock waiter's, and would outlast a wrong value.
+        const watched = leader ? { key: leader.key, rangeEnd: `${leader.key}\0` } : queue;
+        const events = await this.#nextEvents([watched], revision, call, signal);
         isCurrent = events.length > 0;
         for (const { type, kv } of events) {
           revision = kv.modRevision as number;
@@ -240,7 +248,7 @@ class Queues {
           if (isCurrent) yield { header: this.#replica.header(revision), kv: (leader = kv) };
         }
       }
-      lastModified = leader?.modRevision ?? 0;
+      last = leader;
     }
   }
 
@@ -257,7 +265,9 @@ class Queues {
     try {
       return await new Promise((resolve, reject) => {
         const send = ({ canceled, cancelReason, compactRevision = 0, events = [] }: M.WatchResponse): boolean => {
-          if (events.length > 0 || compactRevision > 0) resolve(events);
+          if (events.length > 0) resolve(events);
+          // The caller reads again, which would time out during a long rebuild.
+          else if (compactRevision > 0) this.#replica.server.whenReadable(() => resolve([]));
           else if (canceled === true) reject(failure(cancelReason || "lost watcher waiting for delete"));
           return events.length === 0;
         };

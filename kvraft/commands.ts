@@ -274,8 +274,10 @@ export type ListResult = readonly [
   hasMore: boolean,
   total?: number,
   isByteOrder?: true,
+  /** The last recall of what a diverged replica has served, and the last revision that it covers. */
+  recall?: readonly [index: number, revision: number],
 ];
-export const ListResultAt = { revision: 0, rows: 1, hasMore: 2, total: 3, isByteOrder: 4 } as const;
+export const ListResultAt = { revision: 0, rows: 1, hasMore: 2, total: 3, isByteOrder: 4, recall: 5 } as const;
 /** One change to a key. A tuple with only the key means that it was deleted. */
 export type ChangeRow = KeyValue | readonly [key: string];
 export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];

@@ -82,6 +82,14 @@ export class CompactedError extends KvraftError {
   }
 }
 
+/** Earlier pages of a read may have come from a replica that has diverged, so the read must start over. Code `COMPACTED`. */
+export class RecalledError extends CompactedError {
+  constructor(call: string, oldest: number) {
+    super(call, oldest - 1, oldest);
+    this.message = `${call}: a replica has diverged, so the keys that were read so far may be wrong; discard them, and start again`;
+  }
+}
+
 /** The leader has reached `maxWatches` watches and lock waiters. Existing ones continue. Code `TOO_MANY_WATCHES`. */
 export class TooManyWatchesError extends KvraftError {
   constructor(call: string, limit: number) {

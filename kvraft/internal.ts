@@ -75,3 +75,5 @@ export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
 export { OrderedMap, prefixEnd, SortedList } from "./store/ordered-map.js";
 export { isLocalLeaseId } from "./client/ids.js";
 export { DEFAULT_TTL_MS } from "./client/lease.js";
+export { SnapshotDigest } from "./store/snapshot-digest.js";
+export { RecalledError } from "./errors.js";

@@ -48,6 +48,8 @@ export const SINCE = {
   confirmedMoves: 4,
   /** A move or an abandon reserves disk space at its target. */
   diskClaims: 4,
+  /** A log entry ends the watches and paged reads that a diverged leader has served. */
+  recalls: 4,
 } as const;
 
 export type Feature = keyof typeof SINCE;

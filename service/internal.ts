@@ -38,3 +38,4 @@ export {
 export { otherEnds } from "./server/member-ends.js";
 export { WallClocks } from "./server/wall-clocks.js";
 export type { ReadableState } from "./server/state-access.js";
+export type { Frozen } from "./server/state-access.js";

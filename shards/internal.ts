@@ -27,3 +27,4 @@ export { isRefusal } from "./server/usage.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
 export { DropAt, EnrollAt, ExportQueryAt, FreezeAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";
+export { RepairKind, type RepairCommand } from "./protocol.js";

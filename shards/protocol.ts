@@ -24,6 +24,19 @@ export const ShardKind = {
   claim: 32,
 } as const;
 
+/** The commands that only a leader itself logs, from cluster version 4 on. They change no replicated state. */
+export const RepairKind = { digest: 30, recall: 31 } as const;
+
+export type RepairCommand =
+  /** Makes each replica hash a shard that is about to be exported. */
+  | readonly [kind: typeof RepairKind.digest, shard: number, epoch: number, token: string]
+  /** Ends the watches and paged reads that a diverged replica may have served up to the entry `index`. */
+  | readonly [kind: typeof RepairKind.recall, index: number];
+
+export function isRepairCommand(command: readonly unknown[]): command is RepairCommand {
+  return command[0] === RepairKind.digest || command[0] === RepairKind.recall;
+}
+
 /** The shard number and the epoch under which a group keeps the shard map. The map never moves. */
 export const MAP_SHARD = -1;
 export const MAP_EPOCH = 1;
@@ -99,8 +112,15 @@ export type ShardQuery =
   | readonly [kind: typeof ShardKind.claim, shard: number, epoch: number, bytes: number]
   /** Returns a `GroupReport`. */
   | readonly [kind: typeof ShardKind.report]
-  /** Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. */
-  | readonly [kind: typeof ShardKind.export, shard: number, epoch: number, offset: number, maxBytes: number];
+  /** Returns an `ExportPart` of a frozen shard, or from cluster version 3 on of a serving one. `needsVote` needs version 4. */
+  | readonly [
+      kind: typeof ShardKind.export,
+      shard: number,
+      epoch: number,
+      offset: number,
+      maxBytes: number,
+      needsVote?: boolean,
+    ];
 export const ExportQueryAt = { shard: 1, epoch: 2, offset: 3, maxBytes: 4 } as const;
 
 /** The results that are strings. No result of a plain store is one. */
@@ -120,6 +140,10 @@ export const Outcome = {
   superseded: "superseded",
   /** The parts fail their checksum or are no shard. The group has discarded them. */
   damaged: "damaged",
+  /** The owner's replicas differ, so it does not complete the export. */
+  disputed: "disputed",
+  /** Too few of the owner's replicas have confirmed the export. */
+  unconfirmed: "unconfirmed",
 } as const;
 export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 
@@ -232,6 +256,8 @@ const QUERY_FIELDS: Fields = new Map([
   [ShardKind.export, [isShard, isEpoch, isCount, isEpoch]],
 ]);
 
+const VOTED_EXPORT_FIELDS: Fields = new Map([[ShardKind.export, [isShard, isEpoch, isCount, isEpoch, isFlag]]]);
+
 function hasFields(what: unknown, kinds: Fields): boolean {
   if (!Array.isArray(what) || !(what[0] >= ShardKind.routed)) return false;
   const fields = kinds.get(what[0]);
@@ -250,5 +276,6 @@ export function isShardCommand(command: unknown): boolean {
 }
 
 export function isShardQuery(query: unknown): boolean {
-  return isRouted(query) ? isInnerQuery(query[RoutedAt.inner]) : hasFields(query, QUERY_FIELDS);
+  if (isRouted(query)) return isInnerQuery(query[RoutedAt.inner]);
+  return hasFields(query, QUERY_FIELDS) || hasFields(query, VOTED_EXPORT_FIELDS);
 }

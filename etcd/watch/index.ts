@@ -53,12 +53,14 @@ class Hub implements StreamHost {
   /** The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory. */
   #current: { readonly stream: WatchStream; readonly work: Generator<void>; readonly signal: AbortSignal } | undefined;
   #isScheduled = false;
+  readonly #stopListening: () => void;
 
   constructor(replica: Replica, { maxWatches, memory }: WatchOptions) {
     this.replica = replica;
     this.weights = new Shares(maxWatches);
     this.responses = new MemoryShare(memory);
     this.feed = new Feed(replica, new MemoryShare(memory), this.slice, () => this.#schedule());
+    this.#stopListening = replica.server.onDiverged(() => void this.#recall());
   }
 
   open(stream: WatchStream): WatchStream {
@@ -75,6 +77,7 @@ class Hub implements StreamHost {
     this.isClosed = true;
     for (const stream of this.#streams) stream.end(etcdError("stopped"));
     this.feed.close();
+    this.#stopListening();
   }
 
   wake(stream: WatchStream): void {
@@ -82,6 +85,23 @@ class Hub implements StreamHost {
     this.#queued.add(stream);
     this.#queue.push(stream);
     this.#schedule();
+  }
+
+  /** Ends the watches that a wrong state has fed. It cannot be left to `#work`, which waits for the rebuild. */
+  async #recall(): Promise<void> {
+    const oldest = this.replica.store.revision + 1;
+    const recalls = Array.from(this.#streams, (stream) => ({ stream, steps: stream.recall(oldest) }));
+    this.slice.renew();
+    for (const { stream, steps } of recalls) {
+      try {
+        while (steps.next().done !== true) {
+          await this.replica.pause();
+          this.slice.renew();
+        }
+      } catch (error) {
+        stream.end(error as Error);
+      }
+    }
   }
 
   #schedule(): void {

@@ -137,6 +137,33 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
     }
   }
 
+  /** Ends the present watches as compacted, so that their clients list again. The steps yield whenever the slice is spent. */
+  recall(oldest: number): Generator<void> {
+    const watches = [...this.#watches.values()].filter((watch) => !this.#awaitsLock(watch));
+    return this.#endAll(watches, oldest);
+  }
+
+  *#endAll(watches: readonly Watch[], oldest: number): Generator<void> {
+    for (const watch of watches) {
+      if (this.#host.slice.isSpent) yield;
+      if (this.#isClosed) return;
+      this.#holdIfUnconfirmed();
+      if (this.#watches.get(watch.id) === watch) this.#endAsCompacted(watch, oldest);
+      if (this.#outbox.canFlush) this.#outbox.flush();
+    }
+    this.#host.wake(this);
+  }
+
+  /**
+   * etcd's clients wait for a lock or an election by watching the one key before theirs, which is named after its lease. They need
+   * only its deletion, and would give up their place on a compaction.
+   */
+  #awaitsLock({ from, isSingleKey }: Watch): boolean {
+    if (!isSingleKey) return false;
+    const lease = this.#host.replica.store.view.items.get(from)?.lease ?? 0;
+    return lease !== 0 && [16, 10].some((radix) => from.endsWith(`/${lease.toString(radix)}`));
+  }
+
   /** Returns whether the stream is held. Call it before anything that may send a response. */
   #holdIfUnconfirmed(): boolean {
     const outbox = this.#outbox;

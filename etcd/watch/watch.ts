@@ -20,6 +20,7 @@ export class Watch implements Subscriber, Sender {
   readonly from: ByteString;
   readonly to: string;
   readonly format: number;
+  readonly isSingleKey: boolean;
   readonly wantsFragments: boolean;
   id: Int64;
   /** The watch has had all of its events before this revision. The feed does not advance it past changes of other keys. */
@@ -35,6 +36,7 @@ export class Watch implements Subscriber, Sender {
     this.#owner = owner;
     this.#rangeEnd = rangeEnd;
     // As in etcd, an empty key stands for the smallest key.
+    this.isSingleKey = rangeEnd === "";
     this.from = key === "" ? "\0" : key;
     this.to = rangeEnd === "" ? `${this.from}\0` : rangeEnd === "\0" ? UNBOUNDED : rangeEnd;
     this.format = formatOf(request);

@@ -12,6 +12,7 @@ export interface Followed extends Changes {
   readonly values: ReadonlyMap<string, Value>;
 }
 
+type Known = Pick<Entry, "modified" | "value">;
 type Source = Pick<LockStore, "entries" | "watch">;
 
 interface FollowOptions {
@@ -45,19 +46,25 @@ export async function* listAndWatch(
   options: FollowOptions,
   wasClosed: boolean,
 ): AsyncGenerator<Changes> {
-  const modified = new KeyMap<number>();
+  const known = new KeyMap<Known>();
   const remember = (item: Changes): Changes => {
     for (const change of item.changes) {
-      if (change.type === "put") modified.set(change.key, change.entry.modified);
-      else modified.delete(change.key);
+      if (change.type === "put") known.set(change.key, { modified: change.entry.modified, value: change.entry.value });
+      else known.delete(change.key);
     }
     return item;
   };
   for (;;) {
     try {
       const { entries, revision } = await store.entries(prefix, options);
-      yield remember({ revision, changes: differenceOf(modified, entries) });
-      for await (const item of store.watch(prefix, { from: revision + 1, ...options })) yield remember(item);
+      // The watch begins before the caller gets the list, so that a recall reaches it however long the caller takes.
+      const watch = store.watch(prefix, { from: revision + 1, ...options })[Symbol.asyncIterator]();
+      try {
+        yield remember({ revision, changes: differenceOf(known, entries) });
+        for (let item = await watch.next(); item.done !== true; item = await watch.next()) yield remember(item.value);
+      } finally {
+        await watch.return?.();
+      }
     } catch (error) {
       if (error instanceof ClosedError && !wasClosed) return;
       if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
@@ -65,16 +72,21 @@ export async function* listAndWatch(
   }
 }
 
-/** Returns the changes that lead to `entries` from the keys in `known`, which holds the revision that modified each. */
-function differenceOf(known: KeyMap<number>, entries: readonly Entry[]): Change[] {
+/** Returns the changes that lead to `entries` from the keys in `known`. */
+function differenceOf(known: KeyMap<Known>, entries: readonly Entry[]): Change[] {
   const present = new KeyMap<true>();
   for (const { key } of entries) present.set(key, true);
   const deleted = [...known.keys()].filter((key) => !present.has(key));
-  const changed = entries
-    .filter(({ key, modified }) => known.get(key) !== modified)
-    .sort((a, b) => a.created - b.created);
+  const changed = entries.filter((entry) => !isSame(known.get(entry.key), entry)).sort((a, b) => a.created - b.created);
   return [
     ...deleted.map((key): Change => ({ type: "delete", key })),
     ...changed.map((entry): Change => ({ type: "put", key: entry.key, entry })),
   ];
+}
+
+/** The revision alone will not do, because a diverged replica may have served another value under it. */
+function isSame(known: Known | undefined, { modified, value }: Entry): boolean {
+  if (known?.modified !== modified) return false;
+  if (typeof value === "string" || typeof known.value === "string") return value === known.value;
+  return Buffer.compare(value, known.value) === 0;
 }

@@ -25,16 +25,21 @@ export async function* observe(
 ): AsyncGenerator<Holder | null> {
   // The map keeps the order of the queue, because a new key has the highest creation revision.
   const queue = new KeyMap<Entry>();
-  let seenToken: number | undefined;
+  let seen: Holder | undefined;
+  let seenModified: number | undefined;
   for await (const { changes } of listAndWatch(store, prefix, options, wasClosed)) {
     for (const change of changes) {
       if (change.type === "delete") queue.delete(change.key);
       else if (isInQueue(prefix, change.key)) update(queue, change.entry);
     }
     const [head = null] = queue.values();
-    if (seenToken === (head?.created ?? 0)) continue;
-    seenToken = head?.created ?? 0;
-    yield head && { token: head.created, value: String(head.value) };
+    const holder = { token: head?.created ?? 0, value: String(head?.value) };
+    // Another value at the same revision corrects what a diverged replica has served.
+    const isCorrected = seenModified === head?.modified && seen?.value !== holder.value;
+    const isNew = seen?.token !== holder.token;
+    seen = holder;
+    seenModified = head?.modified;
+    if (isNew || isCorrected) yield head && { ...holder };
   }
 }
 

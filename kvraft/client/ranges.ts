@@ -17,7 +17,7 @@ import {
   type TimedKeyValue,
 } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
-import { CompactedError } from "../errors.js";
+import { CompactedError, RecalledError } from "../errors.js";
 import { dependsOnOrder } from "../keys.js";
 import { checkCount, checkFlag, checkKey } from "./arguments.js";
 import type { ListOptions } from "./call-options.js";
@@ -113,6 +113,7 @@ export class PageReader {
       return [];
     }
     const [revision, page, more, total] = result;
+    this.#checkRecall(result);
     if (revision < this.revision)
       throw new InvalidArgumentError(
         `${this.#name} cannot read at ${this.revision}: the store is at revision ${revision}`,
@@ -134,6 +135,14 @@ export class PageReader {
     if (this.#compacted !== undefined) return this.#unchanged(page, this.#compacted);
     this.#count += page.length;
     return page;
+  }
+
+  /** Throws if the read's revision has been recalled since the previous page. */
+  #checkRecall(page: ListResult): void {
+    if (this.#previous === undefined) return;
+    const [known = 0] = this.#previous[ListResultAt.recall] ?? [];
+    const [index = 0, revision = 0] = page[ListResultAt.recall] ?? [];
+    if (index > known && this.revision <= revision) throw new RecalledError(this.#name, revision + 1);
   }
 
   /** Returns the rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */

@@ -30,6 +30,8 @@ import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.j
 
 /** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
 const IDLE_POLL_MS = 2000;
+/** After a recall, the long polls of the diverged leader have this long to arrive. */
+const RECALL_MS = 3000;
 
 type SurveyQuery = Extract<Query, readonly [typeof QueryKind.sizes | typeof QueryKind.leases, ...unknown[]]>;
 
@@ -97,10 +99,12 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     if (query[0] === QueryKind.readIndex && this.log.readIndex) return this.log.readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[LeaseTtlQueryAt.lease]);
     if (query[0] === QueryKind.sizes || query[0] === QueryKind.leases) return this.#survey(query, caller) as never;
+    const recalled = query[0] === QueryKind.changes ? this.#recalledPoll(query[ChangesQueryAt.from]) : undefined;
+    if (recalled !== undefined) return recalled;
     const result = this.store.query(query[0] === QueryKind.list ? this.#shortened(query) : query);
     const version = this.log.clusterVersion();
     if (!supports(version, "streams")) return result;
-    if (query[0] === QueryKind.list) return withOrder(result as ListResult | Compacted, query);
+    if (query[0] === QueryKind.list) return this.#withRecall(withOrder(result as ListResult | Compacted, query));
     if (!isProbe(query)) return result;
     return [...(result as ChangesResult), HAS_STREAMS, ...(supports(version, "ttlCalls") ? [version] : [])] as never;
   }
@@ -126,7 +130,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** Answers a list with a page of about `maxPageBytes` at most. */
   listPage(query: ListQuery, maxPageBytes: number): QueryResult {
     const page = list(this.store.view, this.#shortened(query), maxPageBytes);
-    return withOrder(page as ListResult | Compacted, query);
+    return this.#withRecall(withOrder(page as ListResult | Compacted, query));
   }
 
   isHistorical(query: Query | StreamQuery): boolean {
@@ -171,6 +175,27 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
   /** See `LeaseExpiry.stamped`. */
   stamped<T extends WriteOp | null>(op: T): T {
     return this.#expiry.stamped(op);
+  }
+
+  /**
+   * Ends a long poll that a diverged replica may have fed. Right after the recalled revisions, an old watch looks like a new one.
+   * So all of those end for a while, and their replies wait until that is over, or their clients would list in a tight loop.
+   */
+  #recalledPoll(from: number): Compacted | Promise<Compacted> | undefined {
+    const { recall } = this.store[Internal.hooks];
+    if (recall === undefined || from === 0 || from > recall.revision + 1) return undefined;
+    const compacted: Compacted = [recall.revision + 1];
+    if (from <= recall.revision) return compacted;
+    const leftMs = recall.atMs + RECALL_MS - this.log.clock.now();
+    return leftMs > 0 ? this.log.clock.sleep(leftMs).then(() => compacted) : undefined;
+  }
+
+  /** Adds the last recall to a page, so that the client notices one between two pages. */
+  #withRecall(page: ListResult | Compacted): ListResult | Compacted {
+    const { recall } = this.store[Internal.hooks];
+    if (recall === undefined || page.length === 1) return page;
+    const [revision, rows, hasMore, total = 0] = page;
+    return [revision, rows, hasMore, total, true, [recall.index, recall.revision]];
   }
 
   /** Does one slice of `skipNewerKeys`, and returns whether all lists have reached their first rows. */

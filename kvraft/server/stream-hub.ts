@@ -7,6 +7,7 @@ import {
   fitsReserve,
   forkRandom,
   integer,
+  Internal,
   MICROTASK,
   Queue,
   Shares,
@@ -28,6 +29,7 @@ import { pageBytesOf } from "../store/reads.js";
 import { ServerStream, STEP_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
 import {
   AwaitPermitQueryAt,
+  EventKind,
   isForStream,
   PollQueryAt,
   prefixOf,
@@ -212,8 +214,19 @@ export class StreamHub implements StreamHost {
     this.totals.watches.change(user, subscription.weight);
     stream.subscriptions.set(id, subscription);
     stream.lagging.add(subscription);
+    if (query[0] === StreamKind.watch)
+      this.#endIfRecalled(stream, subscription, query[WatchQueryAt.from], query[WatchQueryAt.isResumed]);
     this.onReady(stream);
     return [stream.epoch];
+  }
+
+  /** A new watch may begin right after the recalled revisions, because that is where a new list of an idle store leads. */
+  #endIfRecalled(stream: ServerStream, watch: Subscription, from: number, isResumed: boolean): void {
+    const { recall } = this.store[Internal.hooks];
+    if (recall === undefined) return;
+    const oldest = recall.revision + 1;
+    if (from < oldest || (from === oldest && isResumed))
+      stream.end(watch, [watch.id, EventKind.compacted, Math.min(from, recall.revision), oldest]);
   }
 
   /**

@@ -50,6 +50,8 @@ interface StoreHooks {
   /** Called after a snapshot has replaced the state. */
   onRestore?: () => void;
   listener?: StoreListener | undefined;
+  /** The last recall: a diverged replica may have served wrong data up to `revision`. A later recall has a higher `index`. */
+  recall?: { readonly index: number; readonly revision: number; readonly atMs: number };
   /** Set it before the first restore. */
   retention?: Retention | undefined;
 }

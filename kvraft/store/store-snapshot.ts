@@ -61,14 +61,14 @@ const ITEM_VALUE_AT = 1;
 const PAST_VALUE_AT = 2;
 
 type Cell = Value | number | bigint | boolean | null;
-const ITEM_CELLS = 6;
+export const ITEM_CELLS = 6;
 /**
  * A history row is a revision followed by an item. An absent key has version 0. For an append, the value is the old string's
  * length.
  */
 const PAST_CELLS = 1 + ITEM_CELLS;
 const LEASE_CELLS = 3;
-const TIMED_LEASE_CELLS = 5;
+export const TIMED_LEASE_CELLS = 5;
 
 function cellOfKey(key: string): Value {
   if (isAscii(key)) return key;

@@ -162,6 +162,7 @@ export class Group {
         () => this.resignation.onHang(durable.stats().oldestWaitMs),
       );
     }
+    const endOf = (id: number): ClientEnd | undefined => (id === myid ? this.localEnd : ends.get(id));
     this.integrity = new Integrity({
       ...options.integrity,
       group: name,
@@ -169,11 +170,13 @@ export class Group {
       replica: this.service as AnyService,
       storage: options.storage,
       takesSnapshots: options.service.maxRaftState !== -1,
-      endOf: (id) => (id === myid ? this.localEnd : ends.get(id)),
+      endOf,
       clock: runtime.clock,
       logger,
     });
     this.servers.peer.addService(this.integrity.service);
+    const hasConflict = (): boolean => this.integrity.status().comparison?.verdict === "conflict";
+    if (this.kv !== null) this.servers.peer.addService(this.kv.servePeers({ endOf, hasConflict }));
   }
 
   /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */

@@ -225,6 +225,7 @@ export class Rsm<E, R> {
    * stays pending if the server stops.
    */
   rebuild(source: RebuildSource): Promise<void> {
+    if (this.#rebuild === null) this[Internal.access].reportDivergence();
     this.#rebuild ??= new Rebuild(this.#replaceState(source), () => (this.#rebuild = null));
     for (const [index] of this.#waiters) this.#reject(index, true);
     this[Internal.access].endViews();

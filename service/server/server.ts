@@ -123,6 +123,11 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm[Internal.access].freeze(capture);
   }
 
+  /** @internal See `StateAccess.onDiverged`. */
+  onDiverged(listener: () => void): () => void {
+    return this.#rsm[Internal.access].onDiverged(listener);
+  }
+
   /** Entries that were submitted here and are not applied yet, and their bytes. */
   get pending(): { readonly entries: number; readonly bytes: number } {
     return this.#rsm.pending;

@@ -26,6 +26,7 @@ export type ReadableState = Pick<StateAccess, "isReadable" | "whenReadable" | "f
 
 export class StateAccess {
   readonly #change: () => Promise<void> | null;
+  readonly #divergenceListeners = new Set<() => void>();
   #views: AbortController | undefined;
 
   /** `change` returns the end of the entry, restore or rebuild in progress, or null if there is none. */
@@ -54,6 +55,19 @@ export class StateAccess {
   freeze<T>(capture: () => T): Frozen<T> {
     this.#views ??= new AbortController();
     return { view: capture(), signal: this.#views.signal };
+  }
+
+  /**
+   * Calls `listener` when the state turns out to be wrong, just before its views end. It is for readers that outlive an installed
+   * snapshot, as watches do. Returns a function that removes the listener.
+   */
+  onDiverged(listener: () => void): () => void {
+    this.#divergenceListeners.add(listener);
+    return () => void this.#divergenceListeners.delete(listener);
+  }
+
+  reportDivergence(): void {
+    for (const listener of this.#divergenceListeners) listener();
   }
 
   endViews(): void {

@@ -42,6 +42,8 @@ export interface MoveContext {
   readonly reservations: Reservations;
   /** How many moves of each shard this mover has cancelled in a row. */
   readonly cancellations: Map<number, number>;
+  /** How many of those were cancelled because the owner's replicas differ. */
+  readonly disputes: Map<number, number>;
   readonly clock: Clock;
   readonly emit: (event: MoveEvent) => void;
 }
@@ -56,6 +58,9 @@ const MAX_TIMEOUT_MS = 20_000;
 /** The pause before a shard's next move, for each cancellation in a row after the first. */
 const RETRY_MS = 250;
 const MAX_RETRY_MS = 5000;
+/** After a dispute the owner needs time for its repair, and each try copies the shard. This pause doubles with each dispute. */
+const DISPUTE_RETRY_MS = 1000;
+const MAX_DISPUTE_RETRY_MS = 60_000;
 
 /** Ends the copy of a live move, which is then cancelled. `cause` is the error of the target, if it has replied with one. */
 class Cancellation extends Error {}
@@ -80,6 +85,8 @@ export class Move {
   readonly #to: ShardGroup;
   readonly #options: CallOptions;
   #isFrozen = false;
+  /** Whether the owner's replicas must confirm the copy before the target gets its last part. */
+  #needsVote = false;
 
   constructor(context: MoveContext, state: ShardMapState, placement: Placement, to: ShardGroup, signal: AbortSignal) {
     this.#context = context;
@@ -108,6 +115,9 @@ export class Move {
     const options = this.#options;
     const retries = (cancellations.get(shard) ?? 0) - 1;
     if (retries > 0) await clock.sleep(Math.min(retries * RETRY_MS, MAX_RETRY_MS), options.signal);
+    const disputes = this.#context.disputes.get(shard) ?? 0;
+    if (disputes > 0)
+      await clock.sleep(Math.min(DISPUTE_RETRY_MS * 2 ** (disputes - 1), MAX_DISPUTE_RETRY_MS), options.signal);
     const source = owner && (await this.#report(owner));
     const size = source && this.#find(source);
     // A target that does not reply stops the move here, while the shard still serves.
@@ -166,6 +176,7 @@ export class Move {
     // The owner is asked first, because the time that the target gets depends on whether the shard is frozen.
     const source = knownSource ?? (await this.#report(owner));
     this.#isFrozen = this.#find(source) === null;
+    this.#needsVote = supports(source.clusterVersion ?? 0, "confirmedMoves");
     const target = knownTarget ?? (await this.#atTarget((limits) => groups.report(this.#to, limits)));
     const arrived = target.shards.find((each) => each.shard === shard && each.epoch === epoch + 1);
     if (arrived?.state === "installed") return arrived.bytes;
@@ -342,8 +353,18 @@ export class Move {
   async #read(offset: number, maxBytes: number): Promise<ExportPart | Outcome> {
     const { shard, epoch, owner } = this.#placement;
     if (owner === null) return new Export("new", emptySnapshot(this.#state.store.floor)).read(offset, maxBytes);
-    const query = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
-    return this.#at(owner, this.#context.groups.query(owner, query, this.#options));
+    const { disputes, groups } = this.#context;
+    const plain = [ShardKind.export, shard, epoch, offset, maxBytes] as const;
+    const query = this.#needsVote ? ([...plain, true] as const) : plain;
+    const part = await this.#at(owner, groups.query<ExportPart | Outcome>(owner, query, this.#options));
+    if (part === Outcome.unconfirmed)
+      throw new Cancellation(
+        `no majority of group ${owner.name} has confirmed the copy of shard ${shard}; start all its nodes`,
+      );
+    if (part !== Outcome.disputed) return part;
+    disputes.set(shard, (disputes.get(shard) ?? 0) + 1);
+    const what = `the replicas of group ${owner.name} differ, so shard ${shard} stays there until they are repaired`;
+    throw new MoveBlockedError(`${what}; run "kvraft verify" on that group`);
   }
 
   #member({ name }: ShardGroup): Member {

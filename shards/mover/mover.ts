@@ -82,7 +82,15 @@ export class Mover {
     const emit = (event: MoveEvent): void => options.onEvent?.(event);
     const map = new ShardMap(options.map);
     const { clock } = options.runtime;
-    this.#context = { map, groups, reservations: new Map(), cancellations: new Map(), clock, emit };
+    this.#context = {
+      map,
+      groups,
+      reservations: new Map(),
+      cancellations: new Map(),
+      disputes: new Map(),
+      clock,
+      emit,
+    };
   }
 
   /** @throws AbortError once `signal` is aborted. */
@@ -168,7 +176,7 @@ export class Mover {
 
   /** Starts and aborts jobs. Returns true if a mover with a goal has reached it. */
   #reconcile(state: ShardMapState): boolean {
-    const { cancellations, groups, map, reservations } = this.#context;
+    const { cancellations, disputes, groups, map, reservations } = this.#context;
     const { until, runtime } = this.#options;
     const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
     // The first configuration is current from the start, before its shards have been created.
@@ -195,8 +203,10 @@ export class Mover {
       const placement = state.placements[shard] as Placement;
       if ((targetOf(state, placement) ?? placement.owner)?.name !== to) reservations.delete(shard);
     }
-    for (const shard of cancellations.keys())
-      if (targetOf(state, state.placements[shard] as Placement) === null) cancellations.delete(shard);
+    for (const counts of [cancellations, disputes]) {
+      for (const shard of counts.keys())
+        if (targetOf(state, state.placements[shard] as Placement) === null) counts.delete(shard);
+    }
     for (const [key, work] of wanted) {
       const backoff = (): Backoff =>
         new Backoff(forkRandom(runtime.random, "mover"), INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);

@@ -5,11 +5,12 @@
 // request is delayed in proportion to the debt and to its own size. The delay grows until the writers are slow enough.
 
 import { encodeBriefly, type Runtime } from "../../runtime/index.js";
-import { randomToken, type ReadableState } from "../../service/internal.js";
+import { randomToken, type Frozen, type ReadableState } from "../../service/internal.js";
 import type { KvStore, WriteContext, WriteOp } from "../../kvraft/internal.js";
 import { Outcome, type ExportPart } from "../protocol.js";
 import type { Slot } from "./slot.js";
 import { Export } from "./transfer.js";
+import type { Vote } from "./vote.js";
 
 /** Writers begin with a credit of this many parts. The constants below count in this unit, which is 1 MiB by default. */
 const UNIT_PARTS = 4;
@@ -25,6 +26,7 @@ const MAX_IDLE_MS = 30_000;
 
 interface Running {
   readonly stream: Export;
+  readonly vote: Vote | undefined;
   readAtMs: number;
 }
 
@@ -48,17 +50,35 @@ export class Exports {
   read({ store, state }: Slot & { readonly store: KvStore }, offset: number, maxBytes: number): ExportPart | Outcome {
     let running = this.#running.get(store);
     if (offset > (running?.stream.readBytes ?? 0)) return Outcome.superseded;
-    if (running === undefined) {
-      // The export has the whole history, so that watches can resume at the new owner.
-      const { view, signal } = this.#replica.freeze(() => store.snapshotWith(Infinity));
-      signal.addEventListener("abort", this.clear);
-      running = { stream: new Export(randomToken(this.#runtime), view), readAtMs: 0 };
-      this.#running.set(store, running);
-    }
+    // The export has the whole history, so that watches can resume at the new owner.
+    running ??= this.start(
+      store,
+      this.#replica.freeze(() => store.snapshotWith(Infinity)),
+    );
     running.readAtMs = this.#runtime.clock.now();
     const part = running.stream.read(offset, Math.min(maxBytes, this.#partBytes), state === "frozen");
     if (part === Outcome.damaged) this.delete(store);
     return part;
+  }
+
+  /** Starts the export of a snapshot that has just been taken. It replaces any other of the store. */
+  start(store: KvStore, { view, signal }: Frozen<Iterable<Uint8Array>>, vote?: Vote): Running {
+    signal.addEventListener("abort", this.clear);
+    const running = { stream: new Export(randomToken(this.#runtime), view), vote, readAtMs: this.#runtime.clock.now() };
+    this.#running.set(store, running);
+    return running;
+  }
+
+  voteOn(store: KvStore): Vote | undefined {
+    return this.#running.get(store)?.vote;
+  }
+
+  /** Encodes a part, and returns a promise if it has to wait for the export's vote. */
+  untilVoted(store: KvStore, offset: number, maxBytes: number): Promise<void> | null {
+    const running = this.#running.get(store);
+    if (running?.vote === undefined || offset > running.stream.readBytes) return null;
+    running.stream.encodeBeyond(offset + Math.min(maxBytes, this.#partBytes));
+    return running.vote.advance();
   }
 
   /** Appends a write that has just been applied to the export of its store, if there is one. */

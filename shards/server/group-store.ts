@@ -12,6 +12,7 @@ import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, minVersionOfShardCommand, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
+import { isRepairCommand, RepairKind, type RepairCommand } from "../protocol.js";
 import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
 import { Arrival, emptySnapshot } from "./transfer.js";
@@ -27,6 +28,9 @@ export class GroupStore extends KvStore {
   onSlots: ((changed?: Slot, old?: Slot) => void) | undefined;
   /** Called after each write to a shard that was not refused, while it is still being applied. */
   onWrite: ((store: KvStore, op: WriteOp, context: WriteContext) => void) | undefined;
+  /** Called while a `RepairCommand` is being applied. */
+  onDigest: ((store: KvStore, token: string, isFrozen: boolean) => void) | undefined;
+  onRecall: ((index: number) => void) | undefined;
   readonly usage = new Usage();
   readonly #slots = new Map<number, Slot>();
   readonly #newStore: () => KvStore;
@@ -91,10 +95,14 @@ export class GroupStore extends KvStore {
     return !this.isSharded && KvStore.prototype[Internal.isQuick].call(this, op);
   }
 
-  override [Internal.applyInSteps](op: WriteOp | ShardCommand, context: WriteContext): Steps<WriteResult> {
+  override [Internal.applyInSteps](
+    op: WriteOp | ShardCommand | RepairCommand,
+    context: WriteContext,
+  ): Steps<WriteResult> {
     if (op[0] < ShardKind.routed && !this.isSharded) return super[Internal.applyInSteps](op as WriteOp, context);
     // The base class declares only the results of plain writes.
     if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
+    if (isRepairCommand(op)) return this.#applyRepair(op) as Steps<never>;
     return this.#applyAdmin(op as AdminCommand, context) as Steps<WriteResult>;
   }
 
@@ -138,6 +146,21 @@ export class GroupStore extends KvStore {
       case ShardKind.drop:
         return this.#drop(shard, epoch, context);
     }
+  }
+
+  *#applyRepair(op: RepairCommand): Steps<Outcome> {
+    if (op[0] === RepairKind.recall) {
+      const [, index] = op;
+      this.onRecall?.(index);
+      return Outcome.done;
+    }
+    const [, shard, epoch, token] = op;
+    const slot = this.#slots.get(shard);
+    if (slot?.epoch !== epoch || slot.store === undefined) return Outcome.moved;
+    // A snapshot has the leases of deleted keys until they are collected, which replicas do at different times.
+    yield* slot.store.collectAllInSteps();
+    this.onDigest?.(slot.store, token, slot.state === "frozen");
+    return Outcome.done;
   }
 
   #isMember([store, name]: Member): boolean {

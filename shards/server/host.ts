@@ -2,18 +2,29 @@
 // that it wraps, or denies it once the group is sharded. It also exports the shards that are moving.
 
 import { Internal, SLICE_WORK, workDone } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/internal.js";
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { supports, type Denial, type Host } from "../../service/internal.js";
 import { ListQueryAt, maxReplyBytesOf, OpKind, QueryAt, QueryKind, SubscribeQueryAt } from "../../kvraft/internal.js";
 import { setsTtl, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
-import type { KVServerOptions, KvStore, Query, QueryResult, StreamQuery, WriteOp } from "../../kvraft/internal.js";
+import type {
+  KVServerBase,
+  KVServerOptions,
+  KvStore,
+  Query,
+  QueryResult,
+  StreamQuery,
+  WriteOp,
+} from "../../kvraft/internal.js";
 import { SHARDED } from "../errors.js";
 import { isWithinFolder } from "../folders.js";
 import { isShardCall, MAP_SHARD, Outcome, RoutedAt, ShardKind, ShardMemberAt } from "../protocol.js";
 import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery } from "../protocol.js";
 import { DiskClaims } from "./disk-claims.js";
+import { Confirmations } from "./confirmations.js";
 import { Exports } from "./exports.js";
 import type { GroupStore } from "./group-store.js";
+import { REPAIR_SERVICE, type Peers } from "./peers.js";
+import { Recaller } from "./recaller.js";
 import type { Slot } from "./slot.js";
 
 /** A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait. */
@@ -45,6 +56,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly #group: GroupStore;
   readonly #options: KVServerOptions;
   readonly #report: () => GroupReport;
+  #confirmations: Confirmations | undefined;
+  #recaller: Recaller | undefined;
 
   constructor(plain: StoreHost, group: GroupStore, options: KVServerOptions, report: () => GroupReport) {
     this.#plain = plain;
@@ -54,7 +67,35 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     this.#report = report;
     this.partBytes = Math.min(PART_BYTES, maxReplyBytesOf(options) >> 1);
     this.#exports = new Exports(plain.log.replica, options.runtime, this.partBytes);
-    group.onWrite = (store, op, context) => this.#exports.onWrite(store, op, context);
+    group.onWrite = (store, op, context) => {
+      this.#exports.onWrite(store, op, context);
+      this.#confirmations?.onWrite(store, op);
+    };
+  }
+
+  /** Makes this replica confirm moves and recall reads, and returns the service that its peers need for that. */
+  servePeers(replica: KVServerBase, peers: Peers): Service {
+    const { runtime } = this.#options;
+    const common = { replica, peers, propose: (command: unknown) => this.#plain.log.propose(command as never) };
+    const confirmations = new Confirmations({ ...common, exports: this.#exports, runtime });
+    const recaller = new Recaller({ ...common, clock: runtime.clock, recall: (index) => this.#recall(index) });
+    this.#confirmations = confirmations;
+    this.#recaller = recaller;
+    this.#group.onDigest = (store, token, isFrozen) => confirmations.onEntry(store, token, isFrozen);
+    this.#group.onRecall = (index) => recaller.onEntry(index);
+    return makeService(REPAIR_SERVICE, {
+      Digest: (args) => confirmations.answer(args),
+      Recall: (args) => recaller.answer(args),
+    });
+  }
+
+  /** Marks each store, and makes all subscriptions ask again. Watches then meet the mark, and lock waiters go on. */
+  #recall(index: number): void {
+    const atMs = this.#options.runtime.clock.now();
+    for (const { store } of [this.#plain, ...this.#group.slots.values()])
+      if (store !== undefined) store[Internal.hooks].recall = { index, revision: store.revision, atMs };
+    this.#plain.releaseWatches();
+    for (const { host } of this.hosted.values()) host.releaseWatches();
   }
 
   onStateChange(): void {
@@ -63,6 +104,8 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   stop(): void {
+    this.#confirmations?.stop();
+    this.#recaller?.stop();
     for (const { host } of this.hosted.values()) {
       host.close();
       host.streams.stop();
@@ -72,7 +115,11 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
 
   onSlots(changed?: Slot, old?: Slot): void {
     const { slots, isSharded } = this.#group;
-    if (old?.store !== undefined && changed?.state !== "frozen") this.#exports.delete(old.store);
+    if (changed?.state === "frozen") this.#confirmations?.onFrozen(changed.store as KvStore);
+    else if (old?.store !== undefined) {
+      this.#exports.delete(old.store);
+      this.#confirmations?.delete(old.store);
+    }
     for (const [shard, { host, epoch }] of this.hosted) {
       if (this.#group.serving(shard, epoch) === host.store) continue;
       // A frozen shard's leases must not expire here. Its watches ask again, and learn that it has moved.
@@ -154,9 +201,12 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const maxWork = workDone() + SLICE_WORK;
     for (const query of queries as readonly ShardQuery[]) {
       if (workDone() >= maxWork) return Promise.all([...waits, this.#options.runtime.clock.sleep(0)]);
-      if (query[0] !== ShardKind.routed) continue;
-      const wait = this.#hostedAt(query)?.host.prepare([query[RoutedAt.inner] as Query]) ?? null;
-      if (wait !== null) waits.push(wait);
+      if (query[0] !== ShardKind.routed && query[0] !== ShardKind.export) continue;
+      const wait =
+        query[0] === ShardKind.export
+          ? this.#prepareExport(query)
+          : this.#hostedAt(query)?.host.prepare([query[RoutedAt.inner] as Query]);
+      if (wait) waits.push(wait);
     }
     return waits.length === 0 ? null : Promise.all(waits);
   }
@@ -196,11 +246,32 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     return hosted.host.answer(query[RoutedAt.inner], caller);
   }
 
-  #export([, shard, epoch, offset, maxBytes]: ExportQuery): ExportPart | Outcome {
+  // ---- exports ------------------------------------------------------------------------------------------------------------
+
+  #exportable(shard: number, epoch: number): (Slot & { readonly store: KvStore }) | undefined {
     const slot = this.#group.slots.get(shard);
     const isLive = slot?.state === "serving" && supports(this.#plain.log.clusterVersion(), "liveMoves");
-    if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return Outcome.moved;
-    return this.#exports.read({ ...slot, store: slot.store as KvStore }, offset, maxBytes);
+    if (slot?.epoch !== epoch || !(isLive || slot.state === "frozen")) return undefined;
+    return { ...slot, store: slot.store as KvStore };
+  }
+
+  #confirmationsIf(needsVote = false): Confirmations | undefined {
+    return needsVote && supports(this.#plain.log.clusterVersion(), "confirmedMoves") ? this.#confirmations : undefined;
+  }
+
+  #prepareExport([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): Promise<unknown> | null {
+    const store = this.#exportable(shard, epoch)?.store;
+    const confirmations = this.#confirmationsIf(needsVote);
+    if (store === undefined || confirmations === undefined) return null;
+    if (offset === 0 && this.#exports.voteOn(store) === undefined) return confirmations.begin(store, shard, epoch);
+    confirmations.announceCommits();
+    return this.#exports.untilVoted(store, offset, maxBytes);
+  }
+
+  #export([, shard, epoch, offset, maxBytes, needsVote]: ExportQuery): ExportPart | Outcome {
+    const slot = this.#exportable(shard, epoch);
+    if (slot === undefined) return Outcome.moved;
+    return this.#confirmationsIf(needsVote)?.refusalOf(slot.store) ?? this.#exports.read(slot, offset, maxBytes);
   }
 }
 

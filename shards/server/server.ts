@@ -1,6 +1,7 @@
 // One server of a key/value group that can hold shards. The replicated part is `GroupStore`, and `ShardHost` routes the requests.
 
 import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
+import type { Service } from "../../labrpc/internal.js";
 import { HANDLERS, limitsUnder, NO_LIMITS, SINCE } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus } from "../../kvraft/internal.js";
@@ -10,6 +11,7 @@ import type { DiskClaims } from "./disk-claims.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
 import { ShardHost } from "./host.js";
+import type { Peers } from "./peers.js";
 import type { Slot } from "./slot.js";
 
 /** The options of `startShardServer`. */
@@ -94,6 +96,11 @@ export class ShardServer extends KVServerBase {
       status.watchers += store.watchers.size;
     }
     return status;
+  }
+
+  /** @internal See `ShardHost.servePeers`. */
+  servePeers(peers: Peers): Service {
+    return this.#host.servePeers(this, peers);
   }
 
   override releaseWatches(): void {

@@ -79,7 +79,7 @@ export class Export {
    * Returns `damaged` if the kept bytes fail their checksum, because a target below cluster version 3 would not notice.
    */
   read(offset: number, maxBytes: number, isFrozen = true): ExportPart | Outcome {
-    while (this.#length <= offset + maxBytes && this.#encodeNext());
+    this.encodeBeyond(offset + maxBytes);
     const end = Math.min(offset + maxBytes, this.#length);
     const first = this.#pieces.findLastIndex((piece) => piece.offset <= offset);
     const last = this.#pieces.findLastIndex((piece) => piece.offset < end);
@@ -91,6 +91,11 @@ export class Export {
     this.readBytes = Math.max(this.readBytes, end);
     const checksums = [this.#checksumAt(offset), this.#checksumAt(end)] as const;
     return [this.id, concatBytes(slices), isFrozen && end === this.#length, checksums];
+  }
+
+  /** Encodes the stream until it is longer than `end`, or has no more. */
+  encodeBeyond(end: number): void {
+    while (this.#length <= end && this.#encodeNext());
   }
 
   #checksumAt(offset: number): number {

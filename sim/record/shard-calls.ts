@@ -4,6 +4,8 @@ import {
   EnrollAt,
   ExportQueryAt,
   FreezeAt,
+  RepairKind,
+  type RepairCommand,
   InstallAt,
   RoutedAt,
   ShardKind,
@@ -13,7 +15,10 @@ import {
 } from "../../shards/internal.js";
 
 /** Describes a command or query of a sharded store. `describeInner` describes the ordinary call that a routed one wraps. */
-export function describeShardCall(call: ShardCommand | ShardQuery, describeInner: (inner: never) => string): string {
+export function describeShardCall(
+  call: ShardCommand | RepairCommand | ShardQuery,
+  describeInner: (inner: never) => string,
+): string {
   switch (call[0]) {
     case ShardKind.routed:
       return `${describeInner(call[RoutedAt.inner] as never)} · shard ${call[RoutedAt.shard]} epoch ${call[RoutedAt.epoch]}`;
@@ -35,6 +40,10 @@ export function describeShardCall(call: ShardCommand | ShardQuery, describeInner
       const [, shard, epoch, bytes] = call;
       return `reserve ${bytes} bytes for shard ${shard} epoch ${epoch}`;
     }
+    case RepairKind.digest:
+      return "hash a shard for its move";
+    case RepairKind.recall:
+      return "recall what a diverged replica has served";
     case ShardKind.report:
       return "report the group's shards";
     case ShardKind.export:

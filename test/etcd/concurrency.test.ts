@@ -6,6 +6,8 @@ import { leaseService } from "../../etcd/leases.js";
 import type { Int64, LeaderResponse } from "../../etcd/messages.js";
 import type { Replica } from "../../etcd/replica.js";
 import { watchService } from "../../etcd/watch/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
+import { buffersOf } from "../../server/backup/capture.js";
 import { Memory } from "../../transport/memory.js";
 import { range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
@@ -169,3 +171,32 @@ describe("the Election service", () => {
     }),
   );
 });
+
+test(
+  "a long rebuild keeps the waiters of an election, and corrects its observers",
+  etcdStory(async ({ replica, runtime }) => {
+    const wrongId = replica(1).server.raft.getState().isLeader ? 2 : 1;
+    const [wrong, right] = [wrongId, 3 - wrongId].map((id) => replica(id));
+    const node = nodeOf(wrong);
+    await node.grant(26, 27);
+    const { leader } = await node.campaign({ name: "e", lease: 26, value: "right" }, call);
+    const waiter = tracked(node.campaign({ name: "e", lease: 27, value: "next" }, call));
+    wrong.store.view.items.get("e/1a")!.value = "wrong";
+    const seen: unknown[] = [];
+    const out = { send: ({ kv }) => seen.push(kv.value) > 0, end: vi.fn(), pause: vi.fn(), resume: vi.fn() };
+    node.observe(out, call).onRequest({ name: "e" });
+    await runtime.clock.sleep(500);
+    await wrong.server.rebuild(async () => {
+      await nodeOf(right).grant(28);
+      await runtime.clock.sleep(10_000);
+      expect(node.watches.size).toBe(2);
+      const parts = Array.from(buffersOf(right.server.state), (part) => new Uint8Array(part));
+      return { index: right.server.lastApplied, data: new SnapshotBlob(parts) };
+    });
+    await runtime.clock.sleep(500);
+    expect([seen, waiter.outcome]).toEqual([["wrong", "right"], undefined]);
+    await node.resign({ leader }, call);
+    await runtime.clock.sleep(500);
+    expect(waiter.outcome).toMatchObject({ leader: { key: "e/1b" } });
+  }),
+);

@@ -410,3 +410,19 @@ describe("rights", () => {
     }),
   );
 });
+
+test(
+  "a replica that has diverged compacts its watches before its rebuild, and an installed snapshot does not",
+  nodeStory(async (node) => {
+    const client = await node.watch(ALL, { key: "b" });
+    node.server.endViews();
+    node.install([put("a")]);
+    await node.settle();
+    expect(client.lines()).toEqual(["0 @2 put a@2"]);
+    node.server.reportDivergence();
+    node.restoring = new Promise(() => {});
+    await node.settle();
+    expect(client.lines()).toEqual(["0 @0 canceled 3", "1 @0 canceled 3"]);
+    expect(node.service.size).toBe(0);
+  }),
+);

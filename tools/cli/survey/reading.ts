@@ -1,6 +1,13 @@
 // What the commands that read a whole store have in common: the caller's permissions, long scans and progress.
 
-import { CompactedError, KVClerk, Surveyor, type Entry, type ListOptions } from "../../../kvraft/internal.js";
+import {
+  CompactedError,
+  KVClerk,
+  RecalledError,
+  Surveyor,
+  type Entry,
+  type ListOptions,
+} from "../../../kvraft/internal.js";
 import { RemoteError } from "../../../labrpc/internal.js";
 import { warn } from "../command.js";
 import type { ClientContext } from "../options.js";
@@ -61,7 +68,7 @@ export async function* resumingScan(
       }
       return;
     } catch (error) {
-      if (!(error instanceof CompactedError)) throw error;
+      if (!(error instanceof CompactedError) || error instanceof RecalledError) throw error;
       onResumed?.();
     }
   }

@@ -1,0 +1,137 @@
+// Has a group's replicas confirm what their leader exports, because a move drops all their copies.
+//
+// The leader logs an entry. From there on each replica hashes the shard's snapshot and its later writes. The leader hashes the very
+// chunks that it exports, and holds back the last part until the vote has passed. A target takes the parts of one export only, so
+// an installed shard is a confirmed one, whatever has happened to the leader or the mover since.
+
+import { ignoreExpected, InvalidArgumentError, isCount, onAbort, poll, type Runtime } from "../../runtime/index.js";
+import { randomToken } from "../../service/internal.js";
+import type { KVServerBase, KvStore, WriteOp } from "../../kvraft/internal.js";
+import { Outcome, RepairKind, type RepairCommand } from "../protocol.js";
+import type { Exports } from "./exports.js";
+import { MoveDigest, type Stage } from "./move-digest.js";
+import { callPeer, type Peers } from "./peers.js";
+import { Vote, type DigestReply } from "./vote.js";
+
+/** A request for a digest is a long poll. */
+const DIGEST_WAIT = { intervalMs: 2, timeoutMs: 250 };
+/** The followers must learn of the freeze at once, and not with the next heartbeat. */
+const ANNOUNCE_COMMITS_MS = 5000;
+const RETRY_MS = 50;
+
+export interface ConfirmationOptions {
+  readonly replica: KVServerBase;
+  readonly exports: Exports;
+  readonly peers: Peers;
+  readonly runtime: Runtime;
+  readonly propose: (command: RepairCommand) => Promise<unknown>;
+}
+
+export class Confirmations {
+  readonly #options: ConfirmationOptions;
+  readonly #running = new Map<KvStore, { readonly digest: MoveDigest; readonly stop: AbortController }>();
+  readonly #proposals = new Map<KvStore, Promise<unknown>>();
+
+  constructor(options: ConfirmationOptions) {
+    this.#options = options;
+  }
+
+  /** Logs the entry with which a confirmed export begins. It resolves even if that fails. */
+  begin(store: KvStore, shard: number, epoch: number): Promise<unknown> {
+    const { propose, runtime } = this.#options;
+    this.announceCommits();
+    const proposal =
+      this.#proposals.get(store) ??
+      propose([RepairKind.digest, shard, epoch, randomToken(runtime)])
+        .catch(() => runtime.clock.sleep(RETRY_MS))
+        .finally(() => this.#proposals.delete(store));
+    this.#proposals.set(store, proposal);
+    return proposal;
+  }
+
+  announceCommits(): void {
+    this.#options.replica.raft.announceCommits?.(ANNOUNCE_COMMITS_MS);
+  }
+
+  /** Returns why no further part of a store may be exported, if there is a reason. */
+  refusalOf(store: KvStore): Outcome | undefined {
+    const { exports, peers } = this.#options;
+    const vote = exports.voteOn(store);
+    if (vote === undefined) return Outcome.superseded;
+    if (!peers.hasConflict()) return vote.refusal;
+    this.#compare();
+    return Outcome.disputed;
+  }
+
+  /** Runs inside `apply`, where all replicas have the same state. */
+  onEntry(store: KvStore, token: string, isFrozen: boolean): void {
+    const { exports, replica } = this.#options;
+    this.delete(store);
+    const digest = new MoveDigest(token);
+    digest.isFrozen = isFrozen;
+    const stop = new AbortController();
+    this.#running.set(store, { digest, stop });
+    const { isLeader } = replica.raft.getState();
+    const frozen = replica.freeze(() => digest.hashing(store.snapshotWith(isLeader ? Infinity : 0)));
+    const stopListening = onAbort(frozen.signal, () => this.delete(store));
+    onAbort(stop.signal, stopListening);
+    if (isLeader) exports.start(store, frozen, this.#newVote(digest, stop.signal));
+    else this.#drain(frozen.view, stop.signal).catch(() => stop.abort());
+  }
+
+  onWrite(store: KvStore, op: WriteOp): void {
+    this.#running.get(store)?.digest.addWrite(op);
+  }
+
+  /** The last round runs while the mover learns of the freeze. */
+  onFrozen(store: KvStore): void {
+    const running = this.#running.get(store);
+    if (running !== undefined) running.digest.isFrozen = true;
+    void this.#options.exports.voteOn(store)?.advance();
+  }
+
+  delete(store: KvStore): void {
+    this.#running.get(store)?.stop.abort();
+    this.#running.delete(store);
+  }
+
+  stop(): void {
+    for (const store of this.#running.keys()) this.delete(store);
+  }
+
+  /** Answers the leader. The entry with the token is at `index` or before it. */
+  async answer(args: unknown): Promise<DigestReply> {
+    const { replica, runtime } = this.#options;
+    const [token, stage, index] = Array.isArray(args) ? (args as unknown[]) : [];
+    if ((stage !== "base" && stage !== "final") || !isCount(index))
+      throw new InvalidArgumentError("malformed request: expected a token, a stage and a log index");
+    const reply = await poll(runtime.clock, DIGEST_WAIT, (): DigestReply | undefined => {
+      const running = [...this.#running.values()].find(({ digest }) => digest.token === token);
+      if (running === undefined)
+        return replica.lastApplied < index && !replica.isRebuilding ? undefined : [null, false];
+      const digest = running.digest.at(stage);
+      return digest === undefined ? undefined : [digest, false];
+    });
+    return reply ?? [null, true];
+  }
+
+  async #drain(chunks: Iterator<Uint8Array>, signal: AbortSignal): Promise<void> {
+    do await this.#options.runtime.clock.sleep(0, signal);
+    while (chunks.next().done !== true);
+  }
+
+  #newVote(digest: MoveDigest, signal: AbortSignal): Vote {
+    const { peers, replica, runtime } = this.#options;
+    const { clock } = runtime;
+    const ask = (id: number, stage: Stage): Promise<DigestReply | null> =>
+      callPeer(clock, peers.endOf(id), "Digest", [digest.token, stage, replica.lastApplied]);
+    const voters = (): number[] =>
+      replica.raft.members().committed.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
+    return new Vote({ digest, clock, signal, voters, ask, onDissent: () => this.#compare() });
+  }
+
+  /** A comparison finds the wrong replica, and has it rebuilt. */
+  #compare(): void {
+    this.#options.replica.compare(false).catch(ignoreExpected);
+  }
+}

@@ -1,0 +1,81 @@
+// Recalls the watches and paged reads that a diverged replica has served as the leader.
+//
+// Their clients simply continue at the next leader, so the recall is a log entry. A replica that still leads appends it before it
+// hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and the replica may have
+// led only earlier, so it also asks the leader until one has confirmed the recall.
+
+import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
+import type { KVServerBase } from "../../kvraft/internal.js";
+import { RepairKind, type RepairCommand } from "../protocol.js";
+import { callPeer, type Peers } from "./peers.js";
+
+const RETRY_MS = 100;
+
+export interface RecallerOptions {
+  readonly replica: KVServerBase;
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly propose: (command: RepairCommand) => Promise<unknown>;
+  /** Recalls the reads of all stores on this replica. */
+  readonly recall: (index: number) => void;
+}
+
+export class Recaller {
+  readonly #options: RecallerOptions;
+  readonly #stopped = new AbortController();
+  #hasLed = false;
+  /** The last recall that has taken effect here. A recall is named by the last entry that the wrong replica had applied. */
+  #latest = 0;
+
+  constructor(options: RecallerOptions) {
+    const { replica } = options;
+    this.#options = options;
+    replica.raft.onStateChange(() => void (this.#hasLed ||= replica.raft.getState().isLeader));
+    replica.onDiverged(() => this.#onDiverged());
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  onEntry(index: number): void {
+    if (index <= this.#latest) return;
+    this.#latest = index;
+    this.#options.recall(index);
+  }
+
+  /** Answers a diverged replica. */
+  async answer(args: unknown): Promise<[isLogged: boolean]> {
+    const [index] = Array.isArray(args) ? (args as unknown[]) : [];
+    if (!isCount(index)) throw new InvalidArgumentError("malformed request: expected a log index");
+    return [await this.#log(index)];
+  }
+
+  async #log(index: number): Promise<boolean> {
+    const { propose, replica } = this.#options;
+    if (!supports(replica.versions.cluster, "recalls")) return false;
+    return propose([RepairKind.recall, index]).then(
+      () => true,
+      () => false,
+    );
+  }
+
+  #onDiverged(): void {
+    const { clock, peers, replica } = this.#options;
+    if (!this.#hasLed || !supports(replica.versions.cluster, "recalls")) return;
+    this.#hasLed = false;
+    const index = replica.lastApplied;
+    void this.#log(index);
+    const askLeader = async (): Promise<boolean> => {
+      const leader = peers.endOf(replica.raft.leaderHint() ?? -1);
+      const [isLogged = false] = (await callPeer<[boolean]>(clock, leader, "Recall", [index])) ?? [];
+      return isLogged;
+    };
+    poll(clock, { intervalMs: RETRY_MS, signal: this.#stopped.signal }, askLeader).then(
+      // The rebuild skips the entry, and this replica may lead again.
+      () => replica.whenReadable(() => this.onEntry(index)),
+      () => {},
+    );
+  }
+}
