@@ -91,7 +91,7 @@ export class ClerkProgram extends Program {
     const isRestored = wasLost || restores < this.store.restores;
     if (isRestored && ["SESSION_EXPIRED", "COMPACTED", "LOCK_LOST", "LEASE_ENDED"].includes(codeOf(error)))
       return false;
-    if (this.store.hasFullDisks && codeOf(error) === "COMPACTED") return false;
+    if ((this.store.hasFullDisks || this.store.mayDiverge) && codeOf(error) === "COMPACTED") return false;
     if (codeOf(error) === "DISK_FULL" && this.mayLackSpace(sinceMs)) return false;
     if (this.store.shardMap.haveGroupsLeft && codeOf(error) === "GROUP_LEFT") return false;
     throw error;
