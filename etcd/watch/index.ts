@@ -3,7 +3,7 @@
 // `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging watches. This
 // file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and continues in slices.
 
-import { Queue, Shares, WorkBudget } from "../../runtime/index.js";
+import { MICROTASK, Queue, Shares, WorkBudget } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
 import { etcdError } from "../errors.js";
 import type { Replica } from "../replica.js";
@@ -91,6 +91,8 @@ class Hub implements StreamHost {
   async #recall(): Promise<void> {
     const oldest = this.replica.store.revision + 1;
     const recalls = Array.from(this.#streams, (stream) => ({ stream, steps: stream.recall(oldest) }));
+    // The rebuild begins first, so that a watcher in this process cannot read the wrong state again.
+    await MICROTASK;
     this.slice.renew();
     for (const { stream, steps } of recalls) {
       try {

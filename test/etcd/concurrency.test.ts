@@ -175,6 +175,8 @@ describe("the Election service", () => {
 test(
   "a long rebuild keeps the waiters of an election, and corrects its observers",
   etcdStory(async ({ replica, runtime }) => {
+    // A bare server does not hand leadership on, so the wrong one must be a follower.
+    await replica(1).linearize();
     const wrongId = replica(1).server.raft.getState().isLeader ? 2 : 1;
     const [wrong, right] = [wrongId, 3 - wrongId].map((id) => replica(id));
     const node = nodeOf(wrong);
@@ -183,7 +185,12 @@ test(
     const waiter = tracked(node.campaign({ name: "e", lease: 27, value: "next" }, call));
     wrong.store.view.items.get("e/1a")!.value = "wrong";
     const seen: unknown[] = [];
-    const out = { send: ({ kv }) => seen.push(kv.value) > 0, end: vi.fn(), pause: vi.fn(), resume: vi.fn() };
+    const out = {
+      send: ({ kv }) => seen.push(kv.value) > 0,
+      end: vi.fn<() => void>(),
+      pause: vi.fn<() => void>(),
+      resume: vi.fn<() => void>(),
+    };
     node.observe(out, call).onRequest({ name: "e" });
     await runtime.clock.sleep(500);
     await wrong.server.rebuild(async () => {
@@ -194,6 +201,8 @@ test(
       return { index: right.server.lastApplied, data: new SnapshotBlob(parts) };
     });
     await runtime.clock.sleep(500);
+    expect(out.end).not.toHaveBeenCalled();
+    expect(node.watches.size).toBe(3);
     expect([seen, waiter.outcome]).toEqual([["wrong", "right"], undefined]);
     await node.resign({ leader }, call);
     await runtime.clock.sleep(500);

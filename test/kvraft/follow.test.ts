@@ -1,5 +1,6 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
+import { Watches } from "../../kvraft/client/watch.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
 
@@ -37,6 +38,11 @@ describe("follow", () => {
         await cluster.startAll();
         const { clerk } = cluster.connect();
         for (const name of ["changed", "deleted", "same"]) await clerk.put(`c/${name}`, "old");
+        // The watch reaches the leader only when it is read, as if its client had been cut off.
+        const delay = vi.spyOn(Watches.prototype, "watch").mockImplementation(async function* (this: Watches, ...args) {
+          delay.mockRestore();
+          yield* this.watch(...args);
+        });
         const items = clerk.follow("c/")[Symbol.asyncIterator]();
         await items.next();
         await clerk.delete("c/deleted");

@@ -59,7 +59,7 @@ describe("the tracing channel kvraft:call", () => {
     expect(await holders.next()).toEqual({ done: false, value: null });
     await holders.return(undefined);
     await expect((kv.follow("a") as AsyncGenerator).throw(new Error("enough"))).rejects.toThrow("enough");
-    await expect.poll(() => ended.map(({ method }) => method)).toEqual(["list", "observe", "follow"]);
+    await expect.poll(() => ended.map(({ method }) => method)).toEqual(["list", "watch", "observe", "follow"]);
   });
 
   test("has every method of the Clerk but every()", async () => {
