@@ -27,6 +27,8 @@ export interface ReplicaVerification {
   /** The log index at which the state was hashed, and its checksum there. */
   readonly index: number | null;
   readonly digest: string | null;
+  /** Present if the state is an unconfirmed copy of another replica's. The two count once towards a majority. */
+  readonly isCopy?: true;
   /** The damaged files that the node has found. It replaces them by itself. */
   readonly damagedFiles: number;
 }
@@ -149,8 +151,8 @@ class ReplicaWatch {
     const outcome = digest === null ? "incomparable" : verdict;
     if (!isDone || outcome === null) return null;
     const found = { node: this.#node, group: this.#group, outcome, reason: null, index, digest, damagedFiles } as const;
-    if (outcome !== "conflict" && outcome !== "unconfirmed") this.#final = found;
-    return found;
+    if (outcome !== "conflict" && outcome !== "unconfirmed") return (this.#final = found);
+    return comparison.isCopy ? { ...found, isCopy: true } : found;
   }
 
   #unchecked(reason: string): ReplicaVerification {

@@ -35,6 +35,7 @@ export function findingsOf(health: Health): Finding[] {
       ...capacityOf(name, store),
       ...historyFindings(samples, name),
     ]),
+    ...conflictsOf(samples),
     ...nodeErrors(health, outage.length > 0),
     ...samples.flatMap(({ status }) =>
       status === null ? [] : [...spaceOf(status), ...keptFilesOf(status), ...versionNotes(status)],
@@ -72,6 +73,16 @@ function outageOf(health: Health): Finding[] {
       ? "restore the network between the nodes"
       : `bring back node ${missing.join(", ")}; if their data is gone for good, do not start empty nodes, but follow "A lost majority" in docs/operate/recovery.md`;
   return [{ severity: "error", text: "there is no majority, so the cluster serves no reads or writes", advice }];
+}
+
+function conflictsOf(samples: readonly Sample[]): Finding[] {
+  const groups = samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}));
+  const names = groups.flatMap(([name, { comparison }]) => (comparison?.verdict === "conflict" ? name : []));
+  return Array.from(new Set(names), (name) => ({
+    severity: "warning",
+    text: `group ${name}: the replicas differ, and no majority says which are right`,
+    advice: 'start all voters, and run "kvraft verify"',
+  }));
 }
 
 function capacityOf(name: string, store: StoreStatus): Finding[] {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { shell } from "../../runtime/index.js";
-import { connect, openStore } from "../../server/index.js";
+import { connect, openStore, startNode } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";
 import { readText } from "../harness/documents.js";
@@ -23,11 +23,12 @@ const LIMIT = { timeoutMs: WAIT_MS };
 const SECTIONS = new Map(
   readText("docs/operate/recovery.md")
     .split(/^#+ /m)
-    .map((section) => [section.split("\n")[0], section.match(/^npx kvraft .*/gm) ?? []] as const)
+    .map((section) => [section.split("\n")[0], section.match(/^(npx kvraft|diff|mv) .*/gm) ?? []] as const)
     .filter(([, commands]) => commands.length > 0),
 );
 
 const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
+const CONFLICT = "A conflict that remains";
 const SINGLE = ["A damaged only copy"];
 const SHARDED = ["A move that does not finish", "A lost shard group"];
 
@@ -65,7 +66,7 @@ function damage(cwd: string, id: number, from: string): void {
 }
 
 test("each section with commands is run below", () => {
-  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, ...SINGLE, ...SHARDED].sort());
+  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, ...SINGLE, ...SHARDED].sort());
 });
 
 test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
@@ -102,6 +103,39 @@ test("three nodes: a damaged file, a node that does not start, and a lost majori
   expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual(["node-1", "node-2", "node-3"]);
   const restored = [1, 2, 3].map((id) => serve(id, nodes, "rebuilt"));
   expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
+});
+
+test("a conflict: the operator sees the key that differs, and keeps one replica", async () => {
+  const commands = SECTIONS.get(CONFLICT)!;
+  const [diff, transfer, moveAside, replace, verify] = commands.slice(-5);
+  const nodes = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`).join(",");
+  const { cwd, type, run, client } = terminal(nodes);
+  // These nodes run in this process, so that the test can change their memory.
+  const dataDir = join(cwd, "kvraft-data");
+  const running = await Promise.all([1, 2, 3].map((myid) => startNode({ myid, nodes, dataDir, secret: SECRET })));
+  for (const node of running) onTestFinished(() => node.close());
+  const untilWell = () =>
+    until(WAIT_MS, "all nodes are well", async () => (await client.members.list()).failuresTolerated === 1);
+  await client.clerk.put("account", "right", LIMIT);
+  await client.clerk.put("other", "the same");
+  await until(WAIT_MS, "all nodes have the keys", async () => (await client.verify()).isIntact);
+  for (const node of running.slice(0, 2))
+    node.groupOf("kv").kv!.store.view.items.get("account")!.value = `bad ${node.id}`;
+  expect(await run(verify, Exit.no)).toContain("choose a replica");
+  expect(await run("npx kvraft status")).toContain("group kv: the replicas differ");
+
+  for (const line of commands.slice(0, -5)) await run(line);
+  expect((await run(diff, 1)).match(/^[<>].*/gm)).toEqual(["< account\tbad 1", "> account\tright"]);
+  for (const node of running.slice(0, 2)) {
+    await node.close();
+    await run(transfer);
+    await run(moveAside.replaceAll("node-1", `node-${node.id}`));
+    writeFileSync(join(cwd, "config.json"), JSON.stringify({ myid: node.id }));
+    type(replace);
+    await untilWell();
+  }
+  expect(await run(verify)).toContain("all replicas agree");
+  expect(await client.clerk.get("account")).toBe("right");
 });
 
 test("one node: a damaged only copy", async () => {

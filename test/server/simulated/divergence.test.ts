@@ -69,7 +69,9 @@ describe.each(ENGINE_NAMES)("%s: a copy", (engine) => {
         corrupt(net, 1, "balance=9000");
         await refill(net, client, 2);
         for (let round = 0; round < 2; round++) {
-          expect(outcomesOf(await client.verify())).toEqual(Array(3).fill("conflict"));
+          const verification = await client.verify();
+          expect(outcomesOf(verification)).toEqual(Array(3).fill("conflict"));
+          expect(verification.replicas.filter(({ isCopy }) => isCopy)).toMatchObject([{ node: 2, group: "kv" }]);
           expect(net.ids.map((id) => valueOn(net, id))).toEqual(["balance=9000", "balance=9000", RIGHT]);
           for (const id of net.ids) net.crash(id, true);
           await net.startAll();

@@ -18,7 +18,8 @@ interface ClusterReport extends Verification {
 const ADVICE: Partial<Record<ReplicaVerification["outcome"], string>> = {
   differs: "its state differs from the majority's, so it copies theirs by itself; check this machine's memory",
   conflict:
-    "the replicas differ and no majority agrees, so nothing was changed; start all voters, and run this command again",
+    "the replicas differ and no majority agrees, so nothing was changed; start all voters, and run this command again. " +
+    "If the conflict remains, choose a replica as docs/operate/recovery.md shows",
   unconfirmed: "too few voters have taken part to confirm its state; start the others, and run this command again",
   incomparable: "only its files were checked, because its state machine has no canonicalSnapshot",
 };
@@ -74,9 +75,10 @@ function describe({ name, error, replicas }: ClusterReport): string[] {
     const files = outcome === "unchecked" ? "-" : damagedFiles === 0 ? "intact" : `${damagedFiles} damaged`;
     return [group, String(node), String(index ?? "-"), digest ?? "-", outcome, files];
   });
-  const notes = replicas.flatMap(({ group, node, outcome, reason, damagedFiles }) => {
+  const notes = replicas.flatMap(({ group, node, outcome, reason, isCopy, damagedFiles }) => {
     const damage = damagedFiles === 0 ? [] : ["it replaces the damaged files by itself; check its disk"];
-    const lines = [reason ?? ADVICE[outcome] ?? [], damage].flat();
+    const copy = isCopy ? ["its state is a copy of another node's, so the two count once"] : [];
+    const lines = [reason ?? ADVICE[outcome] ?? [], copy, damage].flat();
     return lines.map((line) => `node ${node}, group ${group}: ${line}`);
   });
   const title = name === null ? [] : [`shard group ${name}:`];
