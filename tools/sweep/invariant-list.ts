@@ -53,6 +53,8 @@ export const INVARIANTS = {
   commandsWork: "a command fails only for a reason",
   adviceIsSafe: "following an error's advice loses no data",
   usersAgree: "every cluster of a store has the store's users",
+  lastCopyKept: "no rebuild or move destroys the last right copy",
+  wrongValueRecalled: "a watcher drops the value of a wrong replica",
   damageRepaired: "damage to a minority is repaired without an operator",
   staysWritable: "repairs and moves leave the store able to write",
   spaceReturns: "a full disk serves reads and deletes, and frees itself",

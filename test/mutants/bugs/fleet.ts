@@ -128,4 +128,20 @@ export const fleetMutants: readonly Mutant[] = [
     steps: ["diverge"],
     sweep: 60,
   },
+  {
+    name: "fleet-copy-is-a-witness",
+    bug: "a wrong replica and its copy outvote the right one",
+    edits: [["service/features.ts", "independentWitnesses: 4", "independentWitnesses: Infinity"]],
+    scenario: "fleet",
+    steps: ["diverge"],
+    sweep: 60,
+  },
+  {
+    name: "fleet-move-not-confirmed",
+    bug: "a move publishes what one replica has sent",
+    edits: [["service/features.ts", "confirmedMoves: 4", "confirmedMoves: Infinity"]],
+    scenario: "fleet",
+    steps: ["diverge"],
+    sweep: 100,
+  },
 ];

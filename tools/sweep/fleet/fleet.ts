@@ -219,6 +219,7 @@ export class Fleet {
       logger.error(fields, text);
       const isFalse = WRONG_CHECKSUM.test(text) || (DIVERGED.test(text) && !service.site.store.mayDiverge);
       if (isFalse) this.fail("replicasAgree", `${nameOf(service)} has logged: ${text}`);
+      if (text.startsWith("this replica differs")) service.site.onRebuild?.(service);
     };
     return { ...logger, error };
   }

@@ -45,6 +45,8 @@ export class Site {
   readonly former: NodeAddress[] = [];
   /** For each machine whose disk a fault has filled, when that fault ended. It is Infinity while the fault lasts. */
   readonly fullUntilMs = new Map<Machine, number>();
+  /** Called before a replica of this cluster is rebuilt. */
+  onRebuild: ((member: Service) => void) | undefined;
 
   /** Only the name tells clusters at version 2 apart, so a held cluster has its own, as the manual advises. */
   constructor(name: string, store: Store, isHeld: boolean, clusterId = isHeld ? name : "kvraft") {

@@ -8,7 +8,8 @@ import type { StepPlan } from "./plan.js";
 import { Programs } from "./programs/programs.js";
 import { abandonGroup } from "./steps/abandon.js";
 import { backup, restore, trial } from "./steps/backups.js";
-import * as damage from "./steps/damage.js";
+import { corrupt } from "./steps/damage.js";
+import { diverge } from "./steps/divergence.js";
 import { foundStore } from "./steps/founding.js";
 import * as members from "./steps/members.js";
 import * as nodes from "./steps/nodes.js";
@@ -27,13 +28,14 @@ const STEPS: Readonly<Record<StepKind, Step>> = {
   ...nodes,
   ...shards,
   ...users,
-  ...damage,
+  corrupt,
+  diverge,
   backup,
   restore,
   trial,
   abandonGroup,
   fillDisks,
-  sizedDisks: onSizedDisks([damage.corrupt, damage.diverge, shards.moveShard, abandonGroup]),
+  sizedDisks: onSizedDisks([corrupt, diverge, shards.moveShard, abandonGroup]),
   killSpares,
   rotateSecret,
   returnVolume,

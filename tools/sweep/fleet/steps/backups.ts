@@ -9,7 +9,7 @@ import { nameOf, Site, textOf, type Backup, type Service, type Store } from "../
 import type { FleetMachine } from "../machine.js";
 import { checkKeys } from "../verdict.js";
 import { readFiles, writeFiles } from "./files.js";
-import { isHome, wholeStore, type Step, type StepContext } from "./step.js";
+import { isHome, wholeFleet, wholeStore, type Step, type StepContext } from "./step.js";
 
 export async function takeBackup({ fleet, involved }: StepContext, store: Store): Promise<Backup> {
   involved.push(...store.sites);
@@ -76,7 +76,7 @@ const clustersOf = ({ sites, backup: taken }: Store): number => Math.max(sites.l
 /** Stops a store, and restores it on its own and on other machines. Programs follow, if it keeps one of their addresses. */
 export const restore: Step = {
   fits: (site, { pool }) => isHome(site) && site.store.sites.length + pool.free.length >= clustersOf(site.store),
-  claims: (_, fleet) => fleet.stores.flatMap(({ whole }) => whole),
+  claims: wholeFleet,
   async run({ store }, context) {
     const { fleet, programs, random } = context;
     const { pool } = fleet;

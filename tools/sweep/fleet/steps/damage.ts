@@ -1,12 +1,11 @@
-// The steps in which the hardware of a minority fails, and the operator does nothing. The cluster must repair itself.
+// The step in which the disks of a minority fail, and the operator does nothing. The cluster must repair itself.
 
-import { OpAt, OpKind } from "../../../../kvraft/internal.js";
 import type { Random } from "../../../../runtime/index.js";
 import { chance, pick, shuffled } from "../../index.js";
 import { Corrupter, type Corruption } from "../corruption.js";
 import type { Fleet } from "../fleet.js";
 import { directoryOf, nameOf, type Service, type Site } from "../inventory.js";
-import { comparisonProblem, membersProblem } from "../verdict.js";
+import { membersProblem } from "../verdict.js";
 import { itself, type Step } from "./step.js";
 
 const GROUPS = ["kv", "users"];
@@ -14,7 +13,7 @@ const MAX_STRIKES = 4;
 const MAX_PAUSE_MS = 600;
 
 /** Waits until all members have their data, and returns some that the majority can do without. */
-async function minorityOf(fleet: Fleet, site: Site, random: Random): Promise<Service[]> {
+export async function minorityOf(fleet: Fleet, site: Site, random: Random): Promise<Service[]> {
   await fleet.until("membersReached", () => membersProblem(fleet, site));
   const count = random.int(1, (site.voters.length - 1) >> 1);
   return shuffled(random, site.members.length)
@@ -57,30 +56,3 @@ async function strike(fleet: Fleet, member: Service, random: Random): Promise<Co
   }
   return struck;
 }
-
-/** Makes a minority apply one write differently. No program reads its key, because only a comparison can find the difference. */
-export const diverge: Step = {
-  fits: ({ voters, isHeld, store }) => voters.length > 2 && !isHeld && !store.isSharded,
-  claims: itself,
-  async run(site, { fleet, random }) {
-    const members = await minorityOf(fleet, site, random);
-    const key = `canary-${random.int(0, 1e6)}`;
-    site.store.mayDiverge = true;
-    for (const member of members) {
-      const store = fleet.pool.machineOf(member).node?.groupOf("kv").kv?.store;
-      if (store === undefined) continue;
-      fleet.note(`${nameOf(member)} will apply the write of ${key} wrongly`);
-      const apply = store.apply.bind(store);
-      store.apply = (op, context) => apply(op[OpAt.key] === key ? [OpKind.put, key, "wrong"] : op, context);
-    }
-    await fleet.command(site, `put ${key}`, ({ clerk }) => clerk.put(key, "right"));
-    const valuesOf = (): unknown[] =>
-      site.members.map((member) => fleet.pool.machineOf(member).node?.groupOf("kv").kv?.store.query(key)?.[0]);
-    // A wrong snapshot may reach a lagging node before the comparison, so the majority's value need not be the right one.
-    await fleet.until("damageRepaired", () => {
-      const values = valuesOf();
-      const areEqual = values.every((value) => value !== undefined && value === values[0]);
-      return areEqual ? (membersProblem(fleet, site) ?? comparisonProblem(fleet, site)) : `${key} is ${values.join()}`;
-    });
-  },
-};

@@ -8,7 +8,7 @@ import type { Fleet } from "../fleet.js";
 import { nameOf, type Service, type Site } from "../inventory.js";
 import { foldersOf } from "../verdict.js";
 import { refusalOf, VALUE } from "./space.js";
-import { wholeStore, type Step, type StepContext } from "./step.js";
+import { wholeFleet, type Step, type StepContext } from "./step.js";
 
 /** This many values outweigh the smallest reserve, so one more copy of them does not fit. */
 const VALUES = 25;
@@ -27,7 +27,7 @@ const MOVE_MS = 3000;
 export function onSizedDisks(steps: readonly Step[]): Step {
   return {
     fits: (site, fleet) => steps.some((step) => step.fits(site, fleet)),
-    claims: wholeStore,
+    claims: wholeFleet,
     async run(site, context) {
       const { fleet, random } = context;
       const { store } = site;
@@ -44,7 +44,6 @@ export function onSizedDisks(steps: readonly Step[]): Step {
         // A node learns the size of its disk at its next check.
         await fleet.clock.sleep(LOOK_MS);
         await put(fleet, site, folder, VALUES);
-        // Other steps may have taken machines meanwhile.
         const fitting = steps.filter((step) => step.fits(site, fleet));
         if (fitting.length > 0) await pick(random, fitting).run(site, context);
         await put(fleet, site, folder, OVERWRITES);

@@ -28,3 +28,4 @@ export interface Step {
 export const isHome = (site: Site): boolean => site === site.store.home;
 export const itself = (site: Site): object[] => [site];
 export const wholeStore = ({ store }: Site): object[] => store.whole;
+export const wholeFleet = (_: Site, { stores }: Fleet): object[] => stores.flatMap(({ whole }) => whole);
