@@ -8,6 +8,7 @@ import { groupsOf, isHalfAbandoned, MoveBlockedError, placementsAt, planAbandon 
 import { checkApplied, checkNeedsNoBackup, type Intent, type RefillFlags } from "../../shards/internal.js";
 import type { AbandonPlan, Fate, GroupSample, Reports, ShardGroup, ShardMapState } from "../../shards/internal.js";
 import { nodeDisk } from "../../storage/index.js";
+import { BackupFileError } from "../backup/errors.js";
 import { revisionOfClock } from "../backup/floor.js";
 import type { BackupBytes } from "../backup/format.js";
 import { findShards, type SavedCopies } from "../backup/saved-shards.js";
@@ -50,11 +51,9 @@ export class Abandoning {
 
   /** `state` must have the group. */
   async run(state: ShardMapState): Promise<ShardPlan> {
-    const { name, from, withoutBackup } = this.#request;
+    const { name, from } = this.#request;
     const { runtime } = this.#access;
     const group = groupsOf(state).get(name) as ShardGroup;
-    await this.#recall(state);
-    if (from === undefined && !withoutBackup) checkNeedsNoBackup(name, this.#intent);
     // A group that returns after the fence cannot take its shards back, so it must not keep them from getting an owner.
     const check = async (): Promise<string[]> =>
       isHalfAbandoned(state, name) ? [] : checkLost(this.#access, state, group, this.#call);
@@ -79,9 +78,17 @@ export class Abandoning {
   async checkRepeat(state: ShardMapState): Promise<void> {
     const { name, from } = this.#request;
     await this.#recall(state);
+    // Neither an ordinary leave nor release 0.3.0 writes a record, so nothing says that a flag was missed.
+    if (this.#intent === undefined) return;
+    const isRefilled = Object.values(this.#intent.refills).every(({ backupAtMs }) => backupAtMs !== undefined);
+    // A backup that has done its work may have been deleted since.
+    const ignoreIfSpent = (error: unknown): undefined => {
+      if (isRefilled && (error instanceof BackupFileError || error instanceof InvalidArgumentError)) return undefined;
+      throw error;
+    };
     const spool = this.#makeSpool();
     try {
-      const saved = from === undefined ? undefined : await this.#read(from, state, spool);
+      const saved = from === undefined ? undefined : await this.#read(from, state, spool).catch(ignoreIfSpent);
       checkApplied(name, this.#intent, this.#flagsOf(saved));
     } finally {
       await spool.close();
@@ -107,13 +114,15 @@ export class Abandoning {
   }
 
   #nextIntent(lastConfig: number, { fates }: AbandonPlan, floor: number, saved: SavedCopies | undefined): Intent {
-    const { backupAtMs } = this.#flagsOf(saved);
+    const earlier = this.#request.withoutBackup ? undefined : this.#intent;
+    const backupAtMs = saved?.header.createdAtMs ?? earlier?.backupAtMs;
+    const savedShards = [...(saved?.contents.keys() ?? earlier?.savedShards ?? [])];
     const refills = { ...this.#intent?.refills };
     for (const { kind, placement } of fates) {
       if (kind === "refill") refills[placement.shard] = { backupAtMs, floor };
       else delete refills[placement.shard];
     }
-    return { lastConfig, backupAtMs, above: this.#above, refills };
+    return { lastConfig, backupAtMs, savedShards, above: this.#above, refills };
   }
 
   #makeSpool(): Spool {
@@ -132,7 +141,7 @@ export class Abandoning {
   }
 
   async #giveAway(group: ShardGroup, saved: SavedCopies | undefined): Promise<ShardPlan & { revision: number }> {
-    const { name, dryRun, onProgress } = this.#request;
+    const { name, dryRun, withoutBackup, onProgress } = this.#request;
     const controller = this.#access.routes.controller();
     const abandoner = this.#access.routes.abandoner(this.#call);
     const intents = this.#access.routes.abandonIntents();
@@ -150,6 +159,7 @@ export class Abandoning {
         samples = await this.#sampleOthers(state, samples);
         const reports: Reports = new Map(samples.flatMap(({ group: g, report }) => (report ? [[g.name, report]] : [])));
         const plan = planAbandon(state, name, reports, saved?.contents ?? new Map());
+        if (saved === undefined && !withoutBackup) checkNeedsNoBackup(name, this.#intent, plan.fates);
         const floor = this.#floorOf(state, reports, saved);
         this.#intent = this.#nextIntent(lastConfig, plan, floor, saved);
         if (!dryRun && !(await intents.write(name, this.#intent, state, this.#call))) continue;

@@ -3,6 +3,7 @@
 
 import { InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
 import { CONFIG_KEY, MAP_FOLDER, put, unchanged, type MapClerk, type ShardMapState } from "../map.js";
+import type { Fate } from "./plan.js";
 
 /** The flags that decide what a lost shard begins with. */
 export interface RefillFlags {
@@ -14,6 +15,8 @@ export interface RefillFlags {
 export interface Intent extends RefillFlags {
   /** The number of the last configuration with the group. It tells apart the groups that have had the same name. */
   readonly lastConfig: number;
+  /** The shards of the group that the backup has. */
+  readonly savedShards: readonly number[];
   /** For each lost shard, the backup and the first revision that it has got, or is about to get. */
   readonly refills: Readonly<Record<number, { readonly backupAtMs: number | undefined; readonly floor: number }>>;
 }
@@ -40,9 +43,10 @@ export class Intents {
   }
 }
 
-/** Refuses to continue without a backup what has begun with one. @throws InvalidArgumentError */
-export function checkNeedsNoBackup(name: string, intent: Intent | undefined): void {
+/** Refuses to leave a shard empty that the backup of an earlier command has. @throws InvalidArgumentError */
+export function checkNeedsNoBackup(name: string, intent: Intent | undefined, fates: readonly Fate[]): void {
   if (intent?.backupAtMs === undefined) return;
+  if (!fates.some(({ kind, placement }) => kind === "refill" && intent.savedShards.includes(placement.shard))) return;
   const what = `the abandon of group ${name} has begun with the backup of ${new Date(intent.backupAtMs).toISOString()}`;
   const advice =
     "repeat it with from (--from), or with withoutBackup (--without-backup) to leave the other shards empty";
@@ -53,9 +57,8 @@ export function checkNeedsNoBackup(name: string, intent: Intent | undefined): vo
 export function checkApplied(name: string, intent: Intent | undefined, { backupAtMs, above }: RefillFlags): void {
   const check = (flag: string, isMissed: (refill: Intent["refills"][number]) => boolean, advice: string): void => {
     const missed = Object.entries(intent?.refills ?? {}).flatMap(([shard, refill]) => (isMissed(refill) ? shard : []));
-    if (intent !== undefined && missed.length === 0) return;
-    const shards = intent === undefined ? "its shards" : `shard ${missed.join(", ")}`;
-    const what = `${flag} (--${flag}) comes too late for ${shards}, which an earlier command gave away`;
+    if (missed.length === 0) return;
+    const what = `${flag} (--${flag}) comes too late for shard ${missed.join(", ")}, which an earlier command gave away`;
     throw new InvalidArgumentError(`group ${name} has left, but ${what}; ${advice}`, flag);
   };
   if (backupAtMs !== undefined) {

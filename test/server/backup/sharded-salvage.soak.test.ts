@@ -63,4 +63,11 @@ test("a shard group's damaged only copy is salvaged: with the whole store, or in
   expect([code, err]).toEqual([0, expect.stringContaining("must be switched off")]);
   expect(out).toMatch(/shards 0-1 +east +1 from the backup[^]*lacks all writes after entry/);
   expect(await valuesAt(a)).toEqual(salvaged);
+
+  expect((await abandon("--from", at("part"), "--without-backup")).err).toContain("excludes from");
+  expect((await kvraft(["shards", "leave", "west", "--without-backup", "--nodes", a])).err).toContain(
+    "needs --abandon",
+  );
+  for (const flags of [["--from", at("part")], ["--from", at("deleted")], ["--without-backup"]])
+    expect(await abandon(...flags)).toMatchObject({ code: 0, out: expect.stringContaining("has already left") });
 }, 60_000);

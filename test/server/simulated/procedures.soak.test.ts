@@ -1,8 +1,9 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import type { KvClient, ShardLeaveOptions } from "../../../server/index.js";
 import { read, write, type Content } from "../../../server/identity/identity-file.js";
 import { newClusterIdentity } from "../../../server/protocol/instance.js";
+import { Intents, ShardController } from "../../../shards/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { silentLogger } from "../../../transport/index.js";
 import { collect } from "../../harness/backups.js";
@@ -66,6 +67,45 @@ describe("an interrupted abandon", () => {
       expect(await valuesOf(client)).toEqual(["", "old", "old", "old"]);
       await expect(abandon(client, { from })).rejects.toThrow("(--from) comes too late for shard 0, which");
       await expect(abandon(client, { above: 2e14 })).rejects.toThrow("(--above) comes too late for shard 0, 1");
+    }),
+  );
+
+  test(
+    "can be finished and repeated if 0.3.0, which records nothing, has begun or finished it",
+    lossStory(async (nodes, client) => {
+      const flags = { from: [await collect(client.backup())], above: 2e14 };
+      await nodes.stop(WEST);
+      const writing = vi.spyOn(Intents.prototype, "write").mockResolvedValue(true);
+      try {
+        await interruptAfterOneShard(client, flags);
+        await abandon(client, flags);
+      } finally {
+        writing.mockRestore();
+      }
+      expect(await abandon(client, flags)).not.toHaveProperty("abandoned");
+      expect(await valuesOf(client)).toEqual(["old", "old", "old", "old"]);
+    }),
+  );
+
+  test(
+    "can be repeated after its end, although the backup can no longer be read",
+    lossStory(async (nodes, client) => {
+      const from = [await collect(client.backup())].values();
+      await nodes.stop(WEST);
+      await abandon(client, { from });
+      expect(await abandon(client, { from })).not.toHaveProperty("abandoned");
+    }),
+  );
+
+  test(
+    "needs no backup if the group has no shard left to refill",
+    lossStory(async (nodes, client) => {
+      const from = [await collect(client.backup())];
+      for (const shard of [0, 1]) await client.shards.move(shard, "east");
+      await nodes.stop(WEST);
+      const proposing = vi.spyOn(ShardController.prototype, "propose").mockRejectedValue(new Error("interrupted"));
+      await expect(abandon(client, { from }).finally(() => proposing.mockRestore())).rejects.toThrow("interrupted");
+      expect((await abandon(client)).abandoned!.lost).toEqual([]);
     }),
   );
 });
