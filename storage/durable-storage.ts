@@ -73,7 +73,7 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   condemn?(): void;
   /** @internal Closes the active segment soon, even without a write, so that the next snapshot frees all of the log. */
   shrink?(): void;
-  /** @internal Whether there is a snapshot that is neither known to be damaged nor condemned. */
+  /** @internal Whether there is a snapshot that has failed no read. A rebuild may have condemned it. */
   readonly hasIntactSnapshot?: boolean;
   /** @internal Frees the space of removed snapshots that are still open because a follower has read them. */
   closeSuperseded?(): Promise<void>;

@@ -11,6 +11,8 @@ export class Directory {
   readonly disk: Disk;
   /** The names of the files that are known to be damaged, and are still in use, each with the prefix that it will be kept under. */
   readonly damaged = new Map<string, string>();
+  /** The names of those that have failed a read. The others are readable, but a rebuild has condemned them. */
+  readonly corrupt = new Set<string>();
   /** Called once for each damaged file. */
   onDamage: (error: CorruptLogError) => void = () => {};
 
@@ -28,6 +30,7 @@ export class Directory {
   }
 
   noteDamage(name: string, error: CorruptLogError): void {
+    this.corrupt.add(name);
     if (this.damaged.has(name)) return;
     this.damaged.set(name, KEPT_PREFIX.scrub);
     this.onDamage(error);
@@ -46,6 +49,7 @@ export class Directory {
         await this.syncNames();
       }
       this.damaged.delete(name);
+      this.corrupt.delete(name);
     }
   }
 

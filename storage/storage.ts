@@ -168,7 +168,7 @@ export class WalStorage implements DurableStorage {
 
   get hasIntactSnapshot(): boolean {
     const { newest } = this.#snapshots;
-    return newest !== null && !this.#directory.damaged.has(snapshotName(newest.index));
+    return newest !== null && !this.#directory.corrupt.has(snapshotName(newest.index));
   }
 
   get closedIndex(): number | null {

@@ -99,6 +99,11 @@ export class GroupSpace {
     return this.fileBytes - last.fileBytes + (isSure ? shrinkage : Math.max(0, shrinkage)) >= bytes;
   }
 
+  /** Lets a compaction that has found no room be repeated at once. */
+  endBackoff(): void {
+    if (this.#last !== undefined) this.#last.retryAtMs = 0;
+  }
+
   /** Replaces the log with a snapshot, unless that is in progress. @throws the signal's reason, or what the snapshot throws */
   compactEarly(signal: AbortSignal): Promise<void> {
     return (this.#compacting ??= this.#compact(signal).finally(() => (this.#compacting = null)));

@@ -55,6 +55,7 @@ export class SpaceKeeper {
   #isDue = false;
   #shortageAtMs = -Infinity;
   #shortSinceMs = 0;
+  #gaveUpFilesAtMs = -Infinity;
   #freeBytes = Infinity;
   /** The space that the groups' files and the reserve have or could get, as of the last check. */
   #budgetBytes = Infinity;
@@ -163,7 +164,7 @@ export class SpaceKeeper {
   }
 
   async #check(): Promise<void> {
-    const { demand, reserve } = this.#options;
+    const { clock, demand, reserve } = this.#options;
     const freeBytes = await reserve.freeBytes();
     this.#judge(freeBytes);
     const needed = this.#neededBytes();
@@ -179,7 +180,10 @@ export class SpaceKeeper {
     const giveUpKeptFiles = async (): Promise<void> => {
       for (const kept of this.kept) {
         if (spare >= wanted && !this.#isBlocked()) return;
-        if (await kept.giveUp(this.#stopped.signal)) spare = await this.#fill(wanted);
+        if (!(await kept.giveUp(this.#stopped.signal))) continue;
+        this.#gaveUpFilesAtMs = clock.now();
+        for (const group of this.groups) group.endBackoff();
+        spare = await this.#fill(wanted);
       }
     };
     // Deleting is cheaper than a snapshot, and may make the room for one.
@@ -204,7 +208,8 @@ export class SpaceKeeper {
       for (const group of this.groups) await group.closeSuperseded();
       spare = await this.#fill(wanted);
     }
-    const mayFreeMore = this.kept.some(({ isPending }) => isPending);
+    // The space of deleted files may let a snapshot succeed that has failed before.
+    const mayFreeMore = clock.now() < this.#gaveUpFilesAtMs + GRACE_MS || this.kept.some(({ isPending }) => isPending);
     const fits = spare >= 0 && !this.#isBlocked();
     this.#hasNoFloor ||= this.groups.some((group) => group.isBlocked && !this.#options.isDispensable(group));
     this.largestWrite = mayFreeMore || spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
@@ -212,7 +217,7 @@ export class SpaceKeeper {
     if (this.state === "ok") this.#enter("freeing");
     // A log that is blocked although the reserve is complete may only have yet to retry.
     const mayPass = reserve.bytes < needed || spare >= wanted;
-    const isInGrace = mayPass && this.#options.clock.now() < this.#shortSinceMs + GRACE_MS;
+    const isInGrace = mayPass && clock.now() < this.#shortSinceMs + GRACE_MS;
     if (!isInGrace && !mayFreeMore && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
   }
 

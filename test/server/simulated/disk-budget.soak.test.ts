@@ -102,6 +102,39 @@ test("a rebuild's files stay until the replica is confirmed, also after a restar
     expect(namesOn(net, "damaged-")).toEqual([]);
   }));
 
+test("a rebuild that a restart repeats gets the space of the files that the first one has kept", () =>
+  withNodes(async (net) => {
+    limit(net);
+    const client = await begin(net);
+    diverge(net);
+    client.verify().catch(() => {});
+    while (namesOn(net, "damaged-rebuild-").length === 0) await sleep(net, 0.1);
+    net.crash(1);
+    await net.start(1);
+    await sleep(net, 20_000);
+    expect(kvOf(net, 1)).toMatchObject({ rebuilds: 1, disk: { damagedFiles: 0 } });
+    expect(net.node(1).status().diskSpace).toBe("ok");
+  }));
+
+test("no write is refused while all nodes repair their snapshots", () =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      const client = await begin(net);
+      for (const node of net.running) await node.snapshot("kv");
+      await sleep(net, 1500);
+      for (const id of net.ids) {
+        const { disk } = net.machine(id);
+        const directory = `/data/node-${id}/kv`;
+        disk.flipBit(`${directory}/${disk.names(directory).find((name) => name.startsWith("snapshot"))}`, 5000, 1);
+      }
+      await Promise.all([client.verify(), putAll(client.clerk)]);
+      await putAll(client.clerk);
+      for (const id of net.ids) expect(kvOf(net, id).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
+    },
+    { settings: { engine: "paxos" } },
+  ));
+
 test("repeated rebuilds through a temporary file fit on a disk of three times the state", () =>
   withNodes(
     async (net) => {
