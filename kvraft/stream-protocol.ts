@@ -58,11 +58,12 @@ export const EventKind = { changes: 0, synced: 1, lagging: 2, compacted: 3, deni
 
 export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
-  /** The watch has caught up with the store, and gets each further change as it is applied. */
-  | readonly [id: number, kind: typeof EventKind.synced]
+  /** The watch has caught up with the store, and gets each further change as it is applied. `recall` names the last recall. */
+  | readonly [id: number, kind: typeof EventKind.synced, recall?: number]
   /** The watch is no longer synced. It will catch up from the history, beginning at `next`. */
   | readonly [id: number, kind: typeof EventKind.lagging, next: number]
-  | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number]
+  /** With `recall`, a watch that has been synced since that recall may subscribe again as a new one. */
+  | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number, recall?: number]
   | readonly [id: number, kind: typeof EventKind.denied, why: string]
   /** A lock waiter's wait is over. `isAdmitted` is true if it has a permit, and false if its key was deleted. */
   | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean];
@@ -71,8 +72,9 @@ export const StreamEventAt = { id: 0 } as const;
 /** A plain constant, because TypeScript narrows a union by no other kind of named index. */
 export const EVENT_KIND_AT = 1;
 export const ChangesEventAt = { id: 0, kind: 1, changes: 2 } as const;
+export const SyncedEventAt = { id: 0, kind: 1, recall: 2 } as const;
 export const LaggingEventAt = { id: 0, kind: 1, next: 2 } as const;
-export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3 } as const;
+export const CompactedEventAt = { id: 0, kind: 1, wanted: 2, oldest: 3, recall: 4 } as const;
 export const DeniedEventAt = { id: 0, kind: 1, why: 2 } as const;
 
 /** A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it. */

@@ -31,7 +31,10 @@ export type RepairCommand =
   /** Makes each replica hash a shard that is about to be exported. */
   | readonly [kind: typeof RepairKind.digest, shard: number, epoch: number, token: string]
   /** Ends the watches and paged reads that a diverged replica may have served up to the entry `index`. */
-  | readonly [kind: typeof RepairKind.recall, index: number];
+  | readonly [kind: typeof RepairKind.recall, index: number, revisions: Revisions];
+
+/** The revision of each store of a replica. The plain store's shard is null. */
+export type Revisions = readonly (readonly [shard: number | null, revision: number])[];
 
 export function isRepairCommand(command: readonly unknown[]): command is RepairCommand {
   return command[0] === RepairKind.digest || command[0] === RepairKind.recall;

@@ -25,6 +25,7 @@ import {
   HAS_STREAMS,
   LaggingEventAt,
   StreamKind,
+  SyncedEventAt,
   type StreamEvent,
   type SubscribeQuery,
 } from "../stream-protocol.js";
@@ -127,6 +128,8 @@ class Watch implements StreamListener {
   /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
   #isSynced = false;
+  /** The last recall that is known to precede the watch, or 0. */
+  #recall = 0;
   /** Whether the watch has had no item since the last progress notification. */
   #isQuiet = false;
   /** Whether a long poll, or a probe for the store's revision and for stream support, is in flight. */
@@ -283,12 +286,14 @@ class Watch implements StreamListener {
         return this.#put(event[ChangesEventAt.changes]);
       case EventKind.synced:
         this.#isSynced = true;
+        this.#recall = event[SyncedEventAt.recall] ?? this.#recall;
         return;
       case EventKind.lagging:
         this.#isSynced = false;
         this.#next = event[LaggingEventAt.next];
         return;
       case EventKind.compacted:
+        if (event[CompactedEventAt.recall] === this.#recall) return this.#subscribeAsNew();
         return this.onError(
           new CompactedError(this.name, event[CompactedEventAt.wanted], event[CompactedEventAt.oldest]),
         );
@@ -305,6 +310,12 @@ class Watch implements StreamListener {
     const { next } = this.#stream;
     if (this.#isQuiet && this.#isSynced && next >= this.#next && this.#unread.length === 0) this.#put([next - 1]);
     this.#isQuiet = true;
+  }
+
+  #subscribeAsNew(): void {
+    this.#unsubscribe();
+    this.wasAccepted = false;
+    this.#fill();
   }
 
   #unsubscribe(): void {

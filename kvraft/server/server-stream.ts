@@ -4,7 +4,7 @@
 // and catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy watch cannot push
 // a quiet one on the same stream out of the history.
 
-import { Queue } from "../../runtime/index.js";
+import { Internal, Queue } from "../../runtime/index.js";
 import { ChangesResultAt } from "../commands.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -225,7 +225,8 @@ export class StreamWatch implements Subscription, Subscriber {
       if (this.next <= revision) stream.lagging.add(this);
       else {
         fanout.add(this);
-        stream.push(this, [this.id, EventKind.synced]);
+        const { recall } = stream.host.store[Internal.hooks];
+        stream.push(this, recall ? [this.id, EventKind.synced, recall.index] : [this.id, EventKind.synced]);
       }
     }
     // Estimates the CPU cost: visiting a history record is much cheaper than an event, and the initial seek costs several events.

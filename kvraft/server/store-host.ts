@@ -86,6 +86,13 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     this.streams.closeAll();
   }
 
+  /** Ends as compacted the watches whose polls are waiting, and returns the results of those polls. */
+  endWatches(): object[] {
+    const compacted: Compacted = [this.store.revision + 1];
+    this.store.watchers.completeAll(compacted);
+    return [compacted, ...this.streams.endWatches()];
+  }
+
   /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
   close(): void {
     this.#expiry.close();
@@ -183,7 +190,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
    */
   #recalledPoll(from: number): Compacted | Promise<Compacted> | undefined {
     const { recall } = this.store[Internal.hooks];
-    if (recall === undefined || from === 0 || from > recall.revision + 1) return undefined;
+    if (recall === undefined || from === 0 || from > recall.served + 1) return undefined;
     const compacted: Compacted = [recall.revision + 1];
     if (from <= recall.revision) return compacted;
     const leftMs = recall.atMs + RECALL_MS - this.log.clock.now();
@@ -195,7 +202,7 @@ export class StoreHost implements Host<WriteOp, Query, QueryResult> {
     const { recall } = this.store[Internal.hooks];
     if (recall === undefined || page.length === 1) return page;
     const [revision, rows, hasMore, total = 0] = page;
-    return [revision, rows, hasMore, total, true, [recall.index, recall.revision]];
+    return [revision, rows, hasMore, total, true, [recall.index, recall.served]];
   }
 
   /** Does one slice of `skipNewerKeys`, and returns whether all lists have reached their first rows. */

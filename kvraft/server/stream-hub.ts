@@ -39,7 +39,7 @@ import {
   UnsubscribeQueryAt,
   WatchQueryAt,
 } from "../stream-protocol.js";
-import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
+import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
 
 const DEFAULT_MAX_WATCHES = 250_000;
 /** A watch takes about 600 bytes, so by default all of them take at most a seventh of the heap. */
@@ -59,6 +59,8 @@ const MAX_HOLD_MS = 4000;
 export const STREAM_TIMEOUT_MS = 10_000;
 /** The work that streams may do before yielding to the event loop, counted as bytes of events: about ten milliseconds. */
 const SLICE_BYTES = 1 << 20;
+/** The most that an event of a compaction takes in a reply. */
+const COMPACTED_EVENT_BYTES = 32;
 
 type KvGuard = Guard<WriteOp, Query>;
 
@@ -168,6 +170,22 @@ export class StreamHub implements StreamHost {
     for (const stream of this.#streams.values()) this.#close(stream);
   }
 
+  /** Answers each waiting poll by compacting as many of its watches as a reply holds. Closes all streams, and returns the results. */
+  endWatches(): object[] {
+    const { revision, view } = this.store;
+    const results = Array.from(this.#polls, ([stream, poll]) => {
+      const events = [...stream.subscriptions.values()]
+        .filter((subscription) => subscription instanceof StreamWatch)
+        .slice(0, pageBytesOf(view.maxReplyBytes) / COMPACTED_EVENT_BYTES)
+        .map(({ id }): StreamEvent => [id, EventKind.compacted, revision, revision + 1]);
+      const result = [0, events] as const;
+      poll.resolve(result);
+      return result;
+    });
+    this.closeAll();
+    return results;
+  }
+
   /** A snapshot has replaced the state, so the streams and the indexes of wait queues have missed changes. */
   reset(): void {
     this.closeAll();
@@ -225,8 +243,9 @@ export class StreamHub implements StreamHost {
     const { recall } = this.store[Internal.hooks];
     if (recall === undefined) return;
     const oldest = recall.revision + 1;
-    if (from < oldest || (from === oldest && isResumed))
-      stream.end(watch, [watch.id, EventKind.compacted, Math.min(from, recall.revision), oldest]);
+    if (from < oldest) stream.end(watch, [watch.id, EventKind.compacted, from, oldest]);
+    else if (isResumed && from <= recall.served + 1)
+      stream.end(watch, [watch.id, EventKind.compacted, recall.revision, oldest, recall.index]);
   }
 
   /**

@@ -50,8 +50,11 @@ interface StoreHooks {
   /** Called after a snapshot has replaced the state. */
   onRestore?: () => void;
   listener?: StoreListener | undefined;
-  /** The last recall: a diverged replica may have served wrong data up to `revision`. A later recall has a higher `index`. */
-  recall?: { readonly index: number; readonly revision: number; readonly atMs: number };
+  /**
+   * The last recall, which found the store at `revision`. A diverged replica may have served wrong data up to `served`, which is
+   * higher if it has applied writes that the others refused. A later recall has a higher `index`.
+   */
+  recall?: { readonly index: number; readonly revision: number; readonly served: number; readonly atMs: number };
   /** Set it before the first restore. */
   retention?: Retention | undefined;
 }

@@ -15,6 +15,8 @@ export interface Host<C, Q, A> {
   /** Runs after the read barrier. If it returns a promise, the queries are retried after that. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
   answer(query: Q, caller: Caller | undefined): A | Promise<A>;
+  /** Returns whether a long poll's result only ends its watches. It shows no data, so it need not wait for a readable state. */
+  isRecall?(result: A): boolean;
   /** See `StateMachine.isHistorical`. */
   isHistorical(query: Q): boolean;
   /** Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */

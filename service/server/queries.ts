@@ -124,7 +124,9 @@ export class QueryHandler<Q, A> {
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     // The caller may lose its permissions while a long poll waits.
     return result.then((late) =>
-      this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late)),
+      this.#leader.host.isRecall?.(late) === true
+        ? this.#replyAfterWriters(late)
+        : this.#leader.whenReadable(() => this.#leader.authorize(read) ?? this.#replyAfterWriters(late)),
     );
   }
 

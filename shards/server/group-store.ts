@@ -12,7 +12,7 @@ import { folderOf, hashFolder, type ShardOf } from "../folders.js";
 import { PROBLEMS, STORE_KEY } from "../map.js";
 import { MAP_EPOCH, MAP_SHARD, minVersionOfShardCommand, Outcome, resumedEpoch, ShardKind } from "../protocol.js";
 import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
-import { isRepairCommand, RepairKind, type RepairCommand } from "../protocol.js";
+import { isRepairCommand, RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
 import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
 import type { Enrollment, Slot } from "./slot.js";
 import { Arrival, emptySnapshot } from "./transfer.js";
@@ -30,7 +30,7 @@ export class GroupStore extends KvStore {
   onWrite: ((store: KvStore, op: WriteOp, context: WriteContext) => void) | undefined;
   /** Called while a `RepairCommand` is being applied. */
   onDigest: ((store: KvStore, token: string, isFrozen: boolean) => void) | undefined;
-  onRecall: ((index: number) => void) | undefined;
+  onRecall: ((index: number, revisions: Revisions) => void) | undefined;
   readonly usage = new Usage();
   readonly #slots = new Map<number, Slot>();
   readonly #newStore: () => KvStore;
@@ -150,8 +150,8 @@ export class GroupStore extends KvStore {
 
   *#applyRepair(op: RepairCommand): Steps<Outcome> {
     if (op[0] === RepairKind.recall) {
-      const [, index] = op;
-      this.onRecall?.(index);
+      const [, index, revisions] = op;
+      this.onRecall?.(index, revisions);
       return Outcome.done;
     }
     const [, shard, epoch, token] = op;

@@ -18,7 +18,7 @@ import type {
 import { SHARDED } from "../errors.js";
 import { isWithinFolder } from "../folders.js";
 import { isShardCall, MAP_SHARD, Outcome, RoutedAt, ShardKind, ShardMemberAt } from "../protocol.js";
-import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery } from "../protocol.js";
+import type { ExportPart, GroupReport, Revisions, Routed, ShardCommand, ShardQuery } from "../protocol.js";
 import { DiskClaims } from "./disk-claims.js";
 import { Confirmations } from "./confirmations.js";
 import { Exports } from "./exports.js";
@@ -56,6 +56,7 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   readonly #group: GroupStore;
   readonly #options: KVServerOptions;
   readonly #report: () => GroupReport;
+  readonly #recallResults = new WeakSet<object>();
   #confirmations: Confirmations | undefined;
   #recaller: Recaller | undefined;
 
@@ -78,11 +79,17 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
     const { runtime } = this.#options;
     const common = { replica, peers, propose: (command: unknown) => this.#plain.log.propose(command as never) };
     const confirmations = new Confirmations({ ...common, exports: this.#exports, runtime });
-    const recaller = new Recaller({ ...common, clock: runtime.clock, recall: (index) => this.#recall(index) });
+    const recaller = new Recaller({
+      ...common,
+      clock: runtime.clock,
+      recall: (index, revisions) => this.#recall(index, revisions),
+      revisions: () => Array.from(this.#stores(), ([shard, store]) => [shard, store.revision] as const),
+      endWatches: () => this.#endWatches(),
+    });
     this.#confirmations = confirmations;
     this.#recaller = recaller;
     this.#group.onDigest = (store, token, isFrozen) => confirmations.onEntry(store, token, isFrozen);
-    this.#group.onRecall = (index) => recaller.onEntry(index);
+    this.#group.onRecall = (index, revisions) => recaller.onEntry(index, revisions);
     return makeService(REPAIR_SERVICE, {
       Digest: (args) => confirmations.answer(args),
       Recall: (args) => recaller.answer(args),
@@ -90,12 +97,29 @@ export class ShardHost implements Host<AnyOp, AnyQuery, unknown> {
   }
 
   /** Marks each store, and makes all subscriptions ask again. Watches then meet the mark, and lock waiters go on. */
-  #recall(index: number): void {
+  #recall(index: number, revisions: Revisions): void {
     const atMs = this.#options.runtime.clock.now();
-    for (const { store } of [this.#plain, ...this.#group.slots.values()])
-      if (store !== undefined) store[Internal.hooks].recall = { index, revision: store.revision, atMs };
+    const wrong = new Map(revisions);
+    for (const [shard, store] of this.#stores()) {
+      const { revision } = store;
+      store[Internal.hooks].recall = { index, revision, served: Math.max(revision, wrong.get(shard) ?? 0), atMs };
+    }
     this.#plain.releaseWatches();
     for (const { host } of this.hosted.values()) host.releaseWatches();
+  }
+
+  *#stores(): Generator<readonly [shard: number | null, store: KvStore]> {
+    yield [null, this.#plain.store];
+    for (const [shard, { store }] of this.#group.slots) if (store !== undefined) yield [shard, store];
+  }
+
+  #endWatches(): void {
+    const hosts = [this.#plain, ...Array.from(this.hosted.values(), ({ host }) => host)];
+    for (const result of hosts.flatMap((host) => host.endWatches())) this.#recallResults.add(result);
+  }
+
+  isRecall(result: unknown): boolean {
+    return this.#recallResults.has(result as object);
   }
 
   onStateChange(): void {

@@ -3,11 +3,12 @@
 // Their clients simply continue at the next leader, so the recall is a log entry. A replica that still leads appends it before it
 // hands leadership on, and its successor applies it before it answers anything. That entry may be lost, and the replica may have
 // led only earlier, so it also asks the leader until one has confirmed the recall.
+// Below cluster version 4 there is no such entry, and the replica can end only the watches that it holds.
 
 import { InvalidArgumentError, isCount, poll, type Clock } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import type { KVServerBase } from "../../kvraft/internal.js";
-import { RepairKind, type RepairCommand } from "../protocol.js";
+import { RepairKind, type RepairCommand, type Revisions } from "../protocol.js";
 import { callPeer, type Peers } from "./peers.js";
 
 const RETRY_MS = 100;
@@ -18,7 +19,14 @@ export interface RecallerOptions {
   readonly clock: Clock;
   readonly propose: (command: RepairCommand) => Promise<unknown>;
   /** Recalls the reads of all stores on this replica. */
-  readonly recall: (index: number) => void;
+  readonly recall: (index: number, revisions: Revisions) => void;
+  readonly revisions: () => Revisions;
+  /** Ends the watches whose polls wait on this replica. */
+  readonly endWatches: () => void;
+}
+
+function isRevisions(rows: unknown): rows is Revisions {
+  return Array.isArray(rows) && rows.every((row) => Array.isArray(row) && row.length === 2 && isCount(row.at(-1)));
 }
 
 export class Recaller {
@@ -39,23 +47,24 @@ export class Recaller {
     this.#stopped.abort();
   }
 
-  onEntry(index: number): void {
+  onEntry(index: number, revisions: Revisions): void {
     if (index <= this.#latest) return;
     this.#latest = index;
-    this.#options.recall(index);
+    this.#options.recall(index, revisions);
   }
 
   /** Answers a diverged replica. */
   async answer(args: unknown): Promise<[isLogged: boolean]> {
-    const [index] = Array.isArray(args) ? (args as unknown[]) : [];
-    if (!isCount(index)) throw new InvalidArgumentError("malformed request: expected a log index");
-    return [await this.#log(index)];
+    const [index, revisions] = Array.isArray(args) ? (args as unknown[]) : [];
+    if (!isCount(index) || !isRevisions(revisions))
+      throw new InvalidArgumentError("malformed request: expected a log index and revisions");
+    return [await this.#log(index, revisions)];
   }
 
-  async #log(index: number): Promise<boolean> {
+  async #log(index: number, revisions: Revisions): Promise<boolean> {
     const { propose, replica } = this.#options;
     if (!supports(replica.versions.cluster, "recalls")) return false;
-    return propose([RepairKind.recall, index]).then(
+    return propose([RepairKind.recall, index, revisions]).then(
       () => true,
       () => false,
     );
@@ -63,18 +72,20 @@ export class Recaller {
 
   #onDiverged(): void {
     const { clock, peers, replica } = this.#options;
-    if (!this.#hasLed || !supports(replica.versions.cluster, "recalls")) return;
+    if (!supports(replica.versions.cluster, "recalls")) return this.#options.endWatches();
+    if (!this.#hasLed) return;
     this.#hasLed = false;
     const index = replica.lastApplied;
-    void this.#log(index);
+    const revisions = this.#options.revisions();
+    void this.#log(index, revisions);
     const askLeader = async (): Promise<boolean> => {
       const leader = peers.endOf(replica.raft.leaderHint() ?? -1);
-      const [isLogged = false] = (await callPeer<[boolean]>(clock, leader, "Recall", [index])) ?? [];
+      const [isLogged = false] = (await callPeer<[boolean]>(clock, leader, "Recall", [index, revisions])) ?? [];
       return isLogged;
     };
     poll(clock, { intervalMs: RETRY_MS, signal: this.#stopped.signal }, askLeader).then(
       // The rebuild skips the entry, and this replica may lead again.
-      () => replica.whenReadable(() => this.onEntry(index)),
+      () => replica.whenReadable(() => this.onEntry(index, revisions)),
       () => {},
     );
   }

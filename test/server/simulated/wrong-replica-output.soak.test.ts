@@ -4,6 +4,7 @@ import { describe, expect, test, vi } from "vitest";
 
 import { ClientStream } from "../../../kvraft/client/client-stream.js";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { isShardCommand, RepairKind, ShardKind } from "../../../shards/protocol.js";
 import { resumingScan } from "../../../tools/cli/survey/reading.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
@@ -92,6 +93,65 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
   }
 
   test(
+    "ends the reads of a leader whose revision has run ahead",
+    story(isSharded, async ({ net, clerk, fill, repair, sleep }) => {
+      await fill("bank/z");
+      (slotOn(net, 1)?.store ?? groupOn(net, 1)).view.items.get(KEY)!.version = 77;
+      // The condition holds on the leader alone.
+      expect((await clerk.putIf(KEY, "9000", 77)).ok).toBe(true);
+      const follow = consume(clerk.follow("bank/"));
+      const scan = resumingScan({ client: { clerk }, limits: {} } as never, "", {});
+      await scan.next();
+      await sleep(1000);
+      await repair();
+      await clerk.put("bank/other", "1");
+      const rest = consume(scan);
+      await sleep(1000);
+      expect([follow.last?.values.get(KEY), rest.code]).toEqual(["1000", "COMPACTED"]);
+    }),
+  );
+
+  test(
+    "spares the later watches of an idle store when the leader changes, until the next recall",
+    story(isSharded, async ({ net, west, clerk, repair, sleep }) => {
+      corrupt(net, 1);
+      await repair();
+      const watch = consume(clerk.watch("bank/"));
+      await sleep(500);
+      for (const id of WEST) await west.transferLeadership(id).then(() => sleep(1000));
+      expect(watch.code).toBeUndefined();
+      corrupt(net, 3);
+      await repair();
+      expect(watch.code).toBe("COMPACTED");
+    }),
+  );
+
+  test(
+    "ends the watches that a leader holds at cluster version 3, however long its rebuild takes",
+    story(
+      isSharded,
+      async ({ net, west, clerk, sleep }) => {
+        const lock = await clerk.lock("door");
+        const waiter = clerk.lock("door");
+        corrupt(net, 1);
+        const watch = consume(clerk.watch("bank/"));
+        const follow = consume(clerk.follow("bank/"));
+        await sleep(500);
+        void net
+          .node(1)
+          .groupOf("kv")
+          .kv!.rebuild(() => new Promise(() => {}));
+        await west.transferLeadership(2);
+        await sleep(4000);
+        expect([watch.code, follow.last?.values.get(KEY)]).toEqual(["COMPACTED", "1000"]);
+        await lock.release();
+        expect((await waiter).token).toBeGreaterThan(lock.token);
+      },
+      { maxClusterVersion: 3 },
+    ),
+  );
+
+  test(
     "ends an export, and the next read is right",
     story(isSharded, async ({ net, clerk, fill, repair, sleep }) => {
       await fill("bank/z");
@@ -128,6 +188,15 @@ test(
     expect([waiting.code, late.code]).toEqual(["COMPACTED", "COMPACTED"]);
   }),
 );
+
+test("no client can send a repair command", () => {
+  const commands = [
+    [RepairKind.digest, 0, 1, "token"],
+    [RepairKind.recall, 1, []],
+  ];
+  const routed = commands.map((command) => [ShardKind.routed, 0, 1, command]);
+  expect([...commands, ...routed].filter(isShardCommand)).toEqual([]);
+});
 
 describe("a move", () => {
   for (const engine of ENGINE_NAMES) {
