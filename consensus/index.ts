@@ -9,4 +9,3 @@ export { hasReached, Reconciler } from "./reconciler.js";
 export type { DesiredMember, DesiredMembers, MemberStep } from "./reconciler.js";
 export * from "./core/index.js";
 export { Persister, type Storage, type StorageWrite, type StoredState } from "../storage/index.js";
-export { snapshotSenders } from "./core/snapshots.js";

@@ -55,6 +55,7 @@ export class StoreRoutes {
     return new Abandoner(this.#shardOptions(), call);
   }
 
+  /** @internal */
   abandonIntents(): Intents {
     return new Intents(this.#shardOptions().map);
   }

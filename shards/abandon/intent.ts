@@ -62,7 +62,7 @@ export function checkApplied(name: string, intent: Intent | undefined, { backupA
     throw new InvalidArgumentError(`group ${name} has left, but ${what}; ${advice}`, flag);
   };
   if (backupAtMs !== undefined) {
-    const advice = 'to get the keys, run "kvraft restore --trial" with the backup, and copy them from there';
+    const advice = "to get the keys, restore the backup with --trial, and copy them from there";
     check("from", (refill) => refill.backupAtMs !== backupAtMs, advice);
   }
   if (above !== undefined)
