@@ -2,11 +2,8 @@
 // serves what it has until a comparison finds it.
 
 import { shardOf } from "../../../shards/internal.js";
-import type { Fleet } from "./fleet.js";
+import { RECONNECT_MS, type Fleet } from "./fleet.js";
 import { nameOf, type Service, type Site } from "./inventory.js";
-
-/** A fault may hinder calls for this long after its end, until the nodes have reconnected. */
-export const RECONNECT_MS = 3000;
 
 export class Canary {
   readonly key: string;

@@ -14,6 +14,8 @@ import { Pool } from "./pool.js";
 export const LIVENESS_MS = 45_000;
 /** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
 const AFTERMATH_MS = 8000;
+/** A fault may hinder calls for this long after its end, until the nodes have reconnected. */
+export const RECONNECT_MS = 3000;
 /** The time of day at which a run begins. It makes revisions as large as in a real restore. */
 const EPOCH_MS = Date.UTC(2030, 0, 1);
 const LOOK_MS = 50;
@@ -206,7 +208,10 @@ export class Fleet {
       }
     };
     this.note(what);
-    return this.within("commandsFinish", () => `${what} has not finished; ${state}`, run());
+    site.commands++;
+    return this.within("commandsFinish", () => `${what} has not finished; ${state}`, run()).finally(
+      () => site.commands--,
+    );
   }
 
   #print(text: string): void {

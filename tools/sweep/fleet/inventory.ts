@@ -45,6 +45,8 @@ export class Site {
   readonly former: NodeAddress[] = [];
   /** For each machine whose disk a fault has filled, when that fault ended. It is Infinity while the fault lasts. */
   readonly fullUntilMs = new Map<Machine, number>();
+  /** The operator's commands that are running on this cluster. */
+  commands = 0;
   /** Called before a replica of this cluster is rebuilt. */
   onRebuild: ((member: Service) => void) | undefined;
 

@@ -4,8 +4,8 @@
 import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";
 import { chance, pick } from "../../index.js";
-import { Canary, RECONNECT_MS } from "../canary.js";
-import { codeOf, type Fleet } from "../fleet.js";
+import { Canary } from "../canary.js";
+import { codeOf, RECONNECT_MS, type Fleet } from "../fleet.js";
 import { directoryOf, nameOf, type Service, type Site } from "../inventory.js";
 import { comparisonProblem, foldersOf, membersProblem } from "../verdict.js";
 import { takeBackup } from "./backups.js";

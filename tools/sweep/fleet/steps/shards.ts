@@ -46,6 +46,8 @@ export const leaveGroup: Step = {
     site.isGroup = false;
     if (isHome(site)) return;
     store.sites.splice(store.sites.indexOf(site), 1);
+    // Another step may still be reading the users of this cluster.
+    await fleet.until("commandsFinish", () => (site.commands === 0 ? null : `a command still runs on ${name}`));
     const switchesOff = chance(random, 0.5);
     for (const member of [...site.members]) {
       if (switchesOff) fleet.pool.stop(member, true);
