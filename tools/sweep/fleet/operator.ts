@@ -98,7 +98,7 @@ export class Operator {
     const fleet = this.#fleet;
     const claimed = new Set([...this.#running.values()].flat());
     return fleet.sites.filter(
-      (site) => step.fits(site, fleet) && !step.claims(site, fleet).some((each) => claimed.has(each)),
+      (site) => step.fits(site, fleet) && ![site.store, ...step.claims(site, fleet)].some((each) => claimed.has(each)),
     );
   }
 }

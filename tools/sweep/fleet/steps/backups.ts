@@ -5,7 +5,6 @@ import { posix } from "node:path";
 import { restore as restoreBackup, type RestoredCluster } from "../../../../server/internal.js";
 import { SimDisk } from "../../../../sim/internal.js";
 import { chance, pick } from "../../index.js";
-import { RECONNECT_MS } from "../fleet.js";
 import { nameOf, Site, textOf, type Backup, type Service, type Store } from "../inventory.js";
 import type { FleetMachine } from "../machine.js";
 import { checkKeys } from "../verdict.js";
@@ -111,9 +110,6 @@ export const restore: Step = {
     for (const [name, guest] of taken.guests) store.guests.set(name, guest);
     for (const { secret } of taken.guests.values()) store.revoked.delete(secret);
     await (kept === undefined ? programs.start(store) : programs.served(store));
-    // A shard group can serve a program that has yet to reach the restored map, whose old address must last until then.
-    if (kept !== undefined && store.isSharded)
-      await fleet.clock.sleep(Math.max(0, fleet.calmAtMs - fleet.clock.now()) + RECONNECT_MS);
   },
 };
 

@@ -28,4 +28,5 @@ export interface Step {
 export const isHome = (site: Site): boolean => site === site.store.home;
 export const itself = (site: Site): object[] => [site];
 export const wholeStore = ({ store }: Site): object[] => store.whole;
-export const wholeFleet = (_: Site, { stores }: Fleet): object[] => stores.flatMap(({ whole }) => whole);
+/** A claim of a store itself also covers the clusters that it gets meanwhile. */
+export const wholeFleet = (_: Site, { stores }: Fleet): object[] => stores.flatMap((store) => [store, ...store.whole]);
