@@ -13,7 +13,7 @@ import type { Group } from "../group/group.js";
 import { nameCluster } from "../identity/naming.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "../protocol/admin.js";
 import { newClusterIdentity } from "../protocol/instance.js";
-import { JOINING_SERVICE } from "../protocol/standing.js";
+import { JOINING_SERVICE, mayBe } from "../protocol/standing.js";
 import { UnavailableError } from "../protocol/unavailable.js";
 import { Announcements, type AnnouncementParts } from "./announcements.js";
 import type { MemberAccess } from "./cluster-members.js";
@@ -203,9 +203,11 @@ export class System {
     }
   }
 
+  /** During this node's replacement, the target lists its id with the address of its successor. */
   #isThisNode(node: NodeAddress, { members }: Target): boolean {
-    const { id, transport } = this.#parts;
-    const addresses = [addressText(transport.advertised), members.find((member) => member.id === id)?.address];
+    const { id, identity, transport } = this.#parts;
+    const listed = members.find((member) => mayBe(member, { id, incarnation: identity.memberIncarnation }));
+    const addresses = [addressText(transport.advertised), listed?.address];
     return node.id === id && addresses.includes(addressText(node));
   }
 

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import type { MemberProgress } from "../../../server/index.js";
 import { describe as describeStatus } from "../../../tools/cli/cluster/status-table.js";
@@ -100,6 +100,22 @@ test("the leader can be replaced by a node with its id on another machine", () =
     await cluster.until(() => old.status().isRemoved === true);
     const { members } = await client.members.list();
     expect(members[id - 1]).toMatchObject({ role: "voter", address: cluster.node(4).status().advertised });
+  }));
+
+test("a node that leads during its own replacement does not take its successor's address for its own", () =>
+  story(async (cluster, client) => {
+    const leader = await cluster.leader("users");
+    const id = (leader.id % 3) + 1;
+    const successor = { ...cluster.addressOf(4), id };
+    await cluster.join(4, { myid: id });
+    for (const node of cluster.running) {
+      for (const group of ["kv", "users"])
+        vi.spyOn(node.groupOf(group).raft, "changeMembers").mockReturnValue(new Promise(() => {}));
+    }
+    await client.members.replace(id, successor, { wait: false });
+    await leader.groupOf("users").raft.transferLeadership(id);
+    const repeated = await cluster.node(id).members.replace(id, successor, { dryRun: true });
+    expect(repeated).toMatchObject({ isNew: false, generation: 1 });
   }));
 
 test("a learner counts for nothing until it is promoted", () =>
