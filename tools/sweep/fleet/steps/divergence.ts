@@ -37,7 +37,7 @@ export const diverge: Step = {
     const over = new AbortController();
     site.store.mayDiverge = true;
     site.onRebuild = (member) => canary.onRebuild(member);
-    poll(fleet.clock, { intervalMs: OBSERVE_MS, signal: over.signal }, () => void canary.observe()).catch(ignore);
+    poll(fleet.clock, { intervalMs: OBSERVE_MS, signal: over.signal }, () => canary.observe()).catch(ignore);
     await misapply(site, context, canary, wrong);
     over.abort();
     site.onRebuild = undefined;
