@@ -202,6 +202,34 @@ test("a new cluster with one node of the latest release has that release's clust
   expect(await client.clerk.get("key", LIMIT)).toBe("123");
 });
 
+test("a node that has caught up from a snapshot of the latest release compares with it, and can be rolled back", async () => {
+  const cluster = await MixedCluster.create({});
+  const release = Build.of(LATEST);
+  await cluster.startWith(release);
+  const client = cluster.clientOf(current);
+  await awaitClusterVersion(client, LATEST.clusterVersion);
+  await cluster.terminate(3);
+  await client.clerk.put("missed", "", LIMIT);
+  await makeLeader(client, 1);
+  await client.clerk.get("missed", LIMIT);
+  await makeLeader(client, 2);
+  await takeSnapshots(client, [1, 2]);
+  // After a restart, a node has no entries from before its snapshot.
+  await cluster.kill(1, 2);
+  cluster.scripts.set(3, current.script);
+  await cluster.startAll();
+  const third = async () => (await statuses(client)).find(({ id }) => id === 3)!.groups["kv"]!;
+  await until(WAIT_MS, "node 3 has caught up", async () => (await third()).isCaughtUp);
+
+  // The release finds the record of the copy in the directory, and leaves it there.
+  for (const build of [release, current]) {
+    await cluster.restartWith(3, build);
+    await until(WAIT_MS, "node 3 is back", async () => (await third()).isCaughtUp);
+  }
+  expect((await client.verify()).isIntact).toBe(true);
+  expect((await third()).comparison).toMatchObject({ isCopy: true, verdict: "agrees" });
+});
+
 describe("the check fails", () => {
   test("if the upgraded node refuses the release's protocol", async () => {
     const { replaceNode } = await startUnderLoad(LATEST, "raft", false);
