@@ -2,7 +2,7 @@
 // happens if a node starts once before its volume is mounted. The check runs before the logs are opened, so that the node can then take
 // the path of one with damaged files (../assembly/node-files.ts). If the check is not sure, the node starts, and staying.ts judges it.
 
-import { Members, type MemberList } from "../../consensus/index.js";
+import { Members, type Member, type MemberList } from "../../consensus/index.js";
 import { addressText } from "../config/address-text.js";
 import type { NodeAddress } from "../config/settings.js";
 import type { Identity } from "../identity/identity.js";
@@ -16,22 +16,34 @@ export async function isOutdated(identity: Identity, address: NodeAddress, peers
   if (!identity.isPersistent || !takesPart(identity.state)) return false;
   const self = { id: address.id, incarnation: identity.incarnation };
   const hasSuccessor = ({ generation, members }: MemberList): boolean =>
-    generation > (addedAt(identity.state) ?? 0) &&
+    generation > (addedAt(identity.state) ?? -1) &&
     members.some((each) => each.id === self.id && each.address === addressText(address) && !mayBe(each, self));
+  const listOf = (peer: Standing): MemberList => completedList(peer, self.id);
 
-  const first = newestOf((await askUntilLeader(identity, peers)).map(intendedOf));
+  const first = newestOf((await askUntilLeader(identity, peers)).map(listOf));
   if (!hasSuccessor(first)) return false;
   // The settings need not name all members.
   for (const member of first.members) peers.hint(member);
   const reports = (await askContacts(peers)).reports.filter((report) => isOwn(identity, report));
-  const newest = newestOf([first, ...reports.map(intendedOf)]);
-  const witnesses = reports.filter((report) => hasSuccessor(intendedOf(report)));
+  const newest = newestOf([first, ...reports.map(listOf)]);
+  const witnesses = reports.filter((report) => hasSuccessor(listOf(report)));
   const voters = newest.members.filter(({ isVoter }) => isVoter);
   const agreeing = voters.filter((voter) =>
     witnesses.some(({ node: { id }, incarnation }) => mayBe(voter, { id, incarnation })),
   );
   const ids = voters.map(({ id }) => id);
   return hasSuccessor(newest) && new Members(ids, self.id).isMajority(agreeing.length);
+}
+
+/** Returns a peer's members, with what the peer knows of node `id`. A founder can be replaced without a change of the logged list. */
+function completedList(peer: Standing, id: number): MemberList {
+  const { generation, members } = intendedOf(peer);
+  const complete = (member: Member): Member => ({
+    ...member,
+    incarnation: member.incarnation || (peer.known ?? ""),
+    address: member.address || (peer.callsAt ?? ""),
+  });
+  return { generation, members: members.map((member) => (member.id === id ? complete(member) : member)) };
 }
 
 /** Asks all contacts. A leader's answer ends the wait, so that a peer that is down does not delay an ordinary start. */

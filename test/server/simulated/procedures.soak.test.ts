@@ -156,6 +156,24 @@ describe("an outdated directory with replaceLostData", () => {
   );
 
   test(
+    "rejoins if its successor was admitted without a change of members",
+    story(async (net) => {
+      await new Pool(net).sleep(1500);
+      // Peers that have just restarted accept a founder's new directory in this way, and only note it in their own files.
+      for (const id of net.ids) net.crash(id);
+      for (const id of [1, 2]) {
+        const disk = net.machine(id).disk.mount();
+        const content = (await read(`/data/node-${id}`, disk)) as Content;
+        const peers = { ...content.peers, 3: { ...content.peers[3]!, incarnation: "0".repeat(24) } };
+        await write(`/data/node-${id}`, { ...content, peers }, disk);
+        await net.start(id);
+      }
+      expect(await replaceOn(net, "/data")).toContain("is outdated");
+      expect(await keptOf(net, 3)).not.toEqual([]);
+    }),
+  );
+
+  test(
     "is refused until a majority confirms it",
     story(async (net) => {
       await replaceOn(net, "/mount-point");
