@@ -27,7 +27,12 @@ export type EtcdReply = { readonly response: unknown } | { readonly status: numb
 
 export const ETCD_METHOD = "Etcd.Call";
 
-const withoutBigInts = (_: string, value: unknown): unknown => (typeof value === "bigint" ? String(value) : value);
+/** A replacer for JSON. The store returns a long value as bytes, also if it is text. */
+function asText(this: Record<string, unknown>, key: string, value: unknown): unknown {
+  const original = this[key];
+  if (original instanceof Uint8Array) return Buffer.from(original).toString();
+  return typeof value === "bigint" ? String(value) : value;
+}
 
 /** Returns the function with which a node opens its etcd port in this process. */
 export function etcdPortOf(process: Process): (options: ListenOptions) => Promise<WireServer> {
@@ -42,7 +47,7 @@ export function etcdPortOf(process: Process): (options: ListenOptions) => Promis
         const share = { holder: rights?.user ?? "", memory: UNLIMITED_MEMORY };
         const call = { ...share, credentials, rights, requiresLeader: false, signal } as Call;
         // The wire leaves out the fields that are undefined.
-        return { response: JSON.parse(JSON.stringify(await services[method](request as never, call), withoutBigInts)) };
+        return { response: JSON.parse(JSON.stringify(await services[method](request as never, call), asText)) };
       } catch (error) {
         const shown = publicError(error, method, silentLogger);
         return { status: shown.status, message: (error as Error).message };

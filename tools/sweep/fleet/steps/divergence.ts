@@ -112,7 +112,9 @@ async function lead(fleet: Fleet, member: Service): Promise<void> {
     const groups = member.site.members.map((each) => fleet.pool.machineOf(each).node?.groupOf("kv"));
     const leader = groups.find((group) => group?.isLeader);
     if (leader?.leader === member.address.id) return true;
-    await leader?.raft.transferLeadership(member.address.id).catch(ignore);
+    // The promise of a node that crashes never settles.
+    const transfer = leader?.raft.transferLeadership(member.address.id).catch(ignore);
+    await Promise.race([transfer, fleet.clock.sleep(BRIEFLY.timeoutMs)]);
     return false;
   });
 }
