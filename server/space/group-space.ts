@@ -89,7 +89,7 @@ export class GroupSpace {
   mayFree(bytes: number, isSure: boolean): boolean {
     const last = this.#last;
     const { failure, kv, service } = this.group;
-    if (!this.#takesSnapshots || failure !== null) return false;
+    if (!this.#takesSnapshots || failure !== null || this.#storage.health.state === "failed") return false;
     if (last === undefined) return true;
     const isLean = !this.#holdsHistory || this.#storage.stats().snapshotIndex === this.#leanIndex;
     if ((last.outcome !== "freed" || !isLean) && this.#clock.now() >= last.retryAtMs) return true;
@@ -141,12 +141,19 @@ export class GroupSpace {
     const index = storage.closedIndex ?? 0;
     const hasApplied = (): boolean => service.lastApplied >= index && !service.isRestoring;
     // A blocked log commits nothing on a single node, so the snapshot must not wait for it.
-    if (!(await until(hasApplied)) && !this.isBlocked) this.#logNoops(index - service.lastApplied);
+    if (!(await until(hasApplied)) && !this.isBlocked) {
+      // The segment may end with a change of members, which the state machine never sees.
+      this.#logNoops(index - service.lastApplied);
+      await until(hasApplied);
+    }
     const isComplete = hasApplied();
     const stateBytes = this.#stateBytes;
     const applied = service.lastApplied;
+    // A larger snapshot that leaves the segment in place could take the room of the one that would free it.
+    const grows = this.neededBytes > storage.stats().snapshotBytes + OVERHEAD_BYTES;
+    const mustWait = service.isRestoring || (!isComplete && !this.isBlocked && grows);
     // The first call may only have waited for a snapshot that had begun earlier.
-    const hasRoom = service.isRestoring || (await this.#snapshot()) || (await this.#snapshot());
+    const hasRoom = mustWait || (await this.#snapshot()) || (await this.#snapshot());
     await until(() => !this.isSaving);
     const outcome = !hasRoom || storage.closedIndex === null ? "no room" : isComplete ? "freed" : "behind";
     const nowMs = this.#clock.now();

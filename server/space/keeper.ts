@@ -198,7 +198,11 @@ export class SpaceKeeper {
       if (!group.mayFree(worthBytes, isSure)) continue;
       if (this.state === "ok") this.#enter("freeing");
       this.#hasNoFloor = false;
-      await group.compact(this.#stopped.signal);
+      // One group's fault must not lift the limit for the others, or they would outgrow their next snapshot.
+      await group
+        .compact(this.#stopped.signal)
+        .catch(reportTo(this.#options, "compacting a log has failed", this.#stopped.signal));
+      this.#stopped.signal.throwIfAborted();
       spare = await this.#fill(wanted);
     }
     // The snapshots may have finished a repair, which has set more files aside.

@@ -5,6 +5,7 @@ import { expect, test, vi } from "vitest";
 import type { Clerk } from "../../../kvraft/index.js";
 import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
+import { GroupSpace } from "../../../server/space/group-space.js";
 import { CLUSTER_VERSION } from "../../../service/versions.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
@@ -273,3 +274,30 @@ test("an abandon whose backup does not fit changes nothing", () =>
     await abandon();
     expect(await client.clerk.get(`${source.folder}29`, LIMIT)).toBe(VALUE);
   }, SPARES));
+
+test("a compaction frees a log that ends with a change of members", () =>
+  withNodes(async (net) => {
+    const asked = vi.spyOn(GroupSpace.prototype, "neededBytes", "get");
+    const client = await begin(net);
+    const space = asked.mock.contexts.find(({ group }) => group === net.node(1).groupOf("kv"));
+    asked.mockRestore();
+    await putAll(client.clerk, "more/", 5);
+    await client.members.remove(3);
+    await sleep(net, 1000);
+    await space.compactEarly(new AbortController().signal);
+    await sleep(net, 1000);
+    expect(space.logBytes).toBeLessThan(VALUE.length);
+  }));
+
+test("a compaction that fails in one group does not let another overfill the disk", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1]);
+      const { clerk } = await begin(net);
+      vi.spyOn(net.node(1).groupOf("users"), "snapshot").mockRejectedValue(new Error("EIO"));
+      expect((await putUntilRefused(clerk)).error).toMatchObject({ code: "DISK_FULL" });
+      await clerk.deleteRange("", LIMIT);
+      await untilAll(net, "ok");
+    },
+    { nodes: 1 },
+  ));
