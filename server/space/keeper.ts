@@ -219,8 +219,10 @@ export class SpaceKeeper {
     this.largestWrite = mayFreeMore || spare >= wanted - margin ? Infinity : (spare + margin) / WRITE_FACTOR;
     if (fits) return this.#enter("ok");
     if (this.state === "ok") this.#enter("freeing");
+    // Entries that arrived during the compaction leave more for the next one to free.
+    const freeableBytes = this.#fileBytes() - this.#neededBytes();
     // A log that is blocked although the reserve is complete may only have yet to retry.
-    const mayPass = reserve.bytes < needed || spare >= wanted;
+    const mayPass = reserve.bytes < needed || spare >= wanted || (spare < 0 && freeableBytes >= -spare);
     const isInGrace = mayPass && clock.now() < this.#shortSinceMs + GRACE_MS;
     if (!isInGrace && !mayFreeMore && !this.groups.some(({ isBehind }) => isBehind)) this.#enter("full");
   }
