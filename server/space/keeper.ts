@@ -25,6 +25,11 @@ const AMPLE_GROWTH_BYTES = 8 << 20;
 const DISTRUST_MS = 60_000;
 /** If something else has filled the disk before there was a reserve, writes wait this long for it to pass before they fail. */
 const GRACE_MS = 3000;
+/**
+ * A large log is freed unless this multiple of it is free. A follower cannot hold back a burst, such as an arriving shard, and then
+ * needs the space for the burst's entries and for two snapshots.
+ */
+const HEADROOM_FACTOR = 8;
 /** A write takes space in the log, and again in the reserve. */
 const WRITE_FACTOR = 2;
 
@@ -252,7 +257,8 @@ export class SpaceKeeper {
     for (const group of this.groups) {
       const { logBytes, neededBytes } = group;
       const worthBytes = Math.max(neededBytes, margin);
-      if (logBytes < worthBytes || freeBytes >= neededBytes + logBytes || !group.mayFree(worthBytes, false)) continue;
+      const isRoomy = freeBytes >= neededBytes + HEADROOM_FACTOR * logBytes;
+      if (logBytes < worthBytes || isRoomy || !group.mayFree(worthBytes, false)) continue;
       // If this fails, a later check finds the node short, and reports the error of its own attempt.
       group.compactEarly(signal).catch(ignoreExpected).catch(report);
     }

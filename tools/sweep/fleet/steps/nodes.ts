@@ -92,9 +92,10 @@ export const readdress: Step = {
     }
     await Promise.all(moving.map((member, i) => writeFiles(fleet, pool.machineOf(member), copies[i] ?? new Map())));
     for (const member of restarting) {
-      // A node with `join` needs another one in `nodes`.
+      // A node with `join` or `replaceLostData` needs another one in `nodes`.
       const join = member.settings.join === true && site.members.length > 1;
-      member.settings = { ...member.settings, nodes: site.nodes, join };
+      const replaceLostData = member.settings.replaceLostData === true && site.members.length > 1;
+      member.settings = { ...member.settings, nodes: site.nodes, join, replaceLostData };
       pool.start(member);
     }
     pool.free.push(machines.at(-1) as (typeof machines)[number]);
