@@ -26,9 +26,10 @@ export function describeStep(call: ShardCommand | ShardQuery): string | null {
       const [, [, name]] = call;
       return `enroll as shard group ${JSON.stringify(name)}`;
     }
+    case ShardKind.claim:
     case ShardKind.export: {
-      const [, shard, epoch] = call;
-      return on("export", shard, epoch);
+      const [kind, shard, epoch] = call;
+      return on(kind === ShardKind.claim ? "reserve disk space for" : "export", shard, epoch);
     }
     default: {
       const [kind, , shard, epoch] = call;

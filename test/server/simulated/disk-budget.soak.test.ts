@@ -7,6 +7,7 @@ import { findingsOf } from "../../../server/monitoring/findings.js";
 import { healthOf } from "../../../server/monitoring/health.js";
 import { GroupSpace } from "../../../server/space/group-space.js";
 import { CLUSTER_VERSION } from "../../../service/versions.js";
+import { describeStep, ShardKind } from "../../../shards/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { fillUp, limit, putUntilRefused, untilAll, VALUE } from "./full-disk.shared.js";
@@ -301,3 +302,7 @@ test("a compaction that fails in one group does not let another overfill the dis
     },
     { nodes: 1 },
   ));
+
+test("the audit log names the shard of a reservation", () => {
+  expect(describeStep([ShardKind.claim, 1, 2, 750_000])).toBe("reserve disk space for shard 1 at epoch 2");
+});
