@@ -279,7 +279,10 @@ export class SpaceKeeper {
   /** A snapshot that is being committed has its space already, and needs a few records in the log. */
   #logFloor(): number {
     if (!this.isTight || this.#hasNoFloor) return 0;
-    return this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
+    const needed = this.groups.reduce((sum, group) => sum + (group.isSaving ? 0 : group.neededBytes), 0);
+    // Kept files can go only after a comparison, which needs the log. Their space then serves the next snapshot.
+    const kept = this.kept.reduce((sum, { expendableBytes }) => sum + expendableBytes, 0);
+    return Math.max(0, needed - kept);
   }
 
   #enter(state: DiskSpace): void {

@@ -54,6 +54,11 @@ export class KeptFiles {
     return this.files.filter((file) => !this.#isExpendable(file));
   }
 
+  /** The space of the files that the node may delete, now or after a confirmation. */
+  get expendableBytes(): number {
+    return sizeOfAll(this.#expendable);
+  }
+
   /** The space that `giveUp` would free now, if the replacement is intact. */
   get freeableBytes(): number {
     const files = this.#expendable;
