@@ -306,3 +306,21 @@ test("a compaction that fails in one group does not let another overfill the dis
 test("the audit log names the shard of a reservation", () => {
   expect(describeStep([ShardKind.claim, 1, 2, 750_000])).toBe("reserve disk space for shard 1 at epoch 2");
 });
+
+test("files that await their confirmation do not block the log that brings it", () =>
+  withNodes(async (net) => {
+    const client = await begin(net);
+    const isConfirmed = vi.spyOn(net.node(1).groupOf("kv").integrity, "isConfirmed", "get").mockReturnValue(false);
+    diverge(net);
+    await client.verify();
+    await sleep(net, 5000);
+    limit(net, [1], 1e9);
+    await fillUp(net, 1);
+    net.machine(1).disk.faults.capacityBytes += (VALUES / 2) * VALUE.length;
+    await sleep(net, 2000);
+    await client.clerk.put("later", "", LIMIT);
+    await sleep(net, 2000);
+    expect(kvOf(net, 1).disk).toMatchObject({ health: "ok" });
+    isConfirmed.mockRestore();
+    await untilAll(net, "ok");
+  }));
