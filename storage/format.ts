@@ -12,8 +12,6 @@ export const checksum: Checksum = crc32;
 
 const numbered = (number: number): string => String(number).padStart(16, "0");
 export const TEMPORARY = ".tmp";
-/** The prefixes of the files that a repair has set aside. No release reads them, and a node deletes only those of the last two. */
-export const KEPT_PREFIX = { any: "damaged-", scrub: "damaged-scrub-", rebuild: "damaged-rebuild-" } as const;
 
 export const segmentName = (sequence: number): string => `wal-${numbered(sequence)}.log`;
 export const snapshotName = (index: number): string => `snapshot-${numbered(index)}.data`;

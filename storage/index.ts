@@ -10,8 +10,7 @@ export {
 } from "./errors.js";
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./deferred.js";
-export { coalesce, Directory, writeAll } from "./files.js";
-export { KEPT_PREFIX } from "./format.js";
+export { coalesce, Directory, KEPT_PREFIX, writeAll } from "./files.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { segmentLayoutOf, snapshotPaddingOf, type ByteRange, type SegmentLayout } from "./layout.js";

@@ -2,8 +2,8 @@ import { checkOptions, forkRandom, InvalidArgumentError, KvraftError } from "../
 import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
 import { CorruptLogError, DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
-import { Directory, writeAll } from "./files.js";
-import { checksum, KEPT_PREFIX, oldSnapshotName, segmentName, snapshotName } from "./format.js";
+import { Directory, KEPT_PREFIX, writeAll } from "./files.js";
+import { checksum, oldSnapshotName, segmentName, snapshotName } from "./format.js";
 import { type Checksum, EMPTY, wholeOf, type Paging, type PagingOptions, type StoredState } from "./types.js";
 import { storageLimits, type StorageLimits } from "./limits.js";
 import type { LogReader } from "./log-reader.js";
@@ -38,7 +38,7 @@ export interface StorageOptions extends Partial<StorageLimits> {
   /** @internal Keeps old entries and large snapshots out of memory. */
   paging?: PagingOptions | undefined;
   /** @internal Stores what must be durable before a snapshot is. @throws DiskFullError, after which it is called again. */
-  beforeSnapshot?: () => Promise<void>;
+  lineageBarrier?: () => Promise<void>;
 }
 
 export interface LogWitness {
@@ -58,7 +58,7 @@ const OPTION_NAMES = [
   "witness",
   "onHealth",
   "paging",
-  "beforeSnapshot",
+  "lineageBarrier",
   ...Object.keys(storageLimits),
 ];
 const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
@@ -84,7 +84,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     witness = NO_WITNESS,
     onHealth,
     paging,
-    beforeSnapshot,
+    lineageBarrier,
     ...given
   } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
@@ -104,7 +104,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     const lock = await disk.lock(dir);
     try {
       const recovered = await recover(directory, tools, upgrade, witness, paging);
-      recovered.snapshots.beforeSave = beforeSnapshot;
+      recovered.snapshots.beforeSave = lineageBarrier;
       return new WalStorage({ directory, lock, ...recovered }, runtime, limits, onHealth);
     } catch (error) {
       await lock.release();

@@ -83,7 +83,7 @@ class NewSnapshot {
 
 /** Manages a directory's snapshots: the newest, those being written, and older ones still being sent to a follower. */
 export class Snapshots {
-  /** See `StorageOptions.beforeSnapshot`. */
+  /** See `StorageOptions.lineageBarrier`. */
   beforeSave: (() => Promise<void>) | undefined;
   newest: StoredSnapshot | null;
   readonly #directory: Directory;

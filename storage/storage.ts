@@ -2,8 +2,8 @@ import { assert, concatBytes, Internal, type SnapshotBlob, type DiskLock, type R
 import { Contents, sizeOfRow } from "./contents.js";
 import type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./durable-storage.js";
 import { DiskFailedError, DiskFullError, StorageClosedError, type CorruptLogError } from "./errors.js";
-import type { Directory } from "./files.js";
-import { KEPT_PREFIX, segmentName, snapshotName } from "./format.js";
+import { KEPT_PREFIX, type Directory } from "./files.js";
+import { segmentName, snapshotName } from "./format.js";
 import type { StorageLimits } from "./limits.js";
 import type { RecoveredStorage } from "./recovered.js";
 import { chunkOf } from "./paging.js";

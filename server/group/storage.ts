@@ -104,7 +104,7 @@ export class GroupStorage {
       disk,
       onHealth,
       paging,
-      beforeSnapshot: () => this.lineage.save(),
+      lineageBarrier: () => this.lineage.save(),
     });
     const recovered = describeRecovery(durable.recovery);
     if (recovered !== null) logger.warn({ group, dir }, recovered);

@@ -63,7 +63,7 @@ export class Abandoner {
   async run({
     state: before,
     group,
-    plan: { fates, claims },
+    plan: { fates, claims = [] },
     floor,
     saved,
     onFenced,

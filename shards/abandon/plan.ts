@@ -35,7 +35,7 @@ export interface AbandonPlan {
   readonly config: ShardConfig;
   readonly fates: readonly Fate[];
   /** The disk space to reserve for the shards, with the report of each one's target. */
-  readonly claims: readonly Claim[];
+  readonly claims?: readonly Claim[];
 }
 
 const NOTHING: Size = { keys: 0, bytes: 0 };
