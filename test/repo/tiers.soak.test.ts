@@ -18,8 +18,8 @@ function filesOf(args: string[], fullSoak = ""): string[] {
 
 test("every file that declares tests is in exactly one of the tiers that CI runs", () => {
   const declaring = Object.keys(readFiles(ROOT)).filter((path) => /\.(test|browser|judge|release)\.ts$/.test(path));
-  const modes = ["test", "slow", "soak-simulated", "soak-real", "browser", "releases", "etcd"];
+  const modes = ["test", "slow", "soak-simulated", "soak-tools", "soak-real", "browser", "releases", "etcd"];
   const tiers = modes.map((mode) => filesOf([`--mode=${mode}`]));
   expect(tiers.flat().toSorted()).toEqual(declaring.toSorted());
-  expect(filesOf([], "1")).toEqual(tiers.slice(0, 4).flat().toSorted());
+  expect(filesOf([], "1")).toEqual(tiers.slice(0, 5).flat().toSorted());
 });
