@@ -14,7 +14,7 @@ export {
 } from "./work.js";
 export { KeyMap, KeySet, MAX_HASHED_LENGTH } from "./key-map.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
-export type { Listener, Socket, Sockets } from "./sockets.js";
+export type { Listener, Resolver, Socket, Sockets } from "./sockets.js";
 export { followingRuntime } from "./following-clock.js";
 export type { CallOptions, CallTracer, Clock, FakeTime, Random, Runtime, TimerHandle, TracedCall } from "./types.js";
 export {
@@ -43,7 +43,16 @@ export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
 export { ChunkedArray } from "./chunked-array.js";
 export { MICROTASK } from "./microtask.js";
-export { emitWarning, formatTimeOfDay, processWide, realClockOf, realRuntime, sleepOn, timeOfDay } from "./real.js";
+export {
+  emitWarning,
+  formatTimeOfDay,
+  monotonicMs,
+  processWide,
+  realClockOf,
+  realRuntime,
+  sleepOn,
+  timeOfDay,
+} from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";
 export {

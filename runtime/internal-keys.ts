@@ -17,6 +17,9 @@ export const fake = Symbol.for("kvraft.key.fake");
 export const runningJobs = Symbol.for("kvraft.key.runningJobs");
 export const applySlice = Symbol.for("kvraft.key.applySlice");
 
+// Sockets
+export const resolver = Symbol.for("kvraft.key.resolver");
+
 // Persisters and engines
 export const paging = Symbol.for("kvraft.key.paging");
 export const withholdSnapshots = Symbol.for("kvraft.key.withholdSnapshots");

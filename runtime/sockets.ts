@@ -1,11 +1,30 @@
+import type * as Internal from "./internal-keys.js";
+
 /**
  * The subset of `node:net` that the transport needs. It is defined in the lowest layer, like Disk, so that the same transport
  * runs over real and simulated sockets. A socket of `node:net` or `node:tls` fits without an adapter.
  */
 export interface Sockets {
   /** Connects in the background: "connect" or "error" follows. */
-  connect(to: { readonly host: string; readonly port: number }): Socket;
+  connect(to: {
+    readonly host: string;
+    readonly port: number;
+    /** @internal The addresses of `host`, if the transport has resolved it. */
+    readonly addresses?: readonly string[];
+  }): Socket;
   makeListener(): Listener;
+  /** @internal The resolver of simulated sockets. Without one, `connect` gets only the name. */
+  readonly [Internal.resolver]?: Resolver | undefined;
+}
+
+/** The DNS resolver of one process. */
+export interface Resolver {
+  /** How many lookups can run at once. */
+  readonly threads: number;
+  /** Reads a monotonic clock, in milliseconds. */
+  now(): number;
+  /** Resolves to at least one address, the preferred one first. It cannot be cancelled. */
+  lookup(name: string): Promise<readonly string[]>;
 }
 
 /** One side of an ordered byte stream. It closes when the other side has ended. */

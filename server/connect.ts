@@ -332,9 +332,9 @@ export class KvClient implements AsyncDisposable {
   whyNot(): string {
     const reasons = this.#discovery.links.flatMap(({ address, end, objection, isRemoved }) => {
       if (isRemoved) return [];
-      const error = end.state().error ?? (objection === null ? null : { message: objection });
+      const trouble = end.about().trouble ?? objection;
       const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
-      return error === null ? [] : [`${name}: ${error.message}`];
+      return trouble === null ? [] : [`${name}: ${trouble}`];
     });
     return reasons.join("; ");
   }

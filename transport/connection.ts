@@ -6,11 +6,12 @@ import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.j
 import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";
 import type { Welcome } from "./handshake.js";
+import { NamedDial } from "./named-dial.js";
 
 /** "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt. */
 export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "closed";
 
-const UNRESOLVED = new Set<string | undefined>(["ENOTFOUND", "EAI_AGAIN"]);
+const UNRESOLVED = /ENOTFOUND|EAI_AGAIN/;
 
 /** A request in flight. */
 export class SentRequest {
@@ -70,7 +71,7 @@ export class Connection implements DialOwner {
   readonly #backoff: Backoff;
   /** Whether to connect before the first call and reconnect without waiting for a call. */
   readonly #isEager: boolean;
-  #dial: Dial | null = null;
+  #dial: Dial | NamedDial | null = null;
   /** The credentials that this attempt has not tried yet. */
   #untried: readonly Credential[] = [];
   #unfollowKeyring: (() => void) | undefined;
@@ -180,7 +181,11 @@ export class Connection implements DialOwner {
   #connect([credential, ...untried] = this.#target.keyring.credentials()): void {
     this.status = "connecting";
     this.#untried = untried;
-    this.#dial = new Dial(this.#target, credential as Credential, this);
+    const { names } = this.#target;
+    this.#dial =
+      names === undefined
+        ? new Dial(this.#target, credential as Credential, this)
+        : new NamedDial(names, this.#target, credential as Credential, this);
     // The server may be an impostor that has the withdrawn credential.
     this.#unfollowKeyring = this.#target.keyring.onChange((isWithdrawn) => {
       if (isWithdrawn) this.#dial?.close(new DisconnectedError("a credential was withdrawn"));
@@ -230,12 +235,14 @@ export class Connection implements DialOwner {
   /** Logs a connection failure, but not the same error again for each further attempt. */
   #report(error: Error, wasReady: boolean): void {
     // A name often appears only once its machine has started, and resolvers alternate between two errors until then.
-    const isUnresolved = UNRESOLVED.has((error.cause as NodeJS.ErrnoException | undefined)?.code);
-    const kind = isUnresolved ? "unresolved" : error.message;
+    const code = (error.cause as NodeJS.ErrnoException | undefined)?.code ?? "";
+    const isUnresolved = UNRESOLVED.test(code);
+    const kind = isUnresolved ? "unresolved" : error.message.replace(UNRESOLVED, "");
     if (!wasReady && this.#reported === kind) return;
     this.#reported = kind;
     const { host, port, logger } = this.#target;
-    if (isUnresolved) logger.info({ host, port }, `the name ${host} does not resolve yet; retrying`);
+    if (isUnresolved)
+      logger.info({ host, port, code }, `the name ${host} does not resolve yet; retrying the DNS lookup`);
     else if (error instanceof RefusedError) logger.error({ err: error, host, port }, "the connection was refused");
     else logger.warn({ err: error, host, port }, wasReady ? "the connection was lost" : "no connection");
   }

@@ -18,7 +18,9 @@ import {
 } from "./handshake.js";
 import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, type InstanceId } from "./instance.js";
+import type { NameCache } from "./name-cache.js";
 import type { Endpoint } from "./settings.js";
+import { resolvedTo } from "./sockets.js";
 import { hostAndPort } from "./text.js";
 import { clientTls } from "./tls.js";
 
@@ -26,6 +28,8 @@ import { clientTls } from "./tls.js";
 export interface DialTarget extends Endpoint {
   readonly host: string;
   readonly port: number;
+  /** The cache that resolves `host`, or undefined if the sockets take it as it is. */
+  readonly names?: NameCache | undefined;
   readonly role: Role;
   /** The caller's node id, or "" for a client. */
   readonly name: string;
@@ -82,7 +86,8 @@ export class Dial implements ChannelOwner {
   #isOver = false;
   readonly #timer;
 
-  constructor(target: DialTarget, credential: Credential, owner: DialOwner) {
+  /** `addresses` are those of the target's host name, if the caller has resolved it. */
+  constructor(target: DialTarget, credential: Credential, owner: DialOwner, addresses?: readonly string[]) {
     this.#target = target;
     this.#credential = credential;
     this.#owner = owner;
@@ -93,10 +98,10 @@ export class Dial implements ChannelOwner {
       limits.handshakeMs,
     );
     if (tls === undefined) {
-      this.#socket = sockets.connect({ host, port });
+      this.#socket = sockets.connect({ host, port, ...(addresses && { addresses }) });
       this.#socket.once("connect", () => this.#onConnect());
     } else {
-      const socket = connectTls({ host, port, ...clientTls(tls, target.expectNodeId) });
+      const socket = connectTls({ host, port, ...resolvedTo(addresses), ...clientTls(tls, target.expectNodeId) });
       socket.setNoDelay(true);
       socket.once("secureConnect", () => this.#onConnect());
       this.#socket = socket;

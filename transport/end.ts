@@ -8,6 +8,8 @@ import { SentRequest, Connection, type ConnectionStatus } from "./connection.js"
 import { ANY_INSTANCE, type InstanceId } from "./instance.js";
 import { silentLogger } from "./logger.js";
 import { LongPolls } from "./long-polls.js";
+import type { WatchedName } from "./name-cache.js";
+import { nameCacheFor } from "./resolver.js";
 import { checkName, resolveEndpoint, type EndpointOptions } from "./settings.js";
 import { hostAndPort } from "./text.js";
 
@@ -76,6 +78,8 @@ export interface NodeEnd extends TcpEnd {
   readonly instanceId: InstanceId | undefined;
   /** The identity of the server's cluster in that handshake, or null if it showed none. */
   readonly clusterIdentity: string | null;
+  /** @internal What DNS says of the server's host name. It is undefined if the transport does not resolve the host. */
+  readonly dns?: Pick<WatchedName, "addresses" | "trouble"> | undefined;
   /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
   connectFor(caller: ClaimedCaller): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
@@ -121,6 +125,8 @@ class MultiConnectionEnd implements NodeEnd {
   bootId = "";
   instanceId: InstanceId | undefined;
   clusterIdentity: string | null = null;
+  /** This keeps the name's addresses, and its place in the queue of lookups, from one attempt to the next. */
+  readonly dns: WatchedName | undefined;
   readonly #onChange: ConnectOptions["onChange"];
   readonly #target: DialTarget;
   readonly #main: Connection;
@@ -137,6 +143,7 @@ class MultiConnectionEnd implements NodeEnd {
   constructor(target: DialTarget, { isBulk, onChange }: ConnectOptions) {
     this.#onChange = onChange;
     this.#target = target;
+    this.dns = target.names?.watch(target.host);
     this.#isBulk = isBulk ?? (() => false);
     const bulkTarget =
       isBulk === undefined ? target : { ...target, limits: { ...target.limits, rpcTimeoutMs: NO_TIMEOUT_MS } };
@@ -259,7 +266,7 @@ class MultiConnectionEnd implements NodeEnd {
 
   #noConnection({ timeoutMs }: CallOptions): TimeoutError {
     const { host, port } = this.#target;
-    const why = this.#error?.message ?? "it does not answer";
+    const why = this.#trouble() ?? "it does not answer";
     return new TimeoutError(`no connection to ${hostAndPort(host, port)} within ${timeoutMs} ms: ${why}`, false);
   }
 
@@ -279,12 +286,18 @@ class MultiConnectionEnd implements NodeEnd {
     const { host, port, expectNodeId } = this.#target;
     const address = hostAndPort(host, port);
     const name = expectNodeId === "" ? address : `node ${expectNodeId} (${address})`;
-    return { name, trouble: this.#error?.message ?? null };
+    return { name, trouble: this.#trouble() };
+  }
+
+  #trouble(): string | null {
+    if (this.#main.status === "ready") return null;
+    return this.#error?.message ?? this.dns?.trouble() ?? null;
   }
 
   close(): Promise<void> {
     for (const connection of this.#connections) connection.close();
     this.#longPolls.close();
+    this.dns?.close();
     this.#rejectWaiters(closed());
     return Promise.resolve();
   }
@@ -314,5 +327,6 @@ export function connectTo(options: ConnectOptions): NodeEnd {
     as === "client"
       ? ({ role: "client", name: "" } as const)
       : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
-  return new MultiConnectionEnd({ ...endpoint, ...caller, host, port, expectNodeId, isUntimed }, options);
+  const names = nameCacheFor(endpoint, host);
+  return new MultiConnectionEnd({ ...endpoint, ...caller, host, port, names, expectNodeId, isUntimed }, options);
 }

@@ -21,6 +21,7 @@ export { silentLogger, isAuditLine, RateLimitedLogger, type Logger } from "./log
 export { COVERED_BYTES, holderOf, Memory, Reservation } from "./memory.js";
 export { Keyring, type Keys, type TransportTls } from "./keyring.js";
 export { deriveKey, Passwords, UserPasswords } from "./passwords.js";
+export { isLookingUp } from "./resolver.js";
 export type { SigningKeys } from "./signing-keys.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName } from "./settings.js";

@@ -1,6 +1,6 @@
-import { connect, createServer, type Socket } from "node:net";
+import { connect, createServer, isIP, type LookupFunction, type Socket } from "node:net";
 
-import type { Sockets } from "../runtime/index.js";
+import { MICROTASK, type Sockets } from "../runtime/index.js";
 
 /**
  * The read buffer that all outgoing connections share, which saves Node's allocation per read. A listener may use the bytes
@@ -8,11 +8,32 @@ import type { Sockets } from "../runtime/index.js";
  */
 const buffer = Buffer.allocUnsafeSlow(64 << 10);
 
+/**
+ * Returns the option that makes a socket use these addresses instead of a lookup. The socket still gets the name, so Node checks
+ * certificates against that, and tries the addresses in turn (Happy Eyeballs).
+ */
+export function resolvedTo(addresses: readonly string[] = []): { lookup?: LookupFunction } {
+  const all = addresses.map((address) => ({ address, family: isIP(address) }));
+  const [first] = all;
+  if (first === undefined) return {};
+  return {
+    // A TLS socket is not set up until `connect` has returned, so the answer must come later.
+    lookup: (_name, options, done) =>
+      void MICROTASK.then(() => (options.all ? done(null, all) : done(null, first.address, first.family))),
+  };
+}
+
 /** Real TCP sockets. */
 export const nodeSockets: Sockets = {
-  connect: ({ host, port }) => {
+  connect: ({ host, port, addresses }) => {
     const callback = (bytes: number): boolean => socket.emit("data", buffer.subarray(0, bytes));
-    const socket: Socket = connect({ host, port, noDelay: true, onread: { buffer, callback } });
+    const socket: Socket = connect({
+      host,
+      port,
+      ...resolvedTo(addresses),
+      noDelay: true,
+      onread: { buffer, callback },
+    });
     return socket;
   },
   makeListener: () => createServer({ noDelay: true }),

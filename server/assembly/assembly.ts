@@ -37,6 +37,7 @@ import { SystemState } from "../membership/system-state.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
 import { NodeMetrics } from "../monitoring/metrics.js";
 import { awaitName } from "../peers/await-name.js";
+import { logLoopbackWarning } from "../peers/loopback-name.js";
 import { Peers } from "../peers/peers.js";
 import type { NodeStatus } from "../protocol/status.js";
 import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
@@ -265,6 +266,7 @@ export class Assembly implements NodeParts {
         run: () => integrity.startComparing(),
       })),
       hasPort && users && { name: "confirming the users", run: (signal) => confirmUsers(users, runtime.clock, signal) },
+      hasPort && { name: "checking the node's own name", run: () => logLoopbackWarning(this, this.logger) },
       etcd && { name: "warming up the etcd port", run: etcd.warmUp },
       etcd && { name: "automatic compaction", run: etcd.compactPeriodically },
       ...stored.flatMap(({ name, checkDisk, integrity }) => [

@@ -5,6 +5,7 @@ import { USERS_GROUP } from "../config/settings.js";
 import type { Group } from "../group/group.js";
 import { addedAt, takesPart, type MemberState } from "../membership/member-state.js";
 import type { Sample } from "../monitoring/rates.js";
+import { loopbackWarning } from "../peers/loopback-name.js";
 import { hasItsPlace } from "../protocol/standing.js";
 import type { GroupStatus, NodeStatus } from "../protocol/status.js";
 import { keptFilesStatus } from "../space/kept-files.js";
@@ -60,6 +61,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const state = currentState(parts);
   const changeWaitsFor = parts.system.announcements.obstacle();
   const keptFiles = keptFilesStatus(parts.files.space.keeper.kept);
+  const loopback = loopbackWarning(parts);
   const previousSecret = parts.rotation.status();
   return {
     id: parts.id,
@@ -70,6 +72,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),
     address: addressText(transport.address),
     advertised: addressText(transport.advertised),
+    ...(loopback && { loopbackWarning: loopback }),
     http: parts.http === undefined ? null : addressText(parts.http.address),
     ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
     ...(previousSecret && { previousSecret }),

@@ -1,6 +1,7 @@
 // Says what is wrong with one cluster, and what to do about it. `kvraft status` and the dashboard only present these findings.
 
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
+import { getOrMake } from "../../runtime/index.js";
 import { CLUSTER_VERSION } from "../../service/internal.js";
 import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { loneFounderWarnings } from "../membership/lone-founders.js";
@@ -36,6 +37,7 @@ export function findingsOf(health: Health): Finding[] {
       ...historyFindings(samples, name),
     ]),
     ...conflictsOf(samples),
+    ...nameFindings(samples),
     ...nodeErrors(health, outage.length > 0),
     ...samples.flatMap(({ status }) =>
       status === null ? [] : [...spaceOf(status), ...keptFilesOf(status), ...versionNotes(status)],
@@ -73,6 +75,22 @@ function outageOf(health: Health): Finding[] {
       ? "restore the network between the nodes"
       : `bring back node ${missing.join(", ")}; if their data is gone for good, do not start empty nodes, but follow "A lost majority" in docs/operate/recovery.md`;
   return [{ severity: "error", text: "there is no majority, so the cluster serves no reads or writes", advice }];
+}
+
+/** Names DNS as a cause. Nodes that have the same problem share one finding. */
+function nameFindings(samples: readonly Sample[]): Finding[] {
+  const findings: Finding[] = [];
+  const nodesByProblem = new Map<string, Set<number>>();
+  for (const { id, status } of samples) {
+    if (status?.loopbackWarning !== undefined)
+      findings.push({ severity: "warning", text: `node ${id}: ${status.loopbackWarning}`, node: id });
+    for (const { dnsProblem } of status?.peers ?? [])
+      if (dnsProblem !== undefined) getOrMake(nodesByProblem, dnsProblem, () => new Set<number>()).add(id);
+  }
+  const advice = "if that machine is running, check its DNS record and the name servers in /etc/resolv.conf";
+  for (const [problem, ids] of nodesByProblem)
+    findings.push({ severity: "warning", text: `node ${[...ids].join(", ")}: ${problem}`, advice });
+  return findings;
 }
 
 function conflictsOf(samples: readonly Sample[]): Finding[] {

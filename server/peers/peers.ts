@@ -1,3 +1,5 @@
+import { isIP } from "node:net";
+
 import type { Member, MemberList, ReplicatedLog } from "../../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
 import { withDeadline, type Clock } from "../../runtime/index.js";
@@ -372,11 +374,18 @@ export class Peers {
     return times[Math.ceil(times.length / 2) - 1] ?? 0;
   }
 
+  /** Returns the IP addresses of the other members, as far as their names have resolved. */
+  ipAddresses(): string[] {
+    return this.#peers.flatMap(({ host, end }) => (isIP(host) === 0 ? (end.dns?.addresses() ?? []) : host));
+  }
+
   status(): PeerStatus[] {
     return this.#peers.map(({ id, host, port, end }) => {
       const { status, missedPings = 0, error, inFlight, queuedBytes } = end.state();
       const address = addressText({ host, port });
-      return { id, address, connection: status, missedPings, error: error?.message ?? null, inFlight, queuedBytes };
+      const dnsProblem = status === "ready" ? null : end.dns?.trouble();
+      const problems = { error: error?.message ?? null, ...(dnsProblem && { dnsProblem }) };
+      return { id, address, connection: status, missedPings, ...problems, inFlight, queuedBytes };
     });
   }
 

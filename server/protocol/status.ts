@@ -102,6 +102,8 @@ export interface PeerStatus {
   readonly missedPings?: number;
   /** The reason why the peer is not connected, or null. */
   readonly error: string | null;
+  /** Present if the peer is not connected, and the lookups of its name fail or are slow. */
+  readonly dnsProblem?: string;
   readonly inFlight: number;
   readonly queuedBytes: number;
 }
@@ -151,6 +153,8 @@ export interface NodeStatus {
   /** The address that the node listens on. Peers and clients connect to `advertised`. */
   readonly address: string;
   readonly advertised: string;
+  /** Present if the node listens on loopback because its own name resolves to that, while a peer is on another machine. */
+  readonly loopbackWarning?: string;
   readonly http: string | null;
   /** The port for etcd's API. It is absent unless `etcdPort` is set. */
   readonly etcd?: EtcdStatus;

@@ -91,5 +91,5 @@ test("a name that does not resolve yet is retried, and logged once as informatio
   const limits = { backoffMinMs: 1, backoffMaxMs: 2 };
   const end = world.connect(port, { host: "kv-2", sockets: { ...nodeSockets, connect }, logger, limits });
   await until(() => end.state().status === "ready", "a connection");
-  expect(logger.lines).toEqual(["info: the name kv-2 does not resolve yet; retrying"]);
+  expect(logger.lines).toEqual(["info: the name kv-2 does not resolve yet; retrying the DNS lookup"]);
 });

@@ -7,7 +7,7 @@ import { nodeSettings, type NodeConfig } from "../../../server/config/settings.j
 import { combine, readConfigFile, unknownVariables } from "../../../server/config/sources.js";
 import type { KvNode } from "../../../server/node.js";
 import { startNode } from "../../../server/start.js";
-import type { Logger } from "../../../transport/index.js";
+import { isLookingUp, type Logger } from "../../../transport/index.js";
 import { addCommand, readFlags, warn, type Texts } from "../command.js";
 import { jsonLogger } from "../json-logger.js";
 import { Exit, type Outside } from "../outside.js";
@@ -27,6 +27,8 @@ export interface ReadyMessage {
 /** After `closeTimeout`, the disk gets `DISK_MS` to finish, and the process is forced to exit after `GRACE_MS`. */
 const DISK_MS = 1500;
 const GRACE_MS = 2000;
+/** How long a stopping process waits for work that cannot be cancelled: the start of its node, or a DNS lookup. */
+const LINGER_MS = 1000;
 
 const nodeFlags = withDeprecatedNames(nodeSettings);
 const ownFlags = {
@@ -67,6 +69,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const [config, { myid, logLevel, closeTimeout }] = configure();
   const logger = jsonLogger(logLevel, { node: myid }, outside.err);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
+  const stopRequest = untilStopRequest(logger);
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const starting = startNode({ ...(config as NodeConfig), logger });
   // A failed start is reported below.
@@ -77,9 +80,9 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
         () => {},
       ),
   );
-  const node = await starting;
+  const node = await untilStarted(starting, stopRequest);
   announce(node, texts["json"] !== undefined, outside);
-  return untilStopped(node, closeTimeout, logger);
+  return untilStopped(node, stopRequest, closeTimeout, logger);
 }
 
 /** Takes up the secrets and certificates that the configuration names now. Other settings need a restart. */
@@ -101,19 +104,37 @@ function announce(node: KvNode, json: boolean, outside: Outside): void {
   if (process.connected) process.send?.(message);
 }
 
-/** Waits for a signal, a failure or the removal of the node, and closes the node. Returns the exit code. */
-async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger): Promise<number> {
-  const exitCode = await new Promise<number>((resolve) => {
+function untilStopRequest(logger: Logger): Promise<void> {
+  return new Promise((resolve) => {
     onStop((why) => {
       logger.info({ why }, "stopping; a second signal exits immediately");
-      resolve(Exit.ok);
+      resolve();
     });
+  });
+}
+
+/** A start may wait long for DNS, so a request to stop ends the process meanwhile. The data is safe, as in any crash. */
+async function untilStarted(starting: Promise<KvNode>, stopRequest: Promise<void>): Promise<KvNode> {
+  await Promise.race([starting, stopRequest]);
+  const timer = setTimeout(() => process.exit(Exit.ok), LINGER_MS);
+  return starting.finally(() => clearTimeout(timer));
+}
+
+/** Waits for a signal, a failure or the removal of the node, and closes the node. Returns the exit code. */
+async function untilStopped(
+  node: KvNode,
+  stopRequest: Promise<void>,
+  closeTimeoutMs: number,
+  logger: Logger,
+): Promise<number> {
+  const exitCode = await new Promise<number>((resolve) => {
+    void stopRequest.then(() => resolve(Exit.ok));
     // A node that has lost a group is of little use, so exit. A restart recovers whatever is recoverable.
     node.on("error", () => resolve(Exit.node));
     node.on("removed", () => resolve(Exit.removed));
   });
-  // This timer is never cleared, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
-  setTimeout(() => {
+  // This timer outlasts `close`, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
+  const deadline = setTimeout(() => {
     logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
     // A supervisor must not restart a removed node, however it has ended.
     process.exit(exitCode === Exit.removed ? exitCode : Exit.node);
@@ -122,6 +143,10 @@ async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger
     if (exitCode !== Exit.removed) throw err;
     logger.error({ err }, "closing has failed");
   });
+  if (isLookingUp()) {
+    clearTimeout(deadline);
+    setTimeout(() => process.exit(exitCode), LINGER_MS).unref();
+  }
   if (process.connected) process.disconnect();
   return exitCode;
 }

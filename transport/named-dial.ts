@@ -1,0 +1,112 @@
+import type { TimerHandle } from "../runtime/index.js";
+import type { Channel } from "./channel.js";
+import type { Credential } from "./credentials.js";
+import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.js";
+import { DisconnectedError, RefusedError } from "./errors.js";
+import type { Welcome } from "./handshake.js";
+import type { NameCache, WatchedName } from "./name-cache.js";
+
+/** How long an attempt waits for a lookup before it relies on the previous one. A healthy resolver answers sooner. */
+const HEAD_START_MS = 50;
+
+const isWrongServer = (error: Error): boolean =>
+  error instanceof RefusedError && (error.reason === "node" || error.reason === "cluster");
+
+/**
+ * One attempt to connect to a host name, with stale-while-revalidate: it requests a lookup, and dials the last good addresses if the
+ * answer is late. If the answer then brings other addresses before the handshake has ended, it dials those instead.
+ */
+export class NamedDial implements DialOwner {
+  readonly #target: DialTarget;
+  readonly #credential: Credential;
+  readonly #owner: DialOwner;
+  readonly #name: WatchedName;
+  readonly #timer: TimerHandle;
+  #dial: Dial | null = null;
+  #dialled: readonly string[] = [];
+  #hasAnswer = false;
+  #isReady = false;
+
+  constructor(names: NameCache, target: DialTarget, credential: Credential, owner: DialOwner) {
+    this.#target = target;
+    this.#credential = credential;
+    this.#owner = owner;
+    this.#name = names.watch(target.host, () => this.#onAnswer());
+    this.#name.refresh();
+    // An attempt that gives up only reports the delay. The lookup goes on, and a later attempt gets its answer.
+    const isFirstLookup = this.#name.addresses().length === 0 && this.#name.error() === null;
+    const waitMs = isFirstLookup ? target.limits.handshakeMs : HEAD_START_MS;
+    this.#timer = target.runtime.clock.setTimeout(() => this.#connect(), waitMs);
+  }
+
+  get isUnused(): boolean {
+    return this.#owner.isUnused === true;
+  }
+
+  close(error: Error): void {
+    this.#stopWaiting();
+    this.#abandonDial(error);
+    this.#owner.onLost(error);
+  }
+
+  checkAuthority(): void {
+    this.#dial?.checkAuthority();
+  }
+
+  onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
+    this.#isReady = true;
+    this.#stopWaiting();
+    this.#owner.onReady(channel, welcome, called);
+  }
+
+  onFrame(kind: number, id: number, body: Buffer): void {
+    this.#owner.onFrame(kind, id, body);
+  }
+
+  onLost(error: Error): void {
+    if (this.#dial === null) return;
+    this.#dial = null;
+    if (this.#isReady) return this.#owner.onLost(error);
+    // An old address may have gone to another machine. A refusal can end a client's calls, so the lookup must confirm the address.
+    if (isWrongServer(error) && !this.#hasAnswer && this.#name.error() === null) return;
+    this.close(this.#explain(error));
+  }
+
+  #onAnswer(): void {
+    this.#hasAnswer = true;
+    this.#stopWaiting();
+    const isCurrent = this.#name.addresses().some((address) => this.#dialled.includes(address));
+    if (this.#dial !== null && isCurrent) return;
+    this.#abandonDial(new DisconnectedError("the address has changed"));
+    this.#connect();
+  }
+
+  #connect(): void {
+    this.#dialled = this.#name.addresses();
+    if (this.#dialled.length > 0) {
+      this.#dial = new Dial(this.#target, this.#credential, this, this.#dialled);
+      return;
+    }
+    const trouble = this.#name.trouble() ?? `the DNS lookup of ${this.#target.host} has no answer yet`;
+    this.close(new DisconnectedError(`cannot connect: ${trouble}`, { cause: this.#name.error() ?? undefined }));
+  }
+
+  /** Adds the failure of the lookup to an error that an outdated address may have caused. */
+  #explain(error: Error): Error {
+    if (this.#name.error() === null || !(error instanceof DisconnectedError || isWrongServer(error))) return error;
+    const message = `${this.#name.trouble()}, and so does its last known address: ${error.message}`;
+    return new DisconnectedError(message, { cause: error });
+  }
+
+  #stopWaiting(): void {
+    this.#target.runtime.clock.clearTimeout(this.#timer);
+    this.#name.close();
+  }
+
+  /** Closes the socket without telling the owner. */
+  #abandonDial(error: Error): void {
+    const dial = this.#dial;
+    this.#dial = null;
+    dial?.close(error);
+  }
+}
