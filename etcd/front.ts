@@ -2,7 +2,7 @@
 
 import { Shares, type Runtime } from "../runtime/index.js";
 import type { KVServer, KvStore, StoreClient } from "../kvraft/internal.js";
-import { type Logger, type Memory, type Keyring } from "../transport/index.js";
+import type { ConnectionBudget, Keyring, Logger, Memory } from "../transport/index.js";
 import { authService, type AuthHost } from "./auth.js";
 import { compactPeriodically } from "./auto-compaction.js";
 import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
@@ -34,6 +34,7 @@ export interface FrontOptions {
   readonly logger: Logger;
   /** The node's budget for the buffers of all connections. */
   readonly memory: Memory;
+  readonly connectionBudget: ConnectionBudget;
   readonly auth: AuthHost;
   readonly cluster: ClusterHost;
   /** The names of the cluster and the group. */
@@ -134,6 +135,7 @@ export async function openFront(options: FrontOptions, openPort = listen): Promi
     keyring,
     services,
     memory,
+    connectionBudget: options.connectionBudget,
     replacedBytes: replacedBytesOf(server.store),
     clock: runtime.clock,
     logger,

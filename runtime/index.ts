@@ -37,7 +37,7 @@ export { RingMap } from "./ring-map.js";
 export { poll } from "./poll.js";
 export { TimeSlicer, turnsOf, WorkBudget } from "./time-slicer.js";
 export { FairSlicer, RoundRobinQueue } from "./round-robin.js";
-export { fitsReserve, heaviestGroup, itemToPreempt, Shares } from "./shares.js";
+export { fitsReserve, heaviestGroup, Shares } from "./shares.js";
 export { Backoff } from "./backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";

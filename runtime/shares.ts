@@ -149,12 +149,3 @@ export function heaviestGroup<T>(
   for (const group of groups.values()) if (group.weight > heaviest.weight) heaviest = group;
   return heaviest.items;
 }
-
-/**
- * Max-min fairness for items that can be taken away, such as connections. Returns the item that makes room for one more of
- * `holder`: the last one of the holder that has the most, or undefined if that would not even out the two.
- */
-export function itemToPreempt<T>(items: readonly T[], holderOf: (item: T) => unknown, holder: string): T | undefined {
-  const most = heaviestGroup(items, holderOf);
-  return most.length > items.filter((item) => holderOf(item) === holder).length + 1 ? most.at(-1) : undefined;
-}

@@ -6,6 +6,7 @@ import {
   checkSettingNames,
   Internal,
   KvraftError,
+  boolean,
   number,
   poll,
   realRuntime,
@@ -53,7 +54,10 @@ export { UnavailableError };
 const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
-const OWN_SETTINGS = { connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>") };
+const OWN_SETTINGS = {
+  connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>"),
+  useReserve: setting(boolean, false),
+};
 const RETRY_MS = 50;
 
 /** A client of a cluster. Close it, or the process does not exit. */
@@ -85,19 +89,20 @@ export class KvClient implements AsyncDisposable {
   constructor(options: SeedOptions, keyring?: Keyring, identity?: string) {
     configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
-    const { sockets, limits, connectTimeoutMs, timeoutMs: callTimeoutMs, onWaiting, ...settings } = others;
+    const { sockets, limits, connectTimeoutMs, timeoutMs: callTimeoutMs, onWaiting, useReserve, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
     keyring ??= clientKeyring({ secret, tls }, settings, runtime.clock, logger);
     this.#group = group;
     this.#timeoutMs = defaultTimeoutOf({ timeoutMs: callTimeoutMs });
     this.#runtime = runtime;
-    this.#unreachableAt = runtime.clock.now() + resolveSettings(OWN_SETTINGS, { connectTimeoutMs }).connectTimeoutMs;
+    const own = resolveSettings(OWN_SETTINGS, { connectTimeoutMs, useReserve });
+    this.#unreachableAt = runtime.clock.now() + own.connectTimeoutMs;
     this.#onWaiting = (waiting) => {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
-    const link = { runtime, sockets, clusterId, keyring, logger, limits };
+    const link = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
     this.#discovery = new Discovery(seeds, link, identity);
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);

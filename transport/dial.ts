@@ -13,6 +13,7 @@ import {
   encodeHello,
   encodeRefusal,
   makeNonce,
+  RESERVE_HELLO_ID,
   secretMismatch,
   transcript,
 } from "./handshake.js";
@@ -35,6 +36,7 @@ export interface DialTarget extends Endpoint {
   readonly name: string;
   /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
+  readonly useReserve?: boolean | undefined;
   /** The client whose requests this connection forwards. Replies are then returned undecoded. */
   readonly onBehalfOf?: ClaimedCaller;
   /** A calling node's own address. */
@@ -161,7 +163,12 @@ export class Dial implements ChannelOwner {
       clusterIdentity: this.#target.clusterIdentity(),
       advertised: this.#target.advertised,
     });
-    this.#channel.send(FrameKind.hello, 0, null, this.#helloBytes);
+    this.#channel.send(
+      FrameKind.hello,
+      this.#target.useReserve === true ? RESERVE_HELLO_ID : 0,
+      null,
+      this.#helloBytes,
+    );
   }
 
   onFrame(kind: number, id: number, body: Buffer): void {

@@ -29,6 +29,8 @@ export interface ConnectOptions extends EndpointOptions {
   isBulk?: (method: string) => boolean;
   /** @internal Selects methods that have no RPC timeout, because they may be slow and their caller has a deadline of its own. */
   isUntimed?: (method: string) => boolean;
+  /** @internal Asks for the operators' reserve if the server is at its connection limit. */
+  useReserve?: boolean | undefined;
   /** Called when the main connection has become ready, and when it is lost or an attempt has failed. */
   onChange?: () => void;
 }
@@ -81,7 +83,7 @@ export interface NodeEnd extends TcpEnd {
   /** @internal What DNS says of the server's host name. It is undefined if the transport does not resolve the host. */
   readonly dns?: Pick<WatchedName, "addresses" | "trouble"> | undefined;
   /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
-  connectFor(caller: ClaimedCaller): Connection;
+  connectFor(caller: ClaimedCaller, useReserve?: boolean): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
   reconnect(): void;
 }
@@ -161,11 +163,11 @@ class MultiConnectionEnd implements NodeEnd {
     return this.#main.isResponsive;
   }
 
-  connectFor(onBehalfOf: ClaimedCaller): Connection {
+  connectFor(onBehalfOf: ClaimedCaller, useReserve = false): Connection {
     const own = this.#target.limits;
     const limits = { ...own, maxInFlight: own.maxInFlight + own.maxLongPolls, connectWaitMs: own.handshakeMs };
     // The main connection reports a peer's failure once. These would repeat it for every client.
-    return new Connection({ ...this.#target, limits, onBehalfOf, logger: silentLogger }, false, NO_OWNER);
+    return new Connection({ ...this.#target, limits, onBehalfOf, useReserve, logger: silentLogger }, false, NO_OWNER);
   }
 
   reconnect(): void {
@@ -317,7 +319,7 @@ function closed(): DisconnectedError {
  * @throws InvalidArgumentError for invalid options.
  */
 export function connectTo(options: ConnectOptions): NodeEnd {
-  const { host, port, as, expectNodeId = "", isUntimed } = options;
+  const { host, port, as, expectNodeId = "", isUntimed, useReserve } = options;
   if (as !== "client") checkName("as.nodeId", as.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
@@ -328,5 +330,6 @@ export function connectTo(options: ConnectOptions): NodeEnd {
       ? ({ role: "client", name: "" } as const)
       : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
   const names = nameCacheFor(endpoint, host);
-  return new MultiConnectionEnd({ ...endpoint, ...caller, host, port, names, expectNodeId, isUntimed }, options);
+  const target = { ...endpoint, ...caller, host, port, names, expectNodeId, isUntimed, useReserve };
+  return new MultiConnectionEnd(target, options);
 }

@@ -8,6 +8,7 @@
 import type { TimerHandle } from "../runtime/index.js";
 import { RemoteError } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";
+import type { ConnectionBudget, CountedConnection } from "./connection-budget.js";
 import type { NodeEnd } from "./end.js";
 import type { ClaimedCaller } from "./handshake.js";
 import { Held } from "./memory.js";
@@ -24,7 +25,15 @@ export type PeerOf = (nodeId: string) => NodeEnd | undefined;
 /** Receives the encoded reply, an error, or null if the other node cannot be reached or is busy. */
 type OnReply = (reply: Uint8Array | RemoteError | null) => void;
 
-interface Upstream {
+interface ForwardedClient {
+  readonly claim: ClaimedCaller;
+  readonly holder: string;
+  readonly mayUseReserve: boolean;
+  /** Returns false while this node is unsure of the client's identity, in a way that the other node could not check. */
+  readonly canVouch: () => boolean;
+}
+
+interface Upstream extends CountedConnection {
   readonly connection: Connection;
   wasUsed: boolean;
 }
@@ -35,17 +44,16 @@ export class Forwarder {
   readonly held: Held;
   readonly #endpoint: Endpoint;
   readonly #peerOf: PeerOf;
-  readonly #caller: ClaimedCaller;
-  readonly #canVouch: () => boolean;
+  readonly #client: ForwardedClient;
+  readonly #budget: ConnectionBudget | undefined;
   readonly #upstreams = new Map<NodeEnd, Upstream>();
   #timer: TimerHandle | undefined;
 
-  /** `canVouch` returns false while this node is unsure of the caller's identity, in a way that the other node could not check. */
-  constructor(endpoint: Endpoint, peerOf: PeerOf, caller: ClaimedCaller, canVouch: () => boolean) {
-    this.#canVouch = canVouch;
+  constructor(endpoint: Endpoint, peerOf: PeerOf, client: ForwardedClient, budget?: ConnectionBudget) {
     this.#endpoint = endpoint;
     this.#peerOf = peerOf;
-    this.#caller = caller;
+    this.#client = client;
+    this.#budget = budget;
     this.held = new Held(endpoint.memory);
   }
 
@@ -60,7 +68,10 @@ export class Forwarder {
     // Fail at once if the peer is down or of an older release, so that the client can try another node.
     if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff)
       return onReply(null);
-    if (!this.#canVouch()) return onReply(null);
+    if (!this.#client.canVouch()) return onReply(null);
+    const upstream = this.#upstreams.get(peer) ?? this.#open(peer);
+    if (upstream === undefined) return onReply(null);
+    upstream.wasUsed = true;
     const copy = Buffer.allocUnsafe(bytes);
     copy.writeUInt16BE(length, 0);
     copy.write(method, 2);
@@ -71,34 +82,37 @@ export class Forwarder {
     held.set(held.bytes + bytes, held.bytes === 0 ? runtime.clock.now() : undefined);
     const route = copy.subarray(0, 2 + length);
     const payload = copy.subarray(2 + length);
-    this.#connectionTo(peer).send(
-      new SentRequest(route, payload, onReply as (reply: unknown) => void, onError, release),
-    );
+    upstream.connection.send(new SentRequest(route, payload, onReply as (reply: unknown) => void, onError, release));
   }
 
   close(): void {
     if (this.#timer !== undefined) this.#endpoint.runtime.clock.clearTimeout(this.#timer);
-    for (const { connection } of this.#upstreams.values()) connection.close();
-    this.#upstreams.clear();
+    for (const upstream of this.#upstreams.values()) upstream.evict();
   }
 
-  #connectionTo(peer: NodeEnd): Connection {
-    let upstream = this.#upstreams.get(peer);
-    if (upstream === undefined) {
-      upstream = { connection: peer.connectFor(this.#caller), wasUsed: true };
-      this.#upstreams.set(peer, upstream);
-    }
-    upstream.wasUsed = true;
+  /** Returns undefined if the budget has no room. It counts these apart from the clients, which could otherwise leave them none. */
+  #open(peer: NodeEnd): Upstream | undefined {
+    const { claim, holder, mayUseReserve } = this.#client;
+    const upstream: Upstream = {
+      connection: peer.connectFor(claim, mayUseReserve),
+      wasUsed: true,
+      evict: () => {
+        this.#upstreams.delete(peer);
+        this.#budget?.release(upstream);
+        upstream.connection.close();
+      },
+    };
+    this.#upstreams.set(peer, upstream);
     this.#timer ??= this.#endpoint.runtime.clock.setTimeout(this.#closeIdle, IDLE_MS);
-    return upstream.connection;
+    const hasRoom = this.#budget?.admit(upstream, `forwarding ${holder}`, mayUseReserve) ?? true;
+    // The budget may have made room by evicting this very client.
+    if (!hasRoom || !this.#upstreams.has(peer)) upstream.evict();
+    return this.#upstreams.get(peer);
   }
 
   readonly #closeIdle = (): void => {
-    for (const [peer, upstream] of this.#upstreams) {
-      if (!upstream.wasUsed && upstream.connection.inFlight === 0) {
-        upstream.connection.close();
-        this.#upstreams.delete(peer);
-      }
+    for (const upstream of this.#upstreams.values()) {
+      if (!upstream.wasUsed && upstream.connection.inFlight === 0) upstream.evict();
       upstream.wasUsed = false;
     }
     const { clock } = this.#endpoint.runtime;

@@ -64,6 +64,9 @@ export interface Hello {
   readonly protocol?: number;
 }
 
+/** The frame id of a hello that asks for the operators' reserve of connections. Others have 0. Older nodes ignore the id. */
+export const RESERVE_HELLO_ID = 1;
+
 export const FIRST_ENGINE = "raft";
 
 /** The server's response to a hello. */

@@ -16,6 +16,7 @@ export {
   type InstanceId,
 } from "./instance.js";
 export { memoryFor, transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
+export { ConnectionBudget, type ConnectionLimits } from "./connection-budget.js";
 export { HandshakeLimiter } from "./handshake-limiter.js";
 export { silentLogger, isAuditLine, RateLimitedLogger, type Logger } from "./logger.js";
 export { COVERED_BYTES, holderOf, Memory, Reservation } from "./memory.js";

@@ -6,6 +6,7 @@ import {
   type Setting,
   type Resolved,
 } from "../runtime/index.js";
+import { ConnectionBudget } from "./connection-budget.js";
 import { Memory } from "./memory.js";
 
 const limit = (defaultValue: number): Setting<number, number> => setting(positive(2 ** 31 - 1), defaultValue);
@@ -29,7 +30,7 @@ export const transportLimits = {
    * The default is lowered to half of a small heap.
    */
   maxBufferedBytes: size(256 << 20),
-  /** Maximum connections to a server, from nodes and clients together. */
+  /** Maximum connections to a server, from nodes and clients together. By default, a node follows its setting of this name. */
   maxConnections: limit(1024),
   /**
    * Maximum connections that have not finished their handshake. At this limit, or at `maxConnections`, the server closes the
@@ -92,6 +93,28 @@ export function memoryFor(given: Partial<TransportLimits> | undefined, heapBytes
   // Some of what the budget counts lies in the heap, such as the events for slow watchers.
   const fitting = Math.min(maxBufferedBytes, Math.max(Math.floor(heapBytes / 2), 2 * maxQueuedBytes));
   return new Memory(given?.maxBufferedBytes ?? fitting, heapBytes);
+}
+
+export interface PortLimits extends Pick<TransportLimits, "maxConnections" | "maxHandshakes"> {
+  readonly budget: ConnectionBudget;
+}
+
+/** Returns the connection limits of a server. It has a budget of its own if none is `shared`, or if `given` sets such a limit. */
+export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared?: ConnectionBudget): PortLimits {
+  const { maxConnections, maxClientConnections, maxHandshakes } = resolveLimits(given);
+  const forNodes = maxConnections - maxClientConnections;
+  if (shared !== undefined && (given?.maxConnections ?? given?.maxClientConnections) === undefined) {
+    const { clients, reserve } = shared.limits;
+    const handshakes = given?.maxHandshakes ?? shared.limits.handshakes;
+    return { budget: shared, maxConnections: clients + reserve + handshakes + forNodes, maxHandshakes: handshakes };
+  }
+  const budget = new ConnectionBudget({
+    clients: maxClientConnections,
+    setBy: "limits.maxClientConnections",
+    reserve: Math.floor(forNodes / 4),
+    handshakes: maxHandshakes,
+  });
+  return { budget, maxConnections, maxHandshakes };
 }
 
 const ORDERED = [

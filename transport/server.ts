@@ -7,17 +7,18 @@ import {
   checkOptions,
   heaviestGroup,
   InvalidArgumentError,
-  itemToPreempt,
   portNumber,
   timeOfDay,
 } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";
 import { chainOf, type Chain } from "./authorities.js";
+import type { ConnectionBudget } from "./connection-budget.js";
 import { authorityWithdrawn, DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
 import { addressOf, HandshakeLimiter } from "./handshake-limiter.js";
 import { checkNodeSecret, type TransportTls } from "./keyring.js";
+import { portLimitsOf, type PortLimits } from "./limits.js";
 import { RateLimitedLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
 import { checkBind, checkName, resolveEndpoint, type Endpoint, type EndpointOptions } from "./settings.js";
@@ -55,6 +56,8 @@ export interface ListenOptions extends EndpointOptions {
    * by which a client tells it from a node of another cluster with the same names.
    */
   forwarding?: SessionHost["forwarding"];
+  /** @internal The budget that this port shares with the node's other ports. It replaces the defaults of the connection limits. */
+  connectionBudget?: ConnectionBudget | undefined;
 }
 
 export interface ConnectionInfo {
@@ -111,6 +114,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly services: Readonly<Record<Role, Services>>;
   readonly fairQueue: FairQueue;
   readonly forwarding: SessionHost["forwarding"];
+  readonly connectionBudget: ConnectionBudget | undefined;
   isClosing = false;
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
@@ -119,6 +123,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly #sockets = new Set<Socket>();
   /** Tracks the sockets that have not finished their handshake. */
   readonly #handshakes: HandshakeLimiter;
+  readonly #limits: PortLimits;
   readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
   #tlsServer: TlsServer | undefined;
@@ -131,10 +136,12 @@ class TcpServer implements TransportServer, SessionHost {
     checkName("nodeId", nodeId);
     portNumber(port, "port");
     this.endpoint = resolveEndpoint(options);
-    const { runtime, limits, logger, memory, keyring } = this.endpoint;
+    const { runtime, logger, memory, keyring } = this.endpoint;
     memory.onFull = () => this.#evictClients();
     this.fairQueue = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
-    this.#handshakes = new HandshakeLimiter(limits.maxHandshakes);
+    this.connectionBudget = options.connectionBudget;
+    this.#limits = portLimitsOf(options.limits, options.connectionBudget);
+    this.#handshakes = new HandshakeLimiter(this.#limits.maxHandshakes);
     this.#logger = new RateLimitedLogger(logger, runtime.clock);
     this.#options = options;
     this.nodeId = nodeId;
@@ -235,7 +242,8 @@ class TcpServer implements TransportServer, SessionHost {
 
   #makeListener(): Listener {
     const { tls } = this.endpoint.keyring;
-    const { handshakeMs, maxConnections, maxHandshakes } = this.endpoint.limits;
+    const { handshakeMs } = this.endpoint.limits;
+    const { maxConnections, maxHandshakes } = this.#limits;
     let listener: Listener;
     if (tls === undefined) {
       listener = this.endpoint.sockets.makeListener();
@@ -279,7 +287,7 @@ class TcpServer implements TransportServer, SessionHost {
   #onSocket(socket: Socket): void {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
-    const { maxConnections, maxHandshakes } = this.endpoint.limits;
+    const { maxConnections, maxHandshakes } = this.#limits;
     let isOverLimit = this.#handshakes.enter(socket);
     if (!isOverLimit && this.#sockets.size > maxConnections) {
       this.#handshakes.closeOldest();
@@ -318,12 +326,12 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   admit(session: Session): RefusedError | null {
-    const { maxClientConnections } = this.endpoint.limits;
+    const { budget } = this.#limits;
     if (this.isClosing) return new RefusedError("busy", "this node is closing");
     const { role, name, advertised = "", onBehalfOf } = session.hello as Hello;
     if (role === "peer" && advertised !== "") this.#options.onPeer?.(name, advertised);
-    if (role === "client" && !this.#makeRoomFor(session)) {
-      return new RefusedError("busy", `this node serves ${maxClientConnections} clients already; try another node`);
+    if (role === "client" && !budget.admit(session, session.holder, session.mayUseReserve)) {
+      return new RefusedError("busy", budget.refusal);
     }
     this.#handshakes.leave(session.remoteAddress);
     if (role === "client" && onBehalfOf === undefined) this.#options.onLogin?.(session.caller as Caller);
@@ -333,15 +341,6 @@ class TcpServer implements TransportServer, SessionHost {
 
   #clients(): Session[] {
     return [...this.#sessions].filter(({ role }) => role === "client");
-  }
-
-  /** Returns whether a client may connect. At the limit, it replaces a connection of a user that has more. */
-  #makeRoomFor({ holder }: Session): boolean {
-    const clients = this.#clients();
-    if (clients.length < this.endpoint.limits.maxClientConnections) return true;
-    const victim = itemToPreempt(clients, (client) => client.holder, holder);
-    victim?.destroy(new RefusedError("busy", "another user needs a connection, and this one's user has the most"));
-    return victim !== undefined;
   }
 
   onStranger({ role, name, advertised = "" }: Hello): void {
@@ -354,6 +353,7 @@ class TcpServer implements TransportServer, SessionHost {
 
   onClose(session: Session, error: Error): void {
     this.#sessions.delete(session);
+    this.#limits.budget.release(session);
     this.onCompleted();
     const { remoteAddress } = session;
     const details = { err: error, role: session.hello?.role, name: session.hello?.name, remoteAddress };

@@ -3,6 +3,7 @@ import type { Caller, Services } from "../labrpc/internal.js";
 import { authMethodsFor, claimFor, clientNamesOf, refusalBy, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
 import type { Chain } from "./authorities.js";
 import { Channel, type ChannelOwner } from "./channel.js";
+import type { ConnectionBudget, CountedConnection } from "./connection-budget.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { Forwarder, type PeerOf } from "./forwarder.js";
 import { FrameKind } from "./frames.js";
@@ -16,6 +17,7 @@ import {
   secretMismatch,
   transcript,
   IDENTITY_VERSION,
+  RESERVE_HELLO_ID,
 } from "./handshake.js";
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
 import { identityRefusal, instanceRefusal, isNamedRestore, trialRefusal } from "./instance.js";
@@ -31,6 +33,8 @@ export interface SessionHost extends RequestHost {
   readonly advertised: { readonly host: string; readonly port: number };
   /** Set if this node forwards the requests of clients. See `ListenOptions`. */
   readonly forwarding: { readonly bootId: string; readonly peerOf: PeerOf } | undefined;
+  /** The node's budget, in which the connections for forwarding count. */
+  readonly connectionBudget: ConnectionBudget | undefined;
   /** Admits an authenticated caller and returns null, or returns the reason why it cannot be served at the moment. */
   admit(session: Session): RefusedError | null;
   /** Called when an authenticated caller is refused because it belongs to another cluster. */
@@ -39,7 +43,7 @@ export interface SessionHost extends RequestHost {
 }
 
 /** The server side of one connection: performs the handshake, and then passes requests on. */
-export class Session implements ChannelOwner {
+export class Session implements ChannelOwner, CountedConnection {
   readonly #host: SessionHost;
   readonly #channel: Channel;
   readonly remoteAddress: string;
@@ -54,6 +58,7 @@ export class Session implements ChannelOwner {
   holder: string;
   /** The identity under which this caller's requests are forwarded, or null if they must not be. */
   #claim: ClaimedCaller | null = null;
+  #asksForReserve = false;
   #userNames: readonly string[] | undefined;
   /** Executes this connection's requests. It is created when the first one arrives. */
   #requests: Requests | null = null;
@@ -107,6 +112,14 @@ export class Session implements ChannelOwner {
     this.#channel.destroy(error);
   }
 
+  evict(): void {
+    this.destroy(new RefusedError("busy", "another user needs a connection, and this one's user has the most"));
+  }
+
+  get mayUseReserve(): boolean {
+    return this.#asksForReserve && this.caller?.role === "operator";
+  }
+
   /** Whether the caller has authenticated as a user with a secret of its own. */
   get hasUserSecret(): boolean {
     return this.hello?.proving === "user";
@@ -139,7 +152,7 @@ export class Session implements ChannelOwner {
       return;
     }
     try {
-      this.#onHandshake(kind, body);
+      this.#onHandshake(kind, id, body);
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
       this.#channel.send(FrameKind.refused, 0, null, encodeRefusal(error));
@@ -149,13 +162,15 @@ export class Session implements ChannelOwner {
 
   #makeRequests(): Requests {
     const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
-    const { endpoint, services, forwarding } = this.#host;
+    const { endpoint, services, forwarding, connectionBudget } = this.#host;
     const caller = this.caller as Caller;
     // The other node checks the claimed user, but cannot tell whether another name of the certificate has become a user's.
     const hasOtherNames = this.userNames.some((name) => name !== caller.name);
     const canVouch = (): boolean => !hasOtherNames || this.#host.authPolicy.users?.isCurrent?.() !== false;
+    const { holder, mayUseReserve } = this;
+    const client = this.#claim && { claim: this.#claim, holder, mayUseReserve, canVouch };
     const forwarder =
-      forwarding && this.#claim ? new Forwarder(endpoint, forwarding.peerOf, this.#claim, canVouch) : null;
+      forwarding && client ? new Forwarder(endpoint, forwarding.peerOf, client, connectionBudget) : null;
     const sender = {
       caller,
       services: services[role],
@@ -168,8 +183,9 @@ export class Session implements ChannelOwner {
 
   // ---- the handshake ------------------------------------------------------------------------------------------------------
 
-  #onHandshake(kind: number, body: Buffer): void {
+  #onHandshake(kind: number, id: number, body: Buffer): void {
     if (kind === FrameKind.hello && this.hello === null) {
+      this.#asksForReserve = id === RESERVE_HELLO_ID;
       this.#onHello(body);
     } else if (kind === FrameKind.proof && this.hello !== null && !this.isReady) {
       this.#onProof(this.hello, body);

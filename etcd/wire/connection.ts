@@ -119,6 +119,10 @@ export class Connection implements Evictable {
     return this.replyBytes * (nowMs - this.#repliesSinceMs);
   }
 
+  unusedSinceMs(): number {
+    return this.calls.size === 0 ? this.idleSinceMs : Infinity;
+  }
+
   evict(): void {
     this.destroy();
   }

@@ -1,23 +1,20 @@
-// The open connections of the port, and which of them gives way at a limit.
+// The open connections of the port. They count against the node's connection budget, which chooses the one that gives way.
 
-import { heaviestGroup, itemToPreempt } from "../../runtime/index.js";
+import { heaviestGroup } from "../../runtime/index.js";
+import type { ConnectionBudget } from "../../transport/index.js";
+import { EtcdError, Status } from "../errors.js";
 import type { Connection } from "./connection.js";
 import type { Host } from "./exchange.js";
-import { CONNECTION_BYTES } from "./limits.js";
-
-/**
- * A new connection has not shown its user yet. This fraction of `maxConnections` is kept for such connections on top of the limit,
- * so that a user can log in while another has all the connections.
- */
-const NEWCOMER_FRACTION = 1 / 16;
 
 export class Connections {
   readonly #host: Host;
+  readonly #budget: ConnectionBudget;
   /** The connections by their id, oldest first. */
   readonly #byId = new Map<string, Connection>();
 
-  constructor(host: Host) {
+  constructor(host: Host, budget: ConnectionBudget) {
     this.#host = host;
+    this.#budget = budget;
   }
 
   get size(): number {
@@ -32,39 +29,24 @@ export class Connections {
     return this.#byId.values();
   }
 
-  /** Adds a connection, and closes another one if there are too many. Returns false if there is no room. */
-  add(connection: Connection): boolean {
-    const { budget, limits } = this.#host;
-    const max = Math.floor(limits.maxConnections * (1 + NEWCOMER_FRACTION));
-    if (this.size >= max) {
-      const strangers = [...this.values()].filter(({ hasAuthenticated }) => !hasAuthenticated);
-      this.#close(heaviestGroup(strangers, ({ holder }) => holder)[0] ?? idlestOf(this.values()));
-    }
-    if (this.size >= max) return false;
+  /** Adds a connection, which has not shown its user yet. */
+  add(connection: Connection): void {
     this.#byId.set(connection.id, connection);
-    connection.socket.once("close", () => {
-      this.#close(connection);
-      budget.memory.change(-CONNECTION_BYTES);
-    });
-    budget.memory.change(CONNECTION_BYTES);
-    return true;
+    connection.socket.once("close", () => this.#close(connection));
+    this.#budget.addUnauthenticated(connection, connection.address);
   }
 
-  /**
-   * Counts a connection as that of a user, at its first authenticated call. At the limit it replaces the one that has been idle for
-   * longest, or else one of a user that has more. Returns false if there is neither.
-   */
-  authenticate(connection: Connection, holder: string): boolean {
-    const { maxConnections } = this.#host.limits;
-    const known = this.size > maxConnections ? [...this.values()].filter((each) => each.hasAuthenticated) : [];
-    if (known.length >= maxConnections) {
-      const victim = idlestOf(known) ?? itemToPreempt(known, (each) => each.holder, holder);
-      if (victim === undefined) return false;
-      this.#close(victim);
+  /** Counts a connection as that of a user, at its first authenticated call. @throws EtcdError if there is no room. */
+  authenticate(connection: Connection, holder: string): void {
+    // The call may have waited for its rights. Nothing would release a connection that has closed meanwhile.
+    if (connection.socket.destroyed) return;
+    if (!this.#budget.admit(connection, `etcd ${holder}`)) {
+      const { refusal } = this.#budget;
+      this.#host.logger.warn({ reason: refusal, remoteAddress: connection.address }, "an etcd connection was refused");
+      throw new EtcdError(Status.unavailable, `kvraft: ${refusal}`);
     }
     connection.hasAuthenticated = true;
     connection.holder = holder;
-    return true;
   }
 
   /** Closes connections whose unread refusals together take more of the heap than all calls may. */
@@ -80,18 +62,9 @@ export class Connections {
     }
   }
 
-  #close(connection: Connection | undefined): void {
-    if (connection === undefined) return;
+  #close(connection: Connection): void {
+    this.#budget.release(connection);
     if (this.#byId.get(connection.id) === connection) this.#byId.delete(connection.id);
     connection.destroy();
   }
-}
-
-/** Returns the connection without calls that has been idle for longest. */
-function idlestOf(connections: Iterable<Connection>): Connection | undefined {
-  let idlest: Connection | undefined;
-  for (const connection of connections) {
-    if (connection.calls.size === 0 && connection.idleSinceMs < (idlest?.idleSinceMs ?? Infinity)) idlest = connection;
-  }
-  return idlest;
 }

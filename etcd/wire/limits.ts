@@ -6,11 +6,6 @@ import { MAX_REQUEST_BYTES } from "../rpc.js";
 export const WIRE_LIMITS = {
   /** Maximum size of a request message; see `MessageLimits.bytes`. */
   maxRequestBytes: MAX_REQUEST_BYTES,
-  /**
-   * Maximum connections, or fewer if they would take more than a quarter of the buffers or a twelfth of the heap. See connections.ts
-   * for the one that gives way.
-   */
-  maxConnections: 2048,
   /** Maximum concurrent calls and streams on one connection. gRPC clients queue further ones. */
   maxCallsPerConnection: 4096,
   /** Maximum concurrent calls and streams in all, with a share for each user. Further ones fail with "too many requests". */
@@ -33,13 +28,10 @@ export const WIRE_LIMITS = {
 
 export type WireLimits = typeof WIRE_LIMITS;
 
-/** Estimates of the memory that Node needs for a connection and for a call, apart from their buffers. */
-export const CONNECTION_BYTES = 32 << 10;
+/** An estimate of the memory that Node needs for a call, apart from its buffers. */
 export const CALL_BYTES = 4 << 10;
 /** HTTP/2's flow control window, which a client can fill while its stream is paused. */
 export const WINDOW_BYTES = 64 << 10;
-/** The part of a connection's memory that lies in the heap. */
-export const CONNECTION_HEAP_BYTES = 8 << 10;
 /** `CALL_BYTES` covers headers of this size. A header takes its name and value, and a fixed amount as in HPACK. */
 const COVERED_HEADER_BYTES = 1024;
 const BYTES_PER_HEADER = 32;

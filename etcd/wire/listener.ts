@@ -17,14 +17,21 @@ import {
   RateLimitedLogger,
   serverTls,
 } from "../../transport/index.js";
-import type { HandshakeFailure, Keyring, Logger, Memory, TransportTls } from "../../transport/index.js";
+import type {
+  ConnectionBudget,
+  HandshakeFailure,
+  Keyring,
+  Logger,
+  Memory,
+  TransportTls,
+} from "../../transport/index.js";
 import type { Services } from "../rpc.js";
 import { Budget } from "./budget.js";
 import { Connection, idOf } from "./connection.js";
 import { Connections } from "./connections.js";
 import { REQUEST_LIMITS } from "./decoding.js";
 import type { Exchange, Host, OnCall } from "./exchange.js";
-import { CALL_BYTES, CONNECTION_BYTES, CONNECTION_HEAP_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
+import { CALL_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
 import type { MetricsSource } from "./pages.js";
 import { readPreface } from "./preface.js";
@@ -45,6 +52,7 @@ export interface ListenOptions {
   readonly leaderLossMs?: number | undefined;
   /** The node's memory budget. Its `onFull` must have been set already, and is still called. */
   readonly memory: Memory;
+  readonly connectionBudget: ConnectionBudget;
   /** Returns the bytes that the store has overwritten or deleted so far. See slow-responses.ts. */
   readonly replacedBytes?: (() => number) | undefined;
   readonly clock: Clock;
@@ -103,8 +111,6 @@ class Listener implements WireServer {
   constructor(options: ListenOptions) {
     const { services, clock, memory, onCall, keyring, names = [], replacedBytes = () => 0 } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
-    const fitting = Math.min(memory.maxBytes / 4 / CONNECTION_BYTES, memory.calls.limit / CONNECTION_HEAP_BYTES);
-    limits.maxConnections = Math.min(limits.maxConnections, Math.ceil(fitting));
     // Eviction cannot free the memory of a call, so the calls may take only half of the buffers.
     const calls = new Shares(Math.min(limits.maxCalls, Math.floor(memory.maxBytes / 2 / CALL_BYTES)));
     this.#options = options;
@@ -115,7 +121,7 @@ class Listener implements WireServer {
     const slowResponses = new SlowResponses<Exchange>(replacedBytes, memory.responses.limit);
     const requestLimits = { ...REQUEST_LIMITS, bytes: limits.maxRequestBytes };
     this.#host = { services, clock, logger, limits, requestLimits, budget, onCall, calls, slowResponses, ...slicers };
-    this.#connections = new Connections(this.#host);
+    this.#connections = new Connections(this.#host, options.connectionBudget);
     this.#router = new Router(
       this.#host,
       this.#connections,
@@ -195,10 +201,7 @@ class Listener implements WireServer {
     socket.on("error", ignore);
     if (socket.remoteAddress === undefined) return void socket.destroy();
     const connection = new Connection(socket, this.#tls !== undefined, this.#host);
-    if (!this.#connections.add(connection)) {
-      this.#logger.warn({ connections: this.connections }, "refused an etcd connection, because there are too many");
-      return void socket.destroy();
-    }
+    this.#connections.add(connection);
     this.#timer ??= this.#host.clock.setTimeout(this.#sweep, SWEEP_MS);
     if (this.#tls === undefined) this.#sniff(socket, connection);
     else this.#tls.emit("connection", socket);

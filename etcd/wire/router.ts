@@ -218,9 +218,7 @@ export class Router {
     const { headers } = link;
     const isLogin = method.isPublic;
     const holder = isLogin ? connection.strangerHolder : rights.user || connection.namelessHolder;
-    if (!isLogin && !connection.hasAuthenticated && !this.#connections.authenticate(connection, holder)) {
-      throw new EtcdError(Status.unavailable, "kvraft: this node has too many connections; try another node");
-    }
+    if (!isLogin && !connection.hasAuthenticated) this.#connections.authenticate(connection, holder);
     if (
       protocol === GATEWAY &&
       !method.isStream &&

@@ -8,7 +8,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import { nodeDisk } from "../../storage/index.js";
-import { memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
+import { ConnectionBudget, memoryFor, resolveLimits, silentLogger, type Keyring } from "../../transport/index.js";
 import type { Logger, TransportServer } from "../../transport/index.js";
 import { supports } from "../../service/internal.js";
 import { NodeBackups } from "../backup/node-backups.js";
@@ -16,6 +16,8 @@ import { adviseSalvage } from "../backup/only-copy.js";
 import { addressText } from "../config/address-text.js";
 import { clientFlagsOf } from "../config/client-flags.js";
 import type { ResolvedNode } from "../config/config.js";
+import { connectionLimitsOf } from "../config/connection-limits.js";
+import { descriptorLimit } from "../config/descriptors.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { stateLimitsOf } from "../config/state-limits.js";
 import { addServices } from "../deprecated-options.js";
@@ -98,6 +100,7 @@ export class Assembly implements NodeParts {
   readonly listed = new Map<string, Group>();
   readonly #clusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
   #peers: Peers | undefined;
+  #connectionBudget: ConnectionBudget | undefined;
   #ownClients: OwnClients | undefined;
   readonly metrics: NodeMetrics | undefined;
   /** Aborted by close(). */
@@ -175,6 +178,17 @@ export class Assembly implements NodeParts {
     return this.#closing !== undefined;
   }
 
+  get connectionBudget(): ConnectionBudget {
+    if (this.#connectionBudget !== undefined) return this.#connectionBudget;
+    // Simulated sockets take no descriptors.
+    const descriptors = this.options.sockets === undefined ? descriptorLimit() : Infinity;
+    const limits = connectionLimitsOf(this.config, this.runtime, descriptors);
+    if (limits.clients < (this.config.maxConnections ?? 0)) {
+      this.logger.warn({ node: this.id }, `maxConnections is lowered to ${limits.clients}; raise ${limits.setBy}`);
+    }
+    return (this.#connectionBudget = new ConnectionBudget(limits));
+  }
+
   get clients(): OwnClients {
     this.#ownClients ??= new OwnClients({
       peers: this.peers,
@@ -233,7 +247,7 @@ export class Assembly implements NodeParts {
         const status = (): NodeStatus => this.#node.status();
         const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
         const http = { ...config.http, names: hosts, status, ...clusterViews(this), clientFlags, metrics };
-        this.http = await awaitName(waitFor(http), () => serveHttp(http));
+        this.http = await awaitName(waitFor(http), () => serveHttp(http, this.connectionBudget.limits.handshakes));
       }
       for (const task of this.#tasks(hasPort, joining)) if (task) startTask(task, this);
     } catch (error) {

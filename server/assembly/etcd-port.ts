@@ -81,6 +81,7 @@ export async function loadEtcdPort(
       server,
       client: parts.clients.pooledOf(group),
       memory: parts.transportOptions.memory as Memory,
+      connectionBudget: parts.connectionBudget,
       auth: authHostOf(parts),
       cluster: {
         id: parts.id,

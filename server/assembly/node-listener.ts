@@ -25,6 +25,7 @@ type ListenerParts = Pick<
   | "backups"
   | "metrics"
   | "transportOptions"
+  | "connectionBudget"
 > & { readonly system: { readonly announcements: Announcements } };
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
@@ -56,6 +57,7 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
     engine,
     allowUnauthenticated,
     ...parts.transportOptions,
+    connectionBudget: parts.connectionBudget,
     ...parts.peers.listenOptions,
     users: parts.users === null ? undefined : usersOfPort(parts.users, observer),
     // Without authentication every client is an operator, and a connection is no login.

@@ -1,7 +1,7 @@
 import type { DesiredMembers } from "../../consensus/index.js";
 import type { Front } from "../../etcd/index.js";
 import type { Runtime } from "../../runtime/index.js";
-import type { ConnectOptions, Keyring, Logger, TransportServer } from "../../transport/index.js";
+import type { ConnectionBudget, ConnectOptions, Keyring, Logger, TransportServer } from "../../transport/index.js";
 import type { NodeBackups } from "../backup/node-backups.js";
 import type { ResolvedNode } from "../config/config.js";
 import type { Group } from "../group/group.js";
@@ -58,6 +58,7 @@ export interface NodeParts {
   readonly events: EventRelay;
   readonly transport: TransportServer;
   readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory" | "keyring">;
+  readonly connectionBudget: ConnectionBudget;
   readonly http: HttpServer | undefined;
   readonly etcd: EtcdPort | undefined;
   /** Returns metrics for a node that has no `metrics`. They lack the latencies. */

@@ -28,6 +28,7 @@ export type StatusParts = Pick<
   | "rotation"
   | "users"
   | "transport"
+  | "connectionBudget"
   | "http"
   | "etcd"
 >;
@@ -50,6 +51,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const transport = parts.transport;
   const peers = parts.peers.status();
   const connections = transport.connections();
+  const { used, limits } = parts.connectionBudget;
   const queued = [...peers, ...connections].reduce((sum, { queuedBytes }) => sum + queuedBytes, 0);
   const statusOf = (group: Group): GroupStatus => ({
     ...group.status(),
@@ -99,6 +101,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     isRemoved: state.name === "removed",
     peers,
     clients: connections.filter(({ role }) => role === "client").length,
+    connections: { used, limit: limits.clients, setBy: limits.setBy },
     queuedBytes: queued,
   };
 }

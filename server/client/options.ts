@@ -30,6 +30,11 @@ export interface ClientSettings extends Omit<ClusterConfig, "nodes">, DefaultTim
    * Called with the reason when calls have had no reply for three seconds. They are still retried. `logger` gets a warning too.
    */
   readonly onWaiting?: (waiting: Waiting) => void;
+  /**
+   * Whether a node at its connection limit lets this client use the reserve for operators, as the command line does. The reserve is
+   * small, so set this only in administrative tools. It takes an operator's credentials. Default false.
+   */
+  readonly useReserve?: boolean;
   readonly logger?: Logger;
   readonly runtime?: Runtime;
   /** The socket implementation. The default is real TCP. */
@@ -39,14 +44,14 @@ export interface ClientSettings extends Omit<ClusterConfig, "nodes">, DefaultTim
 
 export const CLIENT_OPTIONS = [
   ...Object.keys(clusterSettings),
-  ..."group connectTimeoutMs timeoutMs onWaiting logger runtime sockets limits".split(" "),
+  ..."group connectTimeoutMs timeoutMs onWaiting useReserve logger runtime sockets limits".split(" "),
 ];
 
 /** Returns the options for a client of a group in any cluster, with the settings of an existing client or node, but not its keyring. */
 export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name">): SeedOptions {
-  const { runtime, sockets, logger, limits } = link;
+  const { runtime, sockets, logger, limits, useReserve } = link;
   const { servers: nodes, clusterId = link.clusterId } = group;
-  const options = { nodes, group: group.group, clusterId, runtime, sockets, logger, limits };
+  const options = { nodes, group: group.group, clusterId, runtime, sockets, logger, limits, useReserve };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 }
 

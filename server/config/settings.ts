@@ -43,6 +43,7 @@ export const USERS_GROUP = "users";
 const MAX_NODES = 9;
 const MAX_TIMEOUT_MS = 60_000;
 const MIN_STATE_BYTES = 1000;
+export const MAX_CONNECTIONS = 1_000_000;
 const MIB = 1024 * 1024;
 const MAX_NAME_LENGTH = 64;
 
@@ -301,6 +302,11 @@ export const nodeSettings = {
    * `TOO_MANY_WATCHES`. Default: 250,000, or one per 4 KiB of a smaller heap.
    */
   maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "maximum watches and lock waiters per group"),
+  /**
+   * The maximum number of client connections, on all ports together. Peers and operators have room on top of it. The process's
+   * limit on open files lowers it if necessary. Default: what the memory holds.
+   */
+  maxConnections: setting(integer(1, MAX_CONNECTIONS), undefined, "<count>", "maximum client connections on all ports"),
   /** Whether the TTLs of keys stand still while the cluster is down or has no leader. The leader's setting applies. */
   ttlIgnoresDowntime: setting(boolean, false, "", "do not count the time without a leader toward the TTLs of keys"),
   /**

@@ -40,7 +40,9 @@ export function findingsOf(health: Health): Finding[] {
     ...nameFindings(samples),
     ...nodeErrors(health, outage.length > 0),
     ...samples.flatMap(({ status }) =>
-      status === null ? [] : [...spaceOf(status), ...keptFilesOf(status), ...versionNotes(status)],
+      status === null
+        ? []
+        : [...spaceOf(status), ...connectionsOf(status), ...keptFilesOf(status), ...versionNotes(status)],
     ),
     ...warnings.map((text): Finding => ({ severity: "warning", text })),
     ...rotationNotes(samples),
@@ -180,6 +182,13 @@ function spaceOf({ id, diskSpace }: NodeStatus): Finding[] {
   if (diskSpace !== "freeing") return [];
   const text = `node ${id} is short of disk space, and is freeing its log`;
   return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];
+}
+
+function connectionsOf({ id, connections }: NodeStatus): Finding[] {
+  if (connections === undefined || connections.used < NEARLY_FULL * connections.limit) return [];
+  const { used, limit, setBy } = connections;
+  const text = `node ${id} has ${count(used)} of the ${count(limit)} client connections that ${setBy} allows`;
+  return [{ severity: "warning", text, advice: "raise that limit, or find the program that leaks clients", node: id }];
 }
 
 function keptFilesOf({ id, keptFiles, diskSpace }: NodeStatus): Finding[] {

@@ -53,7 +53,7 @@ export interface HttpServer {
  *
  * @throws ListenError
  */
-export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
+export async function serveHttp(options: HttpOptions, maxConnections = MAX_CONNECTIONS): Promise<HttpServer> {
   const { host, port } = options;
   const server = createServer((request, response) => {
     handle(options, request, response).catch((error: unknown) => {
@@ -64,7 +64,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   // Timeouts and a cap on connections keep slow or numerous clients from exhausting the node's file descriptors.
   server.requestTimeout = 10_000;
   server.headersTimeout = 5000;
-  const limiter = new HandshakeLimiter(MAX_CONNECTIONS);
+  const limiter = new HandshakeLimiter(Math.min(maxConnections, MAX_CONNECTIONS));
   server.on("connection", (socket) => void limiter.enter(socket));
   await new Promise<void>((resolve, reject) => {
     // Errors after the server listens concern single connections that could not be accepted, and are ignored.

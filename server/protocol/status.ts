@@ -209,6 +209,8 @@ export interface NodeStatus {
   readonly isRemoved?: boolean;
   readonly peers: readonly PeerStatus[];
   readonly clients: number;
+  /** The client connections of all ports, their limit, and what sets it. Release 0.3.0 omits this. */
+  readonly connections?: { readonly used: number; readonly limit: number; readonly setBy: string };
   /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */
   readonly queuedBytes: number;
 }

@@ -16,7 +16,7 @@ type LinkParts = Pick<NodeParts, "config" | "transportOptions">;
 
 /** Returns the settings with which a node calls other clusters. The node secret or a node's certificate makes it an operator there. */
 export function linkOptionsOf({ config: { clusterId }, transportOptions }: LinkParts): LinkOptions {
-  return { ...transportOptions, clusterId };
+  return { ...transportOptions, clusterId, useReserve: true };
 }
 
 /** Returns a client of a shard group, with the node's credentials. The caller must close it. */

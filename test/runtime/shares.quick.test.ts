@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { itemToPreempt, RoundRobinQueue, Shares } from "../../runtime/index.js";
+import { RoundRobinQueue, Shares } from "../../runtime/index.js";
 
 /** Takes one unit after another, and returns how many there were. */
 function fill(shares: Shares, holder: string): number {
@@ -48,12 +48,6 @@ describe("shares", () => {
     shares.wait("a", 5, () => {});
     giveUp();
     expect(shares.total).toBe(10);
-  });
-
-  test("preempt an item only if that evens out two holders", () => {
-    const preempt = (items: string[], holder: string) => itemToPreempt(items, (item) => item[0], holder);
-    expect(preempt(["a1", "b1", "a2", "a3"], "b")).toBe("a3");
-    expect([preempt(["a1", "b1", "a2"], "b"), preempt(["a1", "a2"], "a")]).toEqual([undefined, undefined]);
   });
 });
 

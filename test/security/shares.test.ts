@@ -9,7 +9,7 @@ import type { NodeOptions } from "../../server/index.js";
 import { simulate } from "../../sim/index.js";
 import { Memory, RateLimitedLogger } from "../../transport/index.js";
 import { callOf } from "../harness/sim/etcd-story.js";
-import { header, serve, until } from "../etcd/wire/stubs.js";
+import { budgetOf, header, serve, until } from "../etcd/wire/stubs.js";
 import { LogBook, serverOf, World } from "../transport/world.js";
 import { LIMIT, scene, SECRET } from "./etcd.shared.js";
 
@@ -56,12 +56,15 @@ describe("a user that fills a shared limit leaves room for the others", () => {
     await using world = new World();
     const { connectAs, secret } = await withWeb(world, { limits: { maxClientConnections: 8 } });
     const ends = times(9, () => connectAs(secret));
-    await until(() => ends.some((end) => end.state().error?.message.includes("serves 8 clients already")));
+    await until(() => ends.some((end) => end.state().error?.message.includes("limits.maxClientConnections allows 8")));
     await connectAs(SECRET.client).ready();
   });
 
   test("etcd's calls and connections", async () => {
-    const { client, served, streams } = await serveUsers({}, { limits: { maxCalls: 16, maxConnections: 16 } });
+    const { client, served, streams } = await serveUsers(
+      {},
+      { limits: { maxCalls: 16 }, connectionBudget: budgetOf(16) },
+    );
     const leaks = times(16, () => client({ token: "leaky" }));
     for (const each of leaks) each.stream("watch");
     await served(15);

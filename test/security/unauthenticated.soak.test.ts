@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { connect, type Socket } from "node:net";
 
 import { describe, expect, test } from "vitest";
@@ -93,9 +94,11 @@ test("a node that runs out of open files waits and loses nothing", async () => {
     "--max-raft-state",
     "1000",
   ];
-  needs("shell");
-  const program = new Program(["serve", ...settings], { starter: ["sh", "-c", 'ulimit -n 140; exec "$@"', "sh"] });
+  needs("linux");
+  const program = new Program(["serve", ...settings]);
   await program.said("the node has started");
+  // A node keeps its connections below the limit that it found at its start, so the limit must fall later.
+  execFileSync("prlimit", [`--pid=${program.process.pid}`, "--nofile=140"]);
   await using client = connectNodes({ nodes: [at] });
   await client.clerk.put("k0", "v", { timeoutMs: 20_000 });
   // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may arrive later.

@@ -63,12 +63,18 @@ export interface ClientContext {
   readonly slowLimits: { readonly timeoutMs: number };
 }
 
+interface ClientUse {
+  readonly unreachableAdvice?: string | undefined;
+  /** False for a command of which many may wait for long, because they would fill the operators' reserve of connections. */
+  readonly useReserve?: boolean;
+}
+
 /** Connects to the cluster that the flags name, calls `use`, and closes the connections. */
 export async function withClient(
   texts: Texts,
   { environment, err, runtime }: Pick<Outside, "environment" | "err" | "runtime">,
   use: (context: ClientContext) => Promise<number>,
-  unreachableAdvice?: string,
+  { unreachableAdvice, useReserve = true }: ClientUse = {},
 ): Promise<number> {
   const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
   const typed = texts["timeout"]?.trim() ?? "";
@@ -82,7 +88,7 @@ export async function withClient(
       );
     hasWarned = true;
   };
-  const client = connect({ ...cluster, group, onWaiting, ...(runtime && { runtime }) });
+  const client = connect({ ...cluster, group, onWaiting, useReserve, ...(runtime && { runtime }) });
   try {
     await client.ready({ timeoutMs }).catch((error: KvraftError) => {
       if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
@@ -151,7 +157,7 @@ export function addActions(program: Command, outside: Outside, no: (text: string
         else (isNo ? no : outside.out)(visible(`${text}\n`));
         return isNo ? Exit.no : Exit.ok;
       };
-      return withClient(texts, outside, use, ifUnreachable?.(texts));
+      return withClient(texts, outside, use, { unreachableAdvice: ifUnreachable?.(texts) });
     });
   };
 }

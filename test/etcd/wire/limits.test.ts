@@ -5,11 +5,11 @@ import { connect, type Socket } from "node:net";
 import { describe, expect, test } from "vitest";
 
 import { WIRE_LIMITS } from "../../../etcd/wire/index.js";
-import { CALL_BYTES, CONNECTION_BYTES } from "../../../etcd/wire/limits.js";
+import { CALL_BYTES } from "../../../etcd/wire/limits.js";
 import { makeWireSlicer, SLICE_WORK } from "../../../etcd/wire/slices.js";
 import { Memory } from "../../../transport/index.js";
 import { PROTOCOLS } from "../../harness/process/etcd-client.js";
-import { header, serve, until, type Served } from "./stubs.js";
+import { budgetOf, header, serve, until, type Served } from "./stubs.js";
 
 const TOO_MANY = { status: 8, message: "etcdserver: too many requests" };
 const open = (port: number): Socket =>
@@ -40,7 +40,7 @@ describe.each(PROTOCOLS)("limits over %s", (protocol) => {
     expect(memory.bytes).toBeGreaterThan(256 << 10);
     await until(() => stream.counts.drains === 1 && watch.received.length === sent + 1);
     expect(watch.received.slice(1).map(({ watchId }) => watchId)).toEqual([...Array(sent).keys()]);
-    expect(memory.bytes).toBe(CONNECTION_BYTES + CALL_BYTES);
+    expect(memory.bytes).toBe(CALL_BYTES);
   });
 
   test("counts a cancelled call until its handler returns", async () => {
@@ -143,7 +143,7 @@ describe("slow clients", () => {
     await etcd.call("put");
     expect(reads).toBeLessThan(kvs.length + 1000);
     await advance(WIRE_LIMITS.stallMs);
-    expect(memory.bytes).toBe(CONNECTION_BYTES);
+    expect(memory.bytes).toBe(0);
   });
 
   test("charges refusals that the client does not read, and closes its connection", async () => {
@@ -154,7 +154,7 @@ describe("slow clients", () => {
       "localSettings",
     );
     for (let i = 0; i < 10; i++) session.request({ ":path": "/nothing" }).on("error", () => {});
-    await until(() => memory.bytes === CONNECTION_BYTES + 10 * CALL_BYTES);
+    await until(() => memory.bytes === 10 * CALL_BYTES);
     await advance(WIRE_LIMITS.stallMs);
     await until(() => server.connections === 0 && memory.bytes === 0);
     session.destroy();
@@ -209,7 +209,7 @@ describe("connections", () => {
   });
 
   test("at the limit, replaces an unauthenticated connection, and never a busy one", async () => {
-    const { port, client, served, server, streams } = await serve({}, { limits: { maxConnections: 2 } });
+    const { port, client, served, server, streams } = await serve({}, { connectionBudget: budgetOf(2) });
     client().stream("watch");
     await served(0);
     const stranger = open(port);

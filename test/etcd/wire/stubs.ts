@@ -3,7 +3,7 @@ import { onTestFinished } from "vitest";
 import type { Call, Inbound, Outbound, Services } from "../../../etcd/rpc.js";
 import { listen, type ListenOptions } from "../../../etcd/wire/index.js";
 import { realRuntime, type Clock } from "../../../runtime/index.js";
-import { Memory, silentLogger } from "../../../transport/index.js";
+import { ConnectionBudget, Memory, silentLogger } from "../../../transport/index.js";
 import { EtcdClient, type EtcdClientOptions } from "../../harness/process/etcd-client.js";
 import { callOf } from "../../harness/sim/etcd-story.js";
 
@@ -59,6 +59,7 @@ export async function serve(stubs: Partial<Services> = {}, options: Partial<List
     services,
     hasLeader: () => true,
     memory,
+    connectionBudget: budgetOf(2048),
     clock,
     logger: { ...silentLogger, warn: log, error: log },
     onCall: (method, status) => void calls.push(`${method} ${status}`),
@@ -93,4 +94,8 @@ export async function serve(stubs: Partial<Services> = {}, options: Partial<List
       await until(() => sweeps > before);
     },
   };
+}
+
+export function budgetOf(clients: number): ConnectionBudget {
+  return new ConnectionBudget({ clients, setBy: "maxConnections", reserve: 0, handshakes: Math.floor(clients / 16) });
 }

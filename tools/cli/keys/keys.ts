@@ -80,9 +80,9 @@ export function keyCommands(program: Command, outside: Outside): void {
     async (texts, args) => {
       const [prefix = ""] = await checked(args);
       const { from } = readFlags(watchFlags, texts);
-      return withClient(texts, outside, (reached) =>
-        watch(reached, prefix, from, texts["json"] !== undefined, outside),
-      );
+      const use = (reached: ClientContext): Promise<number> =>
+        watch(reached, prefix, from, texts["json"] !== undefined, outside);
+      return withClient(texts, outside, use, { useReserve: false });
     },
   );
 

@@ -68,9 +68,9 @@ export function lockCommands(program: Command, outside: Outside): void {
         checkArguments(args);
         const [lock = "", ...command] = args;
         if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
-        return withClient(texts, outside, (reached) =>
-          command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside),
-        );
+        const use = (reached: ClientContext): Promise<number> =>
+          command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside);
+        return withClient(texts, outside, use, { useReserve: false });
       },
     );
   add("lock", "run a command while holding a distributed lock", lockFlags);
