@@ -11,6 +11,7 @@ import type { TimerHandle } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import { isText, isTtl, MAX_TTL_MS } from "../commands.js";
 import { LeaseEndedError } from "../errors.js";
+import { checkOnRead } from "./checked-signal.js";
 import type { RenewedLeases } from "./renewed-leases.js";
 
 /** A lease that the clerk renews automatically. All keys attached to it are deleted together when it expires or is released. */
@@ -19,7 +20,8 @@ export interface Lease {
   readonly id: number;
   /**
    * Aborts when the lease may soon expire, as measured by this process's clock. The reason is a `LeaseEndedError`
-   * (`LEASE_ENDED`). To restore the keys, create a new lease and put them again.
+   * (`LEASE_ENDED`). To restore the keys, create a new lease and put them again. `aborted` and `throwIfAborted()` read the clock, so
+   * they are right even after the event loop was blocked.
    */
   readonly signal: AbortSignal;
   /**
@@ -114,6 +116,7 @@ export class LeaseKeepAlive implements Lease {
   readonly #options: KeepAliveOptions;
   /** Node creates a controller's signal lazily, which is slow, so this class checks `#isLost` instead. */
   readonly #lost = new AbortController();
+  #signal: AbortSignal | undefined;
   #isLost = false;
   /** Whether the owner relies on the lease, and so must be notified before it expires. */
   #isConfirmed = false;
@@ -134,7 +137,12 @@ export class LeaseKeepAlive implements Lease {
   }
 
   get signal(): AbortSignal {
-    return this.#lost.signal;
+    return (this.#signal ??= checkOnRead(this.#lost.signal, () => this.#checkExpiry()));
+  }
+
+  /** The expiry timer is late if the owner has blocked the event loop, or if the system was suspended. */
+  #checkExpiry(): void {
+    if (this.#isConfirmed && !this.#isReleased && !this.#isLost && this.#mayHaveExpired) this.#lose();
   }
 
   /** Creates the lease on the servers by calling `grant`, and starts the keep-alives. */

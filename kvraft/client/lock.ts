@@ -3,6 +3,7 @@ import { ClosedError } from "../../service/internal.js";
 import { isInQueue } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
 import { LockLostError } from "../errors.js";
+import { checkOnRead } from "./checked-signal.js";
 import { checkTtl, DEFAULT_TTL_MS, LeaseKeepAlive, MIN_KEEP_ALIVE_TTL_MS, type KeepAliveStore } from "./lease.js";
 import type { WatchOptions } from "./watch.js";
 
@@ -15,7 +16,8 @@ export interface Lock {
   readonly token: number;
   /**
    * Aborts when the lock may soon pass to another holder, as measured by this process's clock. The reason is a `LockLostError`
-   * (`LOCK_LOST`). A paused process finds out only after it resumes, so also use `token`.
+   * (`LOCK_LOST`). A paused process finds out only after it resumes, so also use `token`. `aborted` and `throwIfAborted()` read
+   * the clock, so they are right even after the event loop was blocked.
    */
   readonly signal: AbortSignal;
   /**
@@ -179,6 +181,7 @@ export async function runLocked<T>(
   const signals = signal ? [lock.signal, signal] : [];
   const removers = signals.map((each) => onAbort(each, () => stop.abort(each.reason)));
   for (const each of signals) if (each.aborted) stop.abort(each.reason);
+  if (signal) checkOnRead(stop.signal, () => signals.some(({ aborted }) => aborted));
   try {
     return await work({ token: lock.token, signal: signal ? stop.signal : lock.signal });
   } finally {

@@ -11,6 +11,7 @@ import {
 import { alarmIn, refusal, withDeadline, type CallOptions } from "../../../runtime/index.js";
 import { checkCallback, closeOptionsOf } from "../arguments.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "../lease.js";
+import { checkOnRead, wasAborted } from "../checked-signal.js";
 import type { Waiter } from "../lock.js";
 import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./clock.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./poll.js";
@@ -226,6 +227,7 @@ export class JobRunner implements Job {
     };
     if (lock.signal.aborted || closing.aborted) return;
     const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, onChange));
+    checkOnRead(run.signal, () => lock.signal.aborted);
     const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
     this.#poll.reset();
     this.#guessedAt = undefined;
@@ -258,9 +260,10 @@ export class JobRunner implements Job {
         await this.#job({ dueMs, token: lock.token, signal });
       } catch (error) {
         // A job may throw in response to its aborted signal. That is not a failure.
-        if (!signal.aborted) throw new JobFailure("the job has failed", { cause: error });
+        if (!wasAborted(signal)) throw new JobFailure("the job has failed", { cause: error });
       }
-      if (signal.aborted) return;
+      // A job that has blocked the event loop beyond the TTL without reading its signal is complete, and must not run again.
+      if (wasAborted(signal)) return;
       const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       await writeProgress(this.#store, version, done, abandoned);
       onDone();
