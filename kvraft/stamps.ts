@@ -6,9 +6,13 @@ import { OpKind, type LeaderOp, type WriteOp } from "./commands.js";
 
 /**
  * A reading of the TTL clock by the leader of `term`. At that moment, the wall clocks of a majority showed at most `wallMs`, which
- * is 0 if the leader does not know them.
+ * is 0 if the leader does not know them. From cluster version 4 on, a checkpoint has `confirmed` if the leader has just counted
+ * downtime, or null in its place if the leader ignores downtime.
  */
-export type Stamp = readonly [term: number, clockMs: number, wallMs: number];
+export type Stamp = readonly [term: number, clockMs: number, wallMs: number, confirmed?: ConfirmedTime | null];
+
+/** A majority's wall clocks are at least `offsetMs` ahead of the TTL clock. That counts for the TTLs that started up to `upToMs`. */
+export type ConfirmedTime = readonly [offsetMs: number, upToMs: number];
 
 /** Returns the stamp of a command, if it has one. */
 export function stampOf(op: WriteOp | LeaderOp): Stamp | undefined {

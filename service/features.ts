@@ -50,6 +50,8 @@ export const SINCE = {
   diskClaims: 4,
   /** A log entry ends the watches and paged reads that a diverged leader has served. */
   recalls: 4,
+  /** A key with a TTL has a wall-clock deadline, and a suspend counts as downtime. */
+  ttlDeadlines: 4,
 } as const;
 
 export type Feature = keyof typeof SINCE;

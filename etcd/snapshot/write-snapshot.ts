@@ -99,8 +99,10 @@ function* leaseRows(
 ): Generator<void, Rows> {
   const sorted = new SortedList<{ key: ByteString; modified: number; ttl: number }>();
   const idBytes = Buffer.alloc(LEASE_ID_BYTES);
+  const ttlClockMs = leases.ttlClock.readAt(nowMs);
+  const confirmed = [nowMs - ttlClockMs, ttlClockMs] as const;
   for (const [i, lease] of granted.entries()) {
-    const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, leases.ttlClock.readAt(nowMs)) : lease.ttlMs;
+    const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, ttlClockMs, confirmed) : lease.ttlMs;
     idBytes.writeBigInt64BE(BigInt(lease.id));
     sorted.add({ key: idBytes.toString("latin1"), modified: 0, ttl: Math.max(1, Math.ceil(ttlMs / 1000)) });
     if (i % SLICE_ROWS === SLICE_ROWS - 1) yield;

@@ -14,6 +14,7 @@ import { charge, mustPause, runToEnd, type Steps } from "../../runtime/index.js"
 import { Granted, type Epoch } from "./granted.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString, toVersion1Key } from "../keys.js";
+import type { ConfirmedTime } from "../stamps.js";
 import type { Item } from "./items.js";
 import { SHARDS } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
@@ -102,7 +103,7 @@ export class Leases {
   /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
   grant(id: Int64, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
-    const epoch = isRenewed ? this.#renewing : (this.ttlClock.epoch ?? this.#fresh);
+    const epoch = isRenewed ? this.#renewing : (this.ttlClock.start(ttlMs) ?? this.#fresh);
     const lease = new Granted({ id, ttlMs, isOwn, owner }, epoch);
     this.#insert(lease);
     this.listener?.onKept(id, ttlMs, lease);
@@ -256,10 +257,16 @@ export class Leases {
   // ---- the lease clock ----------------------------------------------------------------------------------------------------
 
   /** Returns how much of its TTL a lease had left when the lease clock showed `clockMs`, and the TTL clock `ttlClockMs`. */
-  remainingMs({ epoch, ttlMs }: Granted, clockMs: number, ttlClockMs = this.ttlClock.ms): number {
+  remainingMs(
+    { epoch, ttlMs }: Granted,
+    clockMs: number,
+    ttlClockMs = this.ttlClock.ms,
+    confirmed?: ConfirmedTime,
+  ): number {
     const { startMs } = epoch;
     const ttlStartMs = ttlStartOf(epoch);
-    if (ttlStartMs !== undefined) return ttlMs - Math.max(0, ttlClockMs - ttlStartMs);
+    if (ttlStartMs !== undefined)
+      return ttlMs - Math.max(0, ttlClockMs - ttlStartMs) - this.ttlClock.extraMs(ttlStartMs, confirmed);
     return startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs);
   }
 

@@ -26,9 +26,10 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
   const common = [FORMAT, floor, floor, 0] as const;
   // The new cluster counts its terms anew. With the old lease term, it would ignore its own expiries and checkpoints.
   const timed = [...common, leaseClockMs ?? 0, 0, floor] as const;
-  // The TTL clock keeps its wall-clock time, so the first leader counts the time since the backup as downtime.
-  const { ms, wallMs } = store.leases.ttlClock;
-  const header: SnapshotHeader = leaseClockMs === undefined ? common : ms === 0 ? timed : [...timed, -1, ms, wallMs];
+  // The TTL clock keeps its wall-clock times, so the first leader counts the time since the backup as downtime.
+  const { ttlClock } = store.leases;
+  const header: SnapshotHeader =
+    leaseClockMs === undefined ? common : ttlClock.ms === 0 ? timed : [...timed, -1, ...ttlClock.save()];
   function* items(): Generator<Item> {
     for (const item of store.view.items.from())
       if (!dropped.has(fromByteString(item.key)))

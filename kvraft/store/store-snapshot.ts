@@ -12,10 +12,12 @@ import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 import { spareBytes, type Retention } from "./retention.js";
 import { fromStored, toStored } from "./stored-value.js";
+import type { CohortRow } from "./wall-deadlines.js";
 
 /**
  * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
- * clock, the revision at which a restored cluster began, and the mark of etcd's compaction. Version 3 adds the TTL clock.
+ * clock, the revision at which a restored cluster began, and the mark of etcd's compaction. Version 3 adds the TTL clock, and
+ * version 4 the wall-clock deadlines.
  */
 export type SnapshotHeader = readonly [
   format: number,
@@ -28,6 +30,7 @@ export type SnapshotHeader = readonly [
   compacted?: number,
   ttlClockMs?: number,
   wallMs?: number,
+  deadlines?: readonly CohortRow[],
 ];
 export const FORMAT = 3;
 
@@ -37,7 +40,7 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
   const timed = [...common, leases.clockMs, leases.term] as const;
   if (!supports(clusterVersion, "byteKeys")) return common;
-  if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, leases.ttlClock.ms, leases.ttlClock.wallMs];
+  if (leases.ttlClock.ms > 0) return [...timed, floor, compacted, ...leases.ttlClock.save()];
   return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
 }
 
@@ -203,7 +206,7 @@ export class RestoredState {
 
   #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
     const { history, keyspace } = this;
-    const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0] = later;
+    const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0, deadlines] = later;
     if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
     if (supports(this.clusterVersion, "byteKeys")) runToEnd(keyspace.upgradeInSteps());
     this.revision = revision;
@@ -212,7 +215,7 @@ export class RestoredState {
     keyspace.compacted = compacted;
     history.oldest = revision + 1 - historyRevisions;
     Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
-    keyspace.leases.ttlClock.set(ttlClockMs, wallMs);
+    keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
   }
 
   #addPast(past: Past): void {

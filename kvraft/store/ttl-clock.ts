@@ -3,9 +3,14 @@
 // A leader advances it by its monotonic clock, through the stamps on its checkpoints and on the writes that set a TTL. Each stamp
 // also holds the wall-clock time, so the next leader can add what has passed since the last one. A TTL starts at the stamp of its
 // own write, and so runs even if the cluster stops right after that write.
+//
+// The last stamp may come from a wall clock that was behind, whose correction then looks like downtime. So from cluster version 4
+// on, each TTL goes by the stamp of its own write (wall-deadlines.ts), and this clock adds only the downtime that counts for all.
 
-import type { Stamp } from "../stamps.js";
+import { MAX_TTL_MS } from "../commands.js";
+import type { ConfirmedTime, Stamp } from "../stamps.js";
 import type { Epoch } from "./granted.js";
+import { WallDeadlines, type CohortRow } from "./wall-deadlines.js";
 
 /**
  * An epoch on this clock has the `startMs` `ORIGIN - start`, which lies below the values of `Pending`. Release 0.2.0, to which a
@@ -18,6 +23,9 @@ export function ttlStartOf({ startMs }: Epoch): number | undefined {
   return startMs <= ORIGIN ? ORIGIN - startMs : undefined;
 }
 
+/** The TTL clock in a snapshot's header. */
+export type SavedTtlClock = readonly [ms: number, wallMs: number, deadlines?: readonly CohortRow[]];
+
 export class TtlClock {
   /** The last reading, and the wall-clock time of its stamp. Both are 0 before the first stamp. */
   ms = 0;
@@ -28,28 +36,75 @@ export class TtlClock {
   epoch: Epoch | undefined;
   /** The writes of one millisecond share their epoch. */
   #last: Epoch = { startMs: ORIGIN };
+  /** The offset of the current command's stamp. */
+  #offsetMs = Infinity;
+  /** Undefined until the first stamp of cluster version 4. */
+  #deadlines: WallDeadlines | undefined;
 
   /**
    * Takes the stamp of the current command. `term` is that of the last checkpoint. A stamp of another term is ignored: Paxos can
    * choose an earlier leader's entry after those of a later one, whose readings do not continue it.
    */
-  advance(stamp: Stamp | undefined, term: number): void {
+  advance(stamp: Stamp | undefined, term: number, hasDeadlines: boolean): void {
     this.epoch = undefined;
     if (stamp?.[0] !== term) return;
     const [, clockMs, wallMs] = stamp;
+    if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
+    this.#offsetMs = offsetOf(clockMs, wallMs);
     if (this.#last.startMs !== ORIGIN - clockMs) this.#last = { startMs: ORIGIN - clockMs };
     this.epoch = this.#last;
     // Under backpressure, a checkpoint can overtake a write with an older stamp.
-    if (clockMs >= this.ms) this.set(clockMs, wallMs);
+    if (clockMs < this.ms) return;
+    this.ms = clockMs;
+    this.wallMs = wallMs;
   }
 
-  set(ms: number, wallMs: number): void {
+  /** Gives the TTLs of cluster version 3 the deadlines that follow from the last stamp. */
+  #deriveDeadlines(): WallDeadlines {
+    const offsetMs = offsetOf(this.ms, this.wallMs);
+    return new WallDeadlines(this.ms === 0 ? [] : [[0, this.ms, this.ms + MAX_TTL_MS, offsetMs, offsetMs, 0]]);
+  }
+
+  /** Updates the deadlines by the stamp of a checkpoint, after `advance` has taken it. */
+  checkpoint(stamp: Stamp | undefined): void {
+    if (stamp === undefined || this.epoch === undefined) return;
+    const [, , , confirmed] = stamp;
+    if (confirmed === null) this.#deadlines?.forget();
+    else if (confirmed !== undefined) this.#deadlines?.confirm(confirmed);
+    this.#deadlines?.refresh(this.ms, this.#offsetMs);
+  }
+
+  /** Records the deadline of a TTL that the current command sets, and returns its epoch. */
+  start(ttlMs: number): Epoch | undefined {
+    if (this.epoch !== undefined) this.#deadlines?.add(ORIGIN - this.epoch.startMs, ttlMs, this.#offsetMs);
+    return this.epoch;
+  }
+
+  /** See `WallDeadlines.extraMs`. */
+  extraMs(startMs: number, confirmed?: ConfirmedTime): number {
+    return (this.#deadlines ?? this.#deriveDeadlines()).extraMs(startMs, confirmed);
+  }
+
+  save(): SavedTtlClock {
+    return this.#deadlines === undefined ? [this.ms, this.wallMs] : [this.ms, this.wallMs, this.#deadlines.rows()];
+  }
+
+  /** Replaces the clock, including its deadlines. */
+  set(ms: number, wallMs: number, deadlines?: readonly CohortRow[]): void {
     this.ms = ms;
     this.wallMs = wallMs;
+    this.#deadlines = deadlines && new WallDeadlines(deadlines);
   }
 
   /** Returns the reading for a moment at which the wall clocks show at least `earliestMs`. It never goes back. */
   readAt(earliestMs: number): number {
-    return this.wallMs === 0 ? this.ms : this.ms + Math.max(0, earliestMs - this.wallMs);
+    if (earliestMs === 0) return this.ms;
+    const deadlines = this.#deadlines ?? this.#deriveDeadlines();
+    return this.ms + deadlines.commonDowntimeMs(this.ms, earliestMs);
   }
+}
+
+/** Returns how far the wall clock was ahead of the TTL clock at a stamp, or Infinity if the leader did not know. */
+function offsetOf(clockMs: number, wallMs: number): number {
+  return wallMs === 0 ? Infinity : wallMs - clockMs;
 }

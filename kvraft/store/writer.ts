@@ -101,7 +101,7 @@ export class Writer {
   }
 
   applyQuickly(op: QuickWrite, context: WriteContext): WriteResult {
-    this.#takeStamp(op);
+    this.#takeStamp(op, context);
     const result =
       op[0] === OpKind.etcdTxn
         ? applyEtcdPut(op, context, this.#forEtcd())
@@ -112,7 +112,7 @@ export class Writer {
   }
 
   *apply(op: WriteOp | LeaderOp, context: WriteContext): Steps<WriteResult> {
-    this.#takeStamp(op);
+    this.#takeStamp(op, context);
     const result = yield* this.#apply(storedCommand(op, this.#keys.encodeKey), context);
     const rest = this.#commit(context);
     if (rest !== undefined) yield* rest;
@@ -146,7 +146,8 @@ export class Writer {
       case OpKind.checkpoint:
         yield* leases.checkpointInSteps(op[CheckpointAt.term], op[CheckpointAt.clockMs], op[CheckpointAt.renewed]);
         // The stamp of a term's first checkpoint counts only now that the term is known.
-        this.#takeStamp(op);
+        this.#takeStamp(op, context);
+        leases.ttlClock.checkpoint(stampOf(op));
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
@@ -167,9 +168,9 @@ export class Writer {
     }
   }
 
-  #takeStamp(op: WriteOp | LeaderOp): void {
+  #takeStamp(op: WriteOp | LeaderOp, { rules }: WriteContext): void {
     const { leases } = this.#keys;
-    leases.ttlClock.advance(stampOf(op), leases.term);
+    leases.ttlClock.advance(stampOf(op), leases.term, supports(rules, "ttlDeadlines"));
   }
 
   #forEtcd(): EtcdTarget {

@@ -70,10 +70,26 @@ export class WallClocks {
     return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#spansSince(bounds.ended))));
   }
 
-  /** Returns a time that has certainly not been passed, or 0. It starts a poll if the last one is old, or if a clock was set. */
+  /** Whether this server's wall clock has jumped since the last poll. That may be its own error, which only a poll can tell. */
+  get hasJumped(): boolean {
+    const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#spansSince(this.#bounds.ended);
+    return Math.abs(wallMs - monotonicMs) > TOLERANCE_MS;
+  }
+
+  /** The total time for which this server's machine has been suspended. */
+  get suspendedMs(): number {
+    return this.#options.runtime.suspendedMs?.() ?? 0;
+  }
+
+  /** Starts a poll if the last one is old, or if a clock was set. */
+  refresh(): void {
+    const ageMs = this.#options.runtime.clock.now() - (this.#bounds?.ended.monotonicMs ?? -Infinity);
+    if (!this.isFresh || ageMs > REFRESH_MS || this.hasJumped) void this.poll();
+  }
+
+  /** Returns a time that has certainly not been passed, or 0. It calls `refresh`. */
   latestMs(): number {
-    const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#spansSince(this.#bounds.ended);
-    if (!this.isFresh || monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
+    this.refresh();
     const bounds = this.#bounds;
     if (bounds === undefined || bounds.latestMs === 0 || !this.isFresh) return 0;
     return bounds.latestMs + Math.ceil(Math.max(...this.#spansSince(bounds.began)));

@@ -231,8 +231,10 @@ export class GroupStore extends KvStore {
       this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
       return Outcome.damaged;
     }
-    // A replica of release 0.2.0 drops the TTL clock, so all replicas of a group that may have one must.
-    if (!supports(context.rules, "ttlDowntime")) restored.keyspace.leases.ttlClock.set(0, 0);
+    // Release 0.2.0 drops the TTL clock and 0.3.0 its deadlines, so all replicas of a group that may run those releases must.
+    const { ttlClock } = restored.keyspace.leases;
+    if (!supports(context.rules, "ttlDowntime")) ttlClock.set(0, 0);
+    else if (!supports(context.rules, "ttlDeadlines")) ttlClock.set(ttlClock.ms, ttlClock.wallMs);
     this.#set(shard, { epoch, state: isLive ? "installed" : "serving", store: this.#storeOf(restored) });
     this.usage.trimHistory(context.limits.historyBytes ?? 0);
     return Outcome.done;

@@ -24,6 +24,8 @@ interface World {
   readonly errors: number[];
   /** Stops all servers for a while, and starts them with these further options. */
   readonly outage: (ms: number, options?: Partial<KVServerOptions>) => Promise<void>;
+  /** Lets time pass on all wall clocks, but on no monotonic clock. */
+  readonly suspend: (ms: number) => void;
 }
 
 const story =
@@ -33,9 +35,16 @@ const story =
       const { clock } = runtime;
       const errors = [0, 0, 0];
       let options = initial;
+      let sleptMs = 0;
+      const suspend = (ms: number): void => void (sleptMs += ms);
       const cluster = new ServiceCluster<KVServer>(runtime, 3, (context) => {
-        const timeOfDay = (): number => EPOCH_MS + clock.now() + errors[context.me]!;
-        return startKVServer({ ...context, maxRaftState: -1, runtime: { ...runtime, timeOfDay }, ...options });
+        const timeOfDay = (): number => EPOCH_MS + clock.now() + sleptMs + errors[context.me]!;
+        return startKVServer({
+          ...context,
+          maxRaftState: -1,
+          runtime: { ...runtime, timeOfDay, suspendedMs: () => sleptMs },
+          ...options,
+        });
       });
       const outage = async (ms: number, next = {}): Promise<void> => {
         cluster.shutdownAll();
@@ -45,7 +54,15 @@ const story =
         cluster.heal();
       };
       const client = new Client({ name: "KVServer", servers: cluster.clientEnds(), runtime });
-      await tell({ clerk: makeClerk(cluster.clientEnds(), { runtime }), client, clock, cluster, errors, outage });
+      await tell({
+        clerk: makeClerk(cluster.clientEnds(), { runtime }),
+        client,
+        clock,
+        cluster,
+        errors,
+        outage,
+        suspend,
+      });
     });
 
 const leftOf = async (clerk: Clerk, key: string) => (await clerk.entry(key))?.remainingMs;
@@ -147,15 +164,122 @@ test(
 );
 
 test(
-  "setting all clocks while a leader runs is no downtime",
-  story(async ({ clerk, clock, errors, outage }) => {
-    await clerk.put("k", "", { ttlMs: 30_000 });
-    errors.fill(HOUR_MS);
-    await clock.sleep(5000);
-    await outage(0);
-    expect(await leftOf(clerk, "k")).toEqual(about(24_500));
-  }),
+  "in cluster version 3, setting all clocks while a leader runs is no downtime",
+  story(
+    async ({ clerk, clock, errors, outage }) => {
+      await clerk.put("k", "", { ttlMs: 30_000 });
+      errors.fill(HOUR_MS);
+      await clock.sleep(5000);
+      await outage(0);
+      expect(await leftOf(clerk, "k")).toEqual(about(24_500));
+    },
+    { maxClusterVersion: 3 },
+  ),
 );
+
+describe.each([-1, 300])("wall-clock deadlines (maxRaftState %i)", (maxRaftState) => {
+  const ttlMs = 100_000;
+  const scenario = (name: string, tell: (world: World) => Promise<void>, options = {}): void =>
+    test(name, story(tell, { maxRaftState, ...options }));
+
+  scenario("clocks that are behind at a start or in a run cost no key", async ({ clerk, clock, errors, outage }) => {
+    await clerk.put("k", "", { ttlMs });
+    const endsAt = clock.now() + ttlMs;
+    for (const pass of [() => outage(5000), () => clock.sleep(2000)]) {
+      errors.fill(-HOUR_MS);
+      await pass();
+      await clerk.put("other", "", { ttlMs });
+      errors.fill(0);
+      await outage(5000);
+      expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
+    }
+  });
+
+  scenario(
+    "after clocks were ahead, downtime counts, and is never given back",
+    async ({ clerk, clock, errors, outage }) => {
+      errors.fill(HOUR_MS);
+      await clerk.put("ahead", "", { ttlMs });
+      await clock.sleep(10);
+      errors.fill(0);
+      await clerk.put("k", "", { ttlMs });
+      for (const errorMs of [0, -HOUR_MS]) {
+        errors.fill(errorMs);
+        await outage(20_000);
+        expect([await leftOf(clerk, "ahead"), await leftOf(clerk, "k")]).toEqual([about(ttlMs), about(79_500)]);
+      }
+    },
+  );
+
+  scenario("clocks that are ahead only within a run cost no key", async ({ clerk, clock, errors, outage }) => {
+    await clerk.put("k", "", { ttlMs });
+    errors.fill(HOUR_MS);
+    await clock.sleep(3000);
+    errors.fill(0);
+    await outage(10_000);
+    expect(await leftOf(clerk, "k")).toEqual(about(86_500));
+  });
+
+  scenario("downtime counts when clocks are corrected after the start", async ({ clerk, clock, errors, outage }) => {
+    await clerk.put("old", "", { ttlMs });
+    errors.fill(-HOUR_MS);
+    await outage(20_000);
+    await clerk.put("new", "", { ttlMs });
+    errors.fill(0);
+    await clock.sleep(3000);
+    expect([await leftOf(clerk, "old"), await leftOf(clerk, "new")]).toEqual([about(76_500), about(97_000)]);
+  });
+
+  scenario(
+    "a suspend counts at once for keys, and not for leases",
+    async ({ clerk, client, errors, outage, suspend }) => {
+      await client.submit([OpKind.grant, 8, 5000]);
+      await clerk.put("leased", "", { lease: { id: 8 } });
+      await clerk.put("long", "", { ttlMs });
+      await clerk.put("short", "", { ttlMs: 5000 });
+      suspend(30_000);
+      expect(await clerk.read("short")).toBeNull();
+      await clerk.put("new", "", { ttlMs });
+      errors.fill(-HOUR_MS);
+      await outage(0);
+      const { entries } = await clerk.list("", { withTtl: true });
+      expect(entries.map(({ remainingMs }) => remainingMs)).toEqual([5000, 70_000, ttlMs].map(about));
+    },
+  );
+
+  scenario("an idle leader notices a suspend", async ({ clerk, clock, cluster, suspend }) => {
+    await clerk.put("k", "", { ttlMs });
+    suspend(HOUR_MS);
+    await clock.sleep(1500);
+    expect(cluster.nodes.map((node) => node!.status().keys)).toEqual([0, 0, 0]);
+  });
+
+  scenario("downtime that a leader has ignored does not count later", async ({ clerk, clock, outage, suspend }) => {
+    await clerk.put("k", "", { ttlMs });
+    await outage(HOUR_MS, { ttlIgnoresDowntime: true });
+    await clock.sleep(1500);
+    suspend(HOUR_MS);
+    await outage(0, { ttlIgnoresDowntime: false });
+    expect(await leftOf(clerk, "k")).toEqual(about(99_000));
+    await outage(20_000);
+    expect(await leftOf(clerk, "k")).toEqual(about(78_500));
+  });
+
+  scenario(
+    "a key of version 3 survives an upgrade under clocks that are behind",
+    async ({ clerk, clock, errors, outage }) => {
+      await clerk.put("k", "", { ttlMs });
+      const endsAt = clock.now() + ttlMs;
+      errors.fill(-HOUR_MS);
+      await outage(5000, { maxClusterVersion: 4 });
+      await clock.sleep(3000);
+      errors.fill(0);
+      await outage(5000);
+      expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
+    },
+    { maxClusterVersion: 3 },
+  );
+});
 
 test(
   "locks, leases and the leases of etcd's API keep their grace",

@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from "../mutant.js";
 
 const HISTORY = "kvraft/store/history.ts";
-const KEEPER = "kvraft/server/lease-expiry.ts";
+const KEEPER = "kvraft/server/term-expiry.ts";
 const LEASE = "kvraft/client/lease.ts";
 const LEASES = "kvraft/store/leases.ts";
 const LOCK = "kvraft/client/lock.ts";
@@ -86,8 +86,8 @@ const leaseMutants: readonly Mutant[] = [
   ]),
   seen("lease-ends-with-its-leader", "a new leader ends all leases at once", 400, [
     KEEPER,
-    "start.atMs + leases.remainingMs(lease, start.clockMs, ttlClockMs)",
-    "start.atMs",
+    "time.inheritedDeadlineOf(lease)",
+    "time.startedAt",
   ]),
   seen(
     "lease-outlives-its-key",

@@ -3,7 +3,7 @@ import type { Edit, Mutant } from "../mutant.js";
 
 const FANOUT = "kvraft/store/fanout.ts";
 const HISTORY = "kvraft/store/history.ts";
-const KEEPER = "kvraft/server/lease-expiry.ts";
+const KEEPER = "kvraft/server/term-expiry.ts";
 const LEASES = "kvraft/store/leases.ts";
 const WALL_CLOCKS = "service/server/wall-clocks.ts";
 
@@ -55,9 +55,9 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "while (false && ",
   ]),
   expiring("downtime-not-counted", "a new leader continues the TTL clock where the last one has left it", 100, [
-    "kvraft/store/ttl-clock.ts",
-    "this.ms + Math.max(0, earliestMs - this.wallMs)",
-    "this.ms + Math.max(0, Math.min(0, earliestMs))",
+    KEEPER,
+    "wallClocks, atMs, earliestMs)",
+    "wallClocks, atMs, Math.min(0, earliestMs))",
   ]),
   expiring("downtime-by-the-fastest-clock", "one wall clock that is ahead lengthens the downtime", 200, [
     WALL_CLOCKS,

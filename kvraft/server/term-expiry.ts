@@ -1,0 +1,376 @@
+// Expires leases by the leader's monotonic clock.
+//
+// Deadlines sit in a heap. Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
+// million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the
+// lease clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
+//
+// From version 3 on, a new leader first catches up: it adds the downtime that a majority's wall clocks confirm to the TTL clock
+// (ttl-clock.ts), commits that reading, and expires the keys that are overdue by it. Reads and writes wait until then. From version 4
+// on, it catches up again whenever it finds more downtime (leader-time.ts).
+
+import { ignoreExpected, Internal, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { supports, type WallClocks, type ReadableState } from "../../service/internal.js";
+import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
+import { withStamp, type Stamp } from "../stamps.js";
+import { Deadlines } from "./deadlines.js";
+import { LeaderTime } from "./leader-time.js";
+import { endOrphanLeases, type Writers } from "./orphan-leases.js";
+import type { Granted, Leases } from "../store/leases.js";
+
+export interface LeaseExpiryOptions {
+  readonly clock: Clock;
+  readonly leases: () => Leases;
+  /** The largest entry of the log. Default: no limit. */
+  readonly maxEntryBytes?: number;
+  /** The term that this server leads; 0 if it does not. */
+  readonly leadingTerm: () => number;
+  readonly clusterVersion: () => number;
+  /** Resolves once everything that is committed is applied here. Rejects if this server stops leading. */
+  readonly readBarrier: () => Promise<unknown>;
+  /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
+  readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
+  /** Within a paused transaction, a lease may be missing that its rollback brings back. */
+  readonly replica: ReadableState;
+  /** Undefined if the store has no users. */
+  readonly writers?: Writers | undefined;
+  /** Undefined if this server does not count downtime. */
+  readonly wallClocks?: WallClocks | undefined;
+}
+
+/** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
+const BATCH_KEYS = 1000;
+const V1_BATCH_KEYS = 100;
+const BATCH_PAUSE_MS = 5;
+const MAX_BATCHES_IN_FLIGHT = 4;
+/** The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other fields. */
+const BYTES_PER_ID = 12;
+const RETRY_MS = 100;
+/** A new leader puts this many leases into its heap at a time. */
+const SLICE_LEASES = 16_384;
+const MAX_RENEWALS = 4096;
+/**
+ * The checkpoint interval of the lease clock is this fraction of the shortest remaining TTL, within bounds. A change of leader
+ * extends a TTL by up to three such intervals.
+ */
+const CHECKPOINT_FRACTION = 1 / 10;
+const MIN_CHECKPOINT_MS = 250;
+const MAX_CHECKPOINT_MS = 30_000;
+/** No timer fires when a system resumes, so an idle leader checks for a suspend at this interval. */
+const CLOCK_CHECK_MS = 1000;
+
+/** The deadlines of one term of leadership. */
+export class TermExpiry {
+  readonly term: number;
+  readonly deadlines = new Deadlines();
+  /** The leases whose expiry has been proposed. */
+  readonly ending = new Set<Int64>();
+  /** Whether this leader has committed its reading of the TTL clock, and the expiry of all keys that were overdue by it. */
+  isCaughtUp = false;
+  readonly #options: LeaseExpiryOptions;
+  /** Null until this leader has applied all entries of earlier terms. */
+  #time: LeaderTime | null = null;
+  /** The machine's total suspended time when this leader last began to count downtime. */
+  #suspendedMs: number;
+  #isScheduled = false;
+  /** The wait of the calls that need this leader to catch up, once there is one. */
+  #catchingUp: { readonly done: Promise<void>; readonly resolve: () => void } | undefined;
+  #hasStamped = false;
+  #overdueBatches = 0;
+  #isClosed = false;
+  readonly #closing = new AbortController();
+  #timer: TimerHandle | undefined;
+  #timerAt = Infinity;
+  #batches = 0;
+  #nextBatchAt = 0;
+  /** At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant. */
+  #isCheckpointing = false;
+  #checkpointedAt = -Infinity;
+  readonly #createdAt: number;
+  readonly #removeAlarm: (() => void) | undefined;
+  readonly #renewals = new Set<Int64>();
+  #renewalWaiters: (() => void)[] = [];
+
+  constructor(options: LeaseExpiryOptions, term: number) {
+    this.#options = options;
+    this.term = term;
+    this.#suspendedMs = options.wallClocks?.suspendedMs ?? 0;
+    this.#createdAt = options.clock.now();
+    // A test's fake timers need not stop for a lease that is being renewed, because it will not expire.
+    const willExpire = (lease: Granted): boolean => !options.leases().isRenewing(lease, term);
+    this.#removeAlarm = options.clock[Internal.fake]?.addAlarm(() => this.deadlines.nextOf(willExpire));
+    // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in the log.
+    options.readBarrier().then(() => this.#begin(), ignoreExpected);
+  }
+
+  #begin(hasPolled = false): void {
+    const { clock, clusterVersion, wallClocks, writers } = this.#options;
+    if (this.#isClosed || this.#defers(() => this.#begin(hasPolled))) return;
+    const leases = this.#options.leases();
+    const hasStampedTtls = leases.ttlClock.leases > 0 && supports(clusterVersion(), "ttlDowntime");
+    if (!hasPolled && wallClocks !== undefined && hasStampedTtls)
+      return void wallClocks.poll().then(() => this.#begin(true));
+    if (writers !== undefined) {
+      const maxIds = Math.min(BATCH_KEYS, this.#maxIds);
+      void endOrphanLeases({ ...this.#options, writers, term: this.term, maxIds }, this.#closing.signal);
+    }
+    const earliestMs = hasPolled ? (wallClocks as WallClocks).earliestMs() : 0;
+    // A test may have advanced its fake timers between the first grant and the end of the read barrier.
+    const atMs = clock[Internal.fake]?.isInUse === true ? this.#createdAt : clock.now();
+    const time = (this.#time = new LeaderTime(leases, wallClocks, atMs, earliestMs));
+    this.#scheduleAll((lease) => {
+      if (this.deadlines.has(lease)) return;
+      this.deadlines.set(lease, time.inheritedDeadlineOf(lease));
+      // A renewal moves the TTL to the lease clock.
+      if (time.hasLostClock(lease)) this.#renewals.add(lease.id);
+    });
+  }
+
+  /** Calls `schedule` for each lease that is not ending, in slices, and then goes on catching up. */
+  #scheduleAll(schedule: (lease: Granted) => void): void {
+    const { clock, leases } = this.#options;
+    let all: Granted[] | undefined;
+    const slice = (from: number): void => {
+      if (this.#isClosed || this.#defers(() => slice(from))) return;
+      all ??= leases().list();
+      for (const lease of all.slice(from, from + SLICE_LEASES))
+        if (lease.slot >= 0 && !this.ending.has(lease.id)) schedule(lease);
+      if (from + SLICE_LEASES < all.length) return void clock.setTimeout(() => slice(from + SLICE_LEASES), 0);
+      this.#isScheduled = true;
+      this.#goOn();
+    };
+    slice(0);
+  }
+
+  /** Starts to catch up again if the machine was suspended, or if wall clocks that were behind have been corrected. */
+  checkClocks(): void {
+    const { clock, wallClocks } = this.#options;
+    const time = this.#time;
+    if (wallClocks === undefined || time === null || !this.#isScheduled || !this.#hasDeadlines) return;
+    const { suspendedMs } = wallClocks;
+    const wasSuspended = suspendedMs > this.#suspendedMs;
+    if (!wasSuspended && !time.isCorrected(clock.now())) return;
+    this.#suspendedMs = suspendedMs;
+    if (this.isCaughtUp) this.#catchingUp = undefined;
+    this.isCaughtUp = this.#isScheduled = false;
+    void this.catchUp();
+    void this.#recount(time, wallClocks, wasSuspended);
+  }
+
+  async #recount(time: LeaderTime, wallClocks: WallClocks, wasSuspended: boolean): Promise<void> {
+    // The first call may join a poll whose answers are from before the suspend.
+    await wallClocks.poll();
+    if (!this.#isClosed) await wallClocks.poll();
+    if (this.#isClosed) return;
+    time.recount(this.#options.clock.now(), wasSuspended);
+    this.#hasStamped = false;
+    this.#scheduleAll((lease) => {
+      const deadline = time.countedDeadlineOf(lease);
+      if (deadline < (this.deadlines.get(lease) ?? Infinity)) this.deadlines.set(lease, deadline);
+    });
+  }
+
+  get #hasDeadlines(): boolean {
+    return supports(this.#options.clusterVersion(), "ttlDeadlines");
+  }
+
+  /** Resolves once `isCaughtUp` is true, or the term has ended. */
+  catchUp(): Promise<void> {
+    if (this.#catchingUp !== undefined) return this.#catchingUp.done;
+    let resolve = (): void => {};
+    const done = new Promise<void>((settle) => (resolve = settle));
+    this.#catchingUp = { done, resolve };
+    this.#goOn();
+    return done;
+  }
+
+  stamp(): Stamp | undefined {
+    return this.#time?.stamp(this.term, this.#options.clock.now());
+  }
+
+  /** Returns the stamp of a checkpoint, if it needs one. The first after a count of downtime carries the result. */
+  #checkpointStamp(time: LeaderTime): Stamp | undefined {
+    const { clock, clusterVersion, leases, wallClocks } = this.#options;
+    const isNeeded = leases().ttlClock.leases > 0 || (this.#catchingUp !== undefined && !this.#hasStamped);
+    if (!isNeeded || !supports(clusterVersion(), "ttlDowntime")) return undefined;
+    const stamp = time.stamp(this.term, clock.now());
+    const confirmed = wallClocks === undefined ? null : time.confirmed;
+    if (this.#hasStamped || !this.#hasDeadlines || confirmed === undefined) return stamp;
+    const [term, clockMs, wallMs] = stamp;
+    return [term, clockMs, wallMs, confirmed];
+  }
+
+  /** Takes the next step of catching up, if calls wait for that, and arms the timer. */
+  #goOn(): void {
+    if (this.#catchingUp !== undefined && this.#isScheduled && !this.#isClosed && !this.isCaughtUp) {
+      if (!this.#hasStamped && !this.#isCheckpointing) void this.#checkpoint(this.#options.clock.now());
+      this.isCaughtUp = this.#hasStamped && this.#overdueBatches === 0 && !this.#hasOverdue;
+      if (this.isCaughtUp) this.#catchingUp.resolve();
+    }
+    this.#arm();
+  }
+
+  get #hasOverdue(): boolean {
+    return this.deadlines.next <= (this.#time?.countedAt ?? -Infinity);
+  }
+
+  #defers(resume: () => void): boolean {
+    const { replica } = this.#options;
+    if (replica.isReadable) return false;
+    replica.whenReadable(resume);
+    return true;
+  }
+
+  /** Resets a lease's deadline to its full TTL from now. */
+  restart(lease: Granted): void {
+    if (this.#time === null || this.ending.has(lease.id)) return;
+    // A write that was in flight during a suspend has already used some of its TTL.
+    const countedDeadline = this.#time.countedDeadlineOf(lease);
+    this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
+    this.#arm();
+  }
+
+  renew(leases: readonly Granted[]): Promise<void> {
+    return new Promise((resolve) => {
+      this.#renewalWaiters.push(resolve);
+      for (const lease of leases) {
+        this.#renewals.add(lease.id);
+        this.restart(lease);
+      }
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#closing.abort();
+    this.#removeAlarm?.();
+    if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
+    for (const resolve of this.#renewalWaiters.splice(0)) resolve();
+    this.#catchingUp?.resolve();
+  }
+
+  get #maxIds(): number {
+    return Math.max(1, Math.floor((this.#options.maxEntryBytes ?? Infinity) / BYTES_PER_ID));
+  }
+
+  get #batchAt(): number {
+    return this.#batches < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
+  }
+
+  #checkpointAt(nowMs: number): number {
+    const leases = this.#options.leases();
+    if (this.#time === null || this.#isCheckpointing) return Infinity;
+    if (this.#renewalWaiters.length > 0 || this.#renewals.size > 0) return nowMs;
+    if (leases.size === 0) return Infinity;
+    // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
+    if (!supports(this.#options.clusterVersion(), "leaseClock"))
+      return Math.max(this.#checkpointedAt, this.#time.startedAt) + MAX_CHECKPOINT_MS;
+    if (leases.term < this.term) return nowMs;
+    if (!leases.needsClock) return Infinity;
+    // A new leader writes checkpoints more often, so that TTLs also run out in a cluster that keeps restarting.
+    const spanMs = Math.min(this.deadlines.next - this.#checkpointedAt, this.#checkpointedAt - this.#time.startedAt);
+    return (
+      this.#checkpointedAt + Math.min(Math.max(spanMs * CHECKPOINT_FRACTION, MIN_CHECKPOINT_MS), MAX_CHECKPOINT_MS)
+    );
+  }
+
+  #clockCheckAt(nowMs: number): number {
+    const { leases, wallClocks } = this.#options;
+    const isNeeded = wallClocks !== undefined && leases().ttlClock.leases > 0 && this.#hasDeadlines;
+    return isNeeded ? nowMs + CLOCK_CHECK_MS : Infinity;
+  }
+
+  /** Arms the single timer, which only ever moves earlier. If it fires too early, it is armed again. */
+  #arm(): void {
+    const { clock } = this.#options;
+    if (this.#options.leases().size === 0 && this.#defers(() => this.#arm())) return;
+    const now = clock.now();
+    const at = Math.min(this.#batchAt, this.#checkpointAt(now), this.#clockCheckAt(now));
+    if (this.#isClosed || at >= this.#timerAt) return;
+    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    this.#timerAt = at;
+    this.#timer = clock.setTimeout(this.#onTimer, Math.max(0, at - now));
+  }
+
+  readonly #onTimer = (): void => {
+    this.#timer = undefined;
+    if (this.#isClosed || this.#defers(this.#onTimer)) return;
+    this.checkClocks();
+    this.#timerAt = Infinity;
+    const now = this.#options.clock.now();
+    if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
+    if (this.#batchAt <= now) void this.#expire(now);
+    this.#arm();
+  };
+
+  async #expire(nowMs: number): Promise<void> {
+    const { clusterVersion, propose } = this.#options;
+    const isBatched = supports(clusterVersion(), "leaseClock");
+    const isOverdue = this.#hasOverdue;
+    const ids: Int64[] = [];
+    let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
+    while (capacity > 0 && this.deadlines.next <= nowMs) {
+      const lease = this.deadlines.first as Granted;
+      this.deadlines.delete(lease);
+      this.ending.add(lease.id);
+      ids.push(lease.id);
+      capacity -= Math.max(1, lease.keyCount);
+    }
+    this.#batches++;
+    if (isOverdue) this.#overdueBatches++;
+    // Fake time would never reach the end of a pause.
+    this.#nextBatchAt = nowMs + (this.#options.clock[Internal.fake]?.isInUse === true ? 0 : BATCH_PAUSE_MS);
+    const ops = isBatched
+      ? [[OpKind.expire, this.term, ids] as const]
+      : ids.map((id) => [OpKind.revoke, id as number] as const);
+    const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, ignoreExpected)));
+    this.#endBatch(ids, isBatched && applied[0] === true, isOverdue);
+  }
+
+  #endBatch(ids: readonly Int64[], wasApplied: boolean, isOverdue: boolean): void {
+    const { clock, leases } = this.#options;
+    if (this.#isClosed || this.#defers(() => this.#endBatch(ids, wasApplied, isOverdue))) return;
+    this.#batches--;
+    if (isOverdue) this.#overdueBatches--;
+    for (const id of ids) {
+      this.ending.delete(id);
+      const left = leases().get(id);
+      if (left === undefined) continue;
+      // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused because of
+      // overload or a leadership transfer, and is retried.
+      if (wasApplied) this.restart(left);
+      else if (!isOverdue) this.deadlines.set(left, clock.now() + RETRY_MS);
+      else {
+        // The lease must still count as overdue, so the pause before the retry cannot come from its deadline.
+        this.deadlines.set(left, -Infinity);
+        this.#nextBatchAt = clock.now() + RETRY_MS;
+      }
+    }
+    this.#goOn();
+  }
+
+  async #checkpoint(nowMs: number): Promise<void> {
+    const { clock, clusterVersion, propose } = this.#options;
+    this.#checkpointedAt = nowMs;
+    const time = this.#time;
+    if (time === null || !supports(clusterVersion(), "leaseClock")) return;
+    const renewed = [...this.#renewals].slice(0, Math.min(MAX_RENEWALS, this.#maxIds));
+    for (const id of renewed) this.#renewals.delete(id);
+    const waiters = this.#renewalWaiters;
+    this.#renewalWaiters = [];
+    this.#isCheckpointing = true;
+    const op: LeaderOp = [OpKind.checkpoint, this.term, time.leaseClockAt(nowMs), renewed];
+    const stamp = this.#checkpointStamp(time);
+    const { confirmed } = time;
+    await propose(stamp === undefined ? op : withStamp(op, stamp)).then(
+      () => void (this.#hasStamped ||= stamp !== undefined && confirmed === time.confirmed),
+      (error: unknown) => {
+        ignoreExpected(error);
+        return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
+      },
+    );
+    this.#isCheckpointing = false;
+    for (const resolve of waiters) resolve();
+    this.#goOn();
+  }
+}

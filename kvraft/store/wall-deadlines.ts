@@ -1,0 +1,143 @@
+// The wall-clock deadlines of keys with a TTL, from cluster version 4 on.
+//
+// A key's deadline is its end on the TTL clock plus an offset: how far the wall clock was ahead of the TTL clock at its write. That
+// offset rarely changes, so it is run-length encoded: consecutive writes with about the same offset form a cohort. A key therefore
+// needs no memory for its deadline, and counting downtime costs the same for any number of keys. The cohorts travel at the end of a
+// snapshot's header, which release 0.3.0 ignores, so a shard can still move to a group of that release.
+
+import type { ConfirmedTime } from "../stamps.js";
+
+/** The offsets within a cohort differ by at most this. All its keys get the highest, so no deadline is early. */
+const TOLERANCE_MS = 100;
+/** Beyond this number, the two most similar neighbours are merged, which can only postpone a deadline. */
+export const MAX_COHORTS = 1024;
+
+interface Cohort {
+  /** The first and the last start of its TTLs, and their last end, on the TTL clock. */
+  fromMs: number;
+  toMs: number;
+  endMs: number;
+  /** The range of its offsets. Both are Infinity while the wall-clock time of its writes is unknown. */
+  minOffsetMs: number;
+  offsetMs: number;
+  /** The downtime that has counted for this cohort, but that the TTL clock does not include. */
+  extraMs: number;
+}
+
+/** A cohort in a snapshot. */
+export type CohortRow = readonly [
+  fromMs: number,
+  toMs: number,
+  endMs: number,
+  minOffsetMs: number,
+  offsetMs: number,
+  extraMs: number,
+];
+
+export class WallDeadlines {
+  /** The cohorts are sorted by their starts, and do not overlap. */
+  #cohorts: Cohort[];
+
+  constructor(rows: readonly CohortRow[]) {
+    this.#cohorts = rows.map(([fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs]) => {
+      return { fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs };
+    });
+  }
+
+  rows(): CohortRow[] {
+    return this.#cohorts.map(({ fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs }) => {
+      return [fromMs, toMs, endMs, minOffsetMs, offsetMs, extraMs];
+    });
+  }
+
+  /** Records the deadline of a TTL that starts at `startMs` on the TTL clock. */
+  add(startMs: number, ttlMs: number, offsetMs: number): void {
+    const endMs = startMs + ttlMs;
+    const added = { fromMs: startMs, toMs: startMs, endMs, minOffsetMs: offsetMs, offsetMs, extraMs: 0 };
+    // Under backpressure, writes can reach the log out of the order of their stamps.
+    const index = this.#indexAt(startMs);
+    const cohort = this.#cohorts[index];
+    const fits = cohort?.extraMs === 0 && spreadOf(cohort, added) <= TOLERANCE_MS;
+    if (cohort !== undefined && (fits || startMs <= cohort.toMs)) return merge(cohort, added);
+    this.#cohorts.splice(index + 1, 0, added);
+    if (this.#cohorts.length > MAX_COHORTS) this.#shrink(startMs);
+  }
+
+  /** Returns the downtime that counts for a TTL in addition to the TTL clock, including what `confirmed` proves. */
+  extraMs(startMs: number, confirmed?: ConfirmedTime): number {
+    const cohort = this.#cohorts[this.#indexAt(startMs)];
+    return cohort === undefined || startMs > cohort.toMs ? 0 : extraOf(cohort, confirmed);
+  }
+
+  /** Returns the downtime that all running TTLs have yet to count, if the wall clock has reached `earliestMs` at `clockMs`. */
+  commonDowntimeMs(clockMs: number, earliestMs: number): number {
+    const downtimes = this.#cohorts
+      .filter((cohort) => !hasEnded(cohort, clockMs))
+      .map(({ offsetMs, extraMs }) => earliestMs - (clockMs + extraMs + offsetMs));
+    return downtimes.length === 0 ? 0 : Math.max(0, Math.min(...downtimes));
+  }
+
+  /** Counts downtime permanently, so that a later start with a clock that is behind does not give it back. */
+  confirm(confirmed: ConfirmedTime): void {
+    for (const cohort of this.#cohorts) cohort.extraMs = extraOf(cohort, confirmed);
+  }
+
+  /** Makes all deadlines unknown, so that the downtime until the next `refresh` never counts. */
+  forget(): void {
+    for (const cohort of this.#cohorts) cohort.minOffsetMs = cohort.offsetMs = Infinity;
+  }
+
+  /** Derives unknown deadlines from the present offset, and drops the cohorts that have ended by the TTL clock alone. */
+  refresh(clockMs: number, offsetMs: number): void {
+    this.#cohorts = this.#cohorts.filter(({ endMs }) => endMs > clockMs);
+    for (const cohort of this.#cohorts)
+      if (cohort.offsetMs === Infinity) cohort.minOffsetMs = cohort.offsetMs = offsetMs - cohort.extraMs;
+  }
+
+  /** Returns the index of the last cohort that begins at or before `startMs`, or -1. */
+  #indexAt(startMs: number): number {
+    let low = 0;
+    let high = this.#cohorts.length;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.#cohorts[middle] as Cohort).fromMs <= startMs) low = middle + 1;
+      else high = middle;
+    }
+    return low - 1;
+  }
+
+  /** Removes one cohort: the oldest that has ended, or else the one that is most like its predecessor. */
+  #shrink(clockMs: number): void {
+    const cohorts = this.#cohorts;
+    const ended = cohorts.findIndex((cohort) => hasEnded(cohort, clockMs));
+    if (ended >= 0) return void cohorts.splice(ended, 1);
+    const spreads = cohorts.slice(1).map((next, i) => spreadOf(cohorts[i] as Cohort, next));
+    const index = spreads.indexOf(Math.min(...spreads));
+    const [removed] = cohorts.splice(index + 1, 1);
+    merge(cohorts[index] as Cohort, removed as Cohort);
+  }
+}
+
+function hasEnded({ endMs, extraMs }: Cohort, clockMs: number): boolean {
+  return endMs <= clockMs + extraMs;
+}
+
+function extraOf(cohort: Cohort, confirmed: ConfirmedTime | undefined): number {
+  if (confirmed === undefined) return cohort.extraMs;
+  const [offsetMs, upToMs] = confirmed;
+  return cohort.toMs > upToMs ? cohort.extraMs : Math.max(cohort.extraMs, offsetMs - cohort.offsetMs);
+}
+
+/** Returns how far the offsets of two cohorts lie apart. Two unknown offsets count as equal. */
+function spreadOf(a: Cohort, b: Cohort): number {
+  const lowest = Math.min(a.minOffsetMs, b.minOffsetMs);
+  return lowest === Infinity ? 0 : Math.max(a.offsetMs, b.offsetMs) - lowest;
+}
+
+function merge(cohort: Cohort, later: Cohort): void {
+  cohort.toMs = Math.max(cohort.toMs, later.toMs);
+  cohort.endMs = Math.max(cohort.endMs, later.endMs);
+  cohort.minOffsetMs = Math.min(cohort.minOffsetMs, later.minOffsetMs);
+  cohort.offsetMs = Math.max(cohort.offsetMs, later.offsetMs);
+  cohort.extraMs = Math.min(cohort.extraMs, later.extraMs);
+}
