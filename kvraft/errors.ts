@@ -16,7 +16,11 @@ export class ValueTooLargeError extends KvraftError {
 export class StoreFullError extends KvraftError {
   constructor(call: string, what: "bytes" | "keys", wanted: number, limit: number) {
     const found = `the store is full: with this write it would have ${wanted} ${what} (limit: ${limit})`;
-    super("STORE_FULL", `${call}: ${found}; delete unused keys, or raise the limit`);
+    const origin =
+      what === "keys"
+        ? "maxKeys"
+        : 'maxStateBytes if that is set, or else the heap or memory of the node that "kvraft status" names';
+    super("STORE_FULL", `${call}: ${found}; delete unused keys, or raise the limit: ${origin}`);
   }
 }
 

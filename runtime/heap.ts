@@ -1,15 +1,33 @@
+import { KvraftError } from "./errors.js";
+
 const MIB = 1 << 20;
 /** The largest default young generation of Node 20 to 26. V8 does not report its size. */
 const MAX_YOUNG_BYTES = 192 * MIB;
+const PERCENTAGE_FLAG = /--max[-_]old[-_]space[-_]size[-_]percentage/;
 
 /**
  * Returns the size of V8's old generation, where all lasting data must fit, or a little less. `limit` includes the young generation,
- * which can be larger than a small old one. Of several flags the last counts.
+ * which can be larger than a small old one.
  */
 export function oldGenerationBytes(limit: number, flags: string): number {
-  if (/--max[-_]old[-_]space[-_]size[-_]percentage/.test(flags)) return Math.max(limit - MAX_YOUNG_BYTES, limit / 4);
+  if (PERCENTAGE_FLAG.test(flags)) return Math.max(limit - MAX_YOUNG_BYTES, limit / 4);
+  // Without a flag, V8 sizes the young generation in proportion to the heap.
+  return flaggedOldBytes(limit, flags) ?? limit - Math.min(MAX_YOUNG_BYTES, limit / 4);
+}
+
+/** Returns the exact size of the old generation if a flag gives it. Of several flags the last counts. */
+export function flaggedOldBytes(limit: number, flags: string): number | undefined {
   const [, mebibytes] = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1) ?? [];
   const given = Number(mebibytes) * MIB;
-  // Without a flag, V8 sizes the young generation in proportion to the heap.
-  return given > 0 && given < limit ? given : limit - Math.min(MAX_YOUNG_BYTES, limit / 4);
+  return given > 0 && given < limit && !PERCENTAGE_FLAG.test(flags) ? given : undefined;
+}
+
+/** The state that is being loaded does not fit into V8's heap. Code `HEAP_TOO_SMALL`. */
+export class HeapTooSmallError extends KvraftError {
+  constructor(heapBytes: number) {
+    const mebibytes = Math.round(heapBytes / MIB);
+    const what = `the data does not fit into this process's heap of ${mebibytes} MiB; nothing is lost`;
+    const example = `NODE_OPTIONS=--max-old-space-size=${4 * mebibytes}`;
+    super("HEAP_TOO_SMALL", `${what}; run it again with a larger heap, for example with ${example}`);
+  }
 }

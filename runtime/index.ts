@@ -29,6 +29,8 @@ export {
   TimeoutError,
   type LastReply,
 } from "./errors.js";
+export { HeapTooSmallError } from "./heap.js";
+export { checkHeap } from "./heap-guard.js";
 export { alarmIn, closeWithin, onAbort, refusal, withDeadline, watchDeadline, within } from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";

@@ -3,11 +3,10 @@ import { tracingChannel } from "node:diagnostics_channel";
 import os from "node:os";
 import { performance } from "node:perf_hooks";
 import { scheduler } from "node:timers/promises";
-import { getHeapStatistics } from "node:v8";
 
 import * as Internal from "./internal-keys.js";
 import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
-import { oldGenerationBytes } from "./heap.js";
+import { checkHeap, heapBytesOfProcess } from "./heap-guard.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 
@@ -176,10 +175,8 @@ export function realRuntime(seed?: number): Runtime {
     tracer: tracingChannel("kvraft:call"),
     hostname: os.hostname(),
     pid: process.pid,
-    heapBytes: oldGenerationBytes(
-      getHeapStatistics().heap_size_limit,
-      [process.env.NODE_OPTIONS, ...process.execArgv].join(" "),
-    ),
+    heapBytes: heapBytesOfProcess(),
+    [Internal.checkHeap]: checkHeap,
     // Without a limit, constrainedMemory gives 0, undefined or 2^64, depending on the version of Node.
     memoryBytes: Math.min(os.totalmem(), process.constrainedMemory() || Infinity),
   };

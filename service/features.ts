@@ -52,6 +52,8 @@ export const SINCE = {
   recalls: 4,
   /** A key with a TTL has a wall-clock deadline, and a suspend counts as downtime. */
   ttlDeadlines: 4,
+  /** The default limits follow the memory of a majority, and the log records each member's. */
+  sharedLimits: 4,
 } as const;
 
 export type Feature = keyof typeof SINCE;

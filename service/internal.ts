@@ -20,9 +20,11 @@ export { Sessions } from "./server/sessions.js";
 export { SnapshotChunks, joinChunks, splitChunks } from "./snapshot-chunks.js";
 export { splitSessions } from "./snapshot-sessions.js";
 export { NO_LIMITS, stepsOfEntry } from "./state-machine.js";
+/** @internal */
+export type { LimitBasis, MemoryReport } from "./state-machine.js";
 export { SINCE, supports } from "./features.js";
 export { FIRST_RULES } from "./versions.js";
-export { CLUSTER_VERSION, limitsUnder, versionTooLow, type ClusterView } from "./versions.js";
+export { CLUSTER_VERSION, versionTooLow, type ClusterView } from "./versions.js";
 export { NotLeaderReplyAt, OkReplyAt } from "./messages.js";
 export {
   BatchAt,

@@ -129,6 +129,8 @@ function notChunks(found: unknown): InvalidArgumentError {
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
   readonly #bytes: BlobReader;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock"> | undefined;
+  /** @internal Called before each step of the restore. */
+  [Internal.checkHeap]: (() => void) | undefined;
   #isOver = false;
   #sliceBegan: number;
   /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
@@ -168,6 +170,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
   next(): IteratorResult<Uint8Array, undefined> {
     if (this.#isOver) return { done: true, value: undefined };
+    this[Internal.checkHeap]?.();
     const bytes = this.#bytes;
     this.#isOver = this.isOld;
     if (this.isOld) return { done: false, value: bytes.take(bytes.length) };
@@ -201,6 +204,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
   /** @internal Yields to the event loop if the restore has used up its time slice. */
   async [Internal.pauseIfLong](): Promise<void> {
+    this[Internal.checkHeap]?.();
     const { atTurnEnd, clock } = this.#runtime ?? {};
     if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
     await new Promise<void>((resolve) => atTurnEnd(resolve));

@@ -1,15 +1,18 @@
 import { decode, encode } from "../runtime/index.js";
 import { clusterTag, splitClusterTag } from "./entries.js";
 import type { SessionRow } from "./server/sessions.js";
+import { limitsIn, writtenLimits, type WrittenLimits } from "./state-machine.js";
 
 /**
  * Reads the part of a snapshot that `Sessions` puts before the state machine's chunks. Returns the ids of the sessions, and the
- * first chunk of a snapshot that has the same versions and limits, but no session.
+ * first chunk of a snapshot that has the same versions and limits, but no session and no reports of the members' memory.
  */
 export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: number[]; readonly header: Uint8Array } {
   const chunks = snapshot[Symbol.iterator]();
   const next = (): unknown[] => decode(chunks.next().value as Uint8Array) as unknown[];
-  const [cluster, [rules, sessionChunks, ...rest]] = splitClusterTag(next());
+  const [cluster, [rules, sessionChunks, timeMs, ...written]] = splitClusterTag(next());
   const rows = Array.from({ length: sessionChunks as number }, next).flat() as SessionRow[];
-  return { ids: rows.map(([id]) => id), header: encode([...clusterTag(cluster), rules, 0, ...rest]) };
+  const { basis, ...limits } = limitsIn(written as unknown as WrittenLimits);
+  const rest = basis === undefined ? written : writtenLimits({ ...limits, basis: { ...basis, reports: [] } });
+  return { ids: rows.map(([id]) => id), header: encode([...clusterTag(cluster), rules, 0, timeMs, ...rest]) };
 }

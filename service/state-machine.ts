@@ -24,6 +24,26 @@ export interface StateLimits {
    * state, because an older replica may hold all of it there. Default: no limit.
    */
   readonly heapBytes?: number;
+  /** @internal It needs cluster version 4. */
+  readonly basis?: LimitBasis;
+}
+
+/** @internal The memory of one member. A figure is Infinity if the member does not know it. */
+export interface MemoryReport {
+  readonly id: number;
+  readonly incarnation: string;
+  readonly heapBytes: number;
+  readonly memoryBytes: number;
+}
+
+/** @internal The facts from which a leader has derived the limits. The log keeps them for its successors. */
+export interface LimitBasis {
+  readonly reports: readonly MemoryReport[];
+  /** Whether the leader's memory alone sets the limits, because the state was too large for a majority at its upgrade. */
+  readonly keepsOldLimit: boolean;
+  /** The members whose memory sets `heapBytes` and `stateBytes`. */
+  readonly heapNode: number;
+  readonly memoryNode: number;
 }
 
 export const NO_LIMITS: StateLimits = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity };
@@ -35,6 +55,7 @@ export type WrittenLimits = readonly [
   keys: number,
   historyBytes?: number,
   heapBytes?: number,
+  basis?: unknown,
 ];
 
 export function writtenLimits({
@@ -43,16 +64,26 @@ export function writtenLimits({
   keys,
   historyBytes = 0,
   heapBytes = Infinity,
+  basis,
 }: StateLimits): WrittenLimits {
   const written = (limit: number): number => (limit === Infinity ? 0 : limit);
   const common = [written(valueBytes), written(stateBytes), written(keys), historyBytes] as const;
+  if (basis !== undefined) return [...common, written(heapBytes), basis];
   return heapBytes === Infinity ? common : [...common, heapBytes];
 }
 
-export function limitsIn([valueBytes, stateBytes, keys, historyBytes = 0, heapBytes]: WrittenLimits): StateLimits {
+export function limitsIn([
+  valueBytes,
+  stateBytes,
+  keys,
+  historyBytes = 0,
+  heapBytes,
+  basis,
+]: WrittenLimits): StateLimits {
   const read = (written: number): number => written || Infinity;
   const common = { valueBytes: read(valueBytes), stateBytes: read(stateBytes), keys: read(keys), historyBytes };
-  return heapBytes === undefined ? common : { ...common, heapBytes };
+  const limits = heapBytes === undefined || heapBytes === 0 ? common : { ...common, heapBytes };
+  return basis === undefined ? limits : { ...limits, basis: basis as LimitBasis };
 }
 
 /** What a state machine is told with each command: the command's log position, and the version and limits in force. */

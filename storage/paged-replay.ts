@@ -3,11 +3,14 @@ import type { LogReader } from "./log-reader.js";
 import { PagedBytes } from "./paging.js";
 import type { Field, PagingOptions, Row, StoredState } from "./types.js";
 
+export const RECORDS_PER_HEAP_CHECK = 256;
+
 /** Decides which payloads stay in memory while a log is replayed: the first ones, which are also applied first. */
 export class PagedReplay {
   readonly reader: LogReader;
   readonly #options: PagingOptions;
   #bytes = 0;
+  #rows = 0;
 
   constructor(options: PagingOptions, reader: LogReader) {
     this.#options = options;
@@ -16,6 +19,7 @@ export class PagedReplay {
 
   /** Returns what to keep of a row, which no longer refers to the bytes of its segment. */
   keep(row: Row): Row {
+    if (++this.#rows % RECORDS_PER_HEAP_CHECK === 0) this.#options.checkHeap?.();
     this.#bytes += sizeOf(row);
     const isPaged = this.#bytes > this.#options.memoryBytes && this.#options.isPageable(row);
     return isPaged

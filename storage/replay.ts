@@ -3,7 +3,7 @@ import { CorruptLogError } from "./errors.js";
 import { decodeFrame, decodeHeader, findProofOfDamage, frameBytes, HEADER_BYTES } from "./format.js";
 import { type Checksum, fieldsOf, type Row } from "./types.js";
 import type { Extent } from "./log-reader.js";
-import type { PagedReplay } from "./paged-replay.js";
+import { RECORDS_PER_HEAP_CHECK, type PagedReplay } from "./paged-replay.js";
 import { decodeBase, decodeRecord, isSeal, type LogRecord } from "./records.js";
 
 interface ScannedFrame {
@@ -30,7 +30,13 @@ export interface ScannedSegment {
  * Reads a segment up to its first bad record. That record is a torn tail unless a later one proves that it was durable.
  * @throws CorruptLogError, FormatTooNewError
  */
-export function scanSegment(file: string, bytes: Buffer, sequence: number, check: Checksum): ScannedSegment {
+export function scanSegment(
+  file: string,
+  bytes: Buffer,
+  sequence: number,
+  check: Checksum,
+  checkHeap?: () => void,
+): ScannedSegment {
   const { version, salt } = decodeHeader("segment", file, bytes, sequence);
   const frames: ScannedFrame[] = [];
   let end = HEADER_BYTES;
@@ -49,6 +55,7 @@ export function scanSegment(file: string, bytes: Buffer, sequence: number, check
     } else {
       frames.push({ offset: end, payload: frame.payload });
       ({ end, syncedEnd } = frame);
+      if (frames.length % RECORDS_PER_HEAP_CHECK === 0) checkHeap?.();
     }
   }
   if (frames.length === 0) throw new CorruptLogError(file, HEADER_BYTES, "it has no first record");

@@ -79,7 +79,7 @@ export async function survey(
   for (const sequence of names.segments) {
     const expected = ((segments.at(-1) ?? oldSegments.at(-1))?.number ?? sequence - 1) + 1;
     const parse = (file: string, bytes: Buffer): ScannedSegment => {
-      if (sequence === expected) return scanSegment(file, bytes, sequence, check);
+      if (sequence === expected) return scanSegment(file, bytes, sequence, check, paging?.checkHeap);
       throw new CorruptLogError(directory.pathOf(segmentName(expected)), 0, "the file is missing");
     };
     const segment = await examine(directory, segmentName(sequence), sequence, parse);

@@ -93,6 +93,8 @@ export interface Storage {
 export interface PagingOptions {
   /** The most bytes of entries, and the largest snapshot, to keep in memory. */
   readonly memoryBytes: number;
+  /** @internal Called at intervals while the log is read. Its error ends the opening, and changes no file. */
+  readonly checkHeap?: (() => void) | undefined;
   /** Whether `load` may return a larger snapshot that is only in its file. */
   readonly streamsSnapshot: boolean;
   /** Whether `load` may return this row with `PagedBytes` in place of its last field. */

@@ -430,6 +430,32 @@ tests:
           - exp_labels: { severity: warning, job: kvraft, group: kv }
             exp_annotations:
               summary: "Group kv is over 80 % full. Delete keys, or raise maxStateBytes or maxKeys."
+  - name: KvraftNodeTooSmall
+    interval: 1m
+    input_series:
+      - series: 'kvraft_node_too_small{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftNodeTooSmall, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftNodeTooSmall
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "a is too small for group kv. Give it more heap or memory, as kvraft status says."
+  - name: KvraftStoreKeepsOldLimit
+    interval: 1m
+    input_series:
+      - series: 'kvraft_store_keeps_old_limit{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftStoreKeepsOldLimit, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftStoreKeepsOldLimit
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "Group kv is too large for a majority of its voters. Give the smaller nodes more memory, or delete keys."
   - name: KvraftHistoryEvicted
     interval: 1m
     input_series:

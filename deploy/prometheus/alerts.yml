@@ -129,6 +129,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} is over 80 % full. Delete keys, or raise maxStateBytes or maxKeys."
+      - alert: KvraftNodeTooSmall
+        expr: kvraft_node_too_small == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is too small for group {{ $labels.group }}. Give it more heap or memory, as kvraft status says."
+      - alert: KvraftStoreKeepsOldLimit
+        expr: max by (job, group) (kvraft_store_keeps_old_limit) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} is too large for a majority of its voters. Give the smaller nodes more memory, or delete keys."
       - alert: KvraftHistoryEvicted
         expr: increase(kvraft_etcd_evicted_revisions_total[15m]) > 0
         labels: { severity: warning }

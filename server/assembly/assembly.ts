@@ -19,7 +19,7 @@ import type { ResolvedNode } from "../config/config.js";
 import { connectionLimitsOf } from "../config/connection-limits.js";
 import { descriptorLimit } from "../config/descriptors.js";
 import { USERS_GROUP } from "../config/settings.js";
-import { stateLimitsOf } from "../config/state-limits.js";
+import { memoryOf, stateLimitsOf } from "../config/state-limits.js";
 import { addServices } from "../deprecated-options.js";
 import type { GroupClient } from "../group/client.js";
 import { clusterViewOf } from "../group/cluster-view.js";
@@ -34,6 +34,7 @@ import { GROUP_START_CHECK_MS } from "../membership/group-starts.js";
 import { Joining } from "../membership/joining.js";
 import type { JoiningCluster } from "../membership/joining-options.js";
 import { needsListing } from "../membership/member-state.js";
+import { MEMORY_POLL_MS, MemoryReports } from "../membership/memory-reports.js";
 import { System } from "../membership/system.js";
 import { SystemState } from "../membership/system-state.js";
 import { serveHttp, type HttpServer } from "../monitoring/http.js";
@@ -101,6 +102,7 @@ export class Assembly implements NodeParts {
   readonly #clusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
   #peers: Peers | undefined;
   #connectionBudget: ConnectionBudget | undefined;
+  #memoryReports: MemoryReports | null = null;
   #ownClients: OwnClients | undefined;
   readonly metrics: NodeMetrics | undefined;
   /** Aborted by close(). */
@@ -226,6 +228,7 @@ export class Assembly implements NodeParts {
       const { clock } = this.runtime;
       this.system.starts.update();
       this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
+      if (hasPort) this.#memoryReports = MemoryReports.start(this);
       const clientFlags = clientFlagsOf(this.options);
       const joining = new Joining({
         identity,
@@ -234,6 +237,7 @@ export class Assembly implements NodeParts {
         admission,
         cluster: this.#joiningCluster(),
         clientFlags: clientFlags(true),
+        memory: memoryOf(config, this.runtime),
         measure: () => measureCapacity(config, this.runtime, files.reserve.disk, identity.directory),
         clock,
         logger,
@@ -273,6 +277,7 @@ export class Assembly implements NodeParts {
     const { config, etcd, files, runtime, system, users } = this;
     const { isPersistent } = this.identity;
     const onFatal = (error: unknown): void => this.#onFatal(error);
+    const reports = this.#memoryReports;
     const stored = isPersistent ? [...this.groups.values()] : [];
     return [
       ...Array.from(this.groups.values(), ({ name, integrity }) => ({
@@ -289,6 +294,7 @@ export class Assembly implements NodeParts {
       ]),
       etcd && { name: "learning the peers' etcd URLs", run: () => etcd.refreshMembers(), everyMs: ETCD_MEMBERS_MS },
       hasPort && { name: "beginning a group", run: () => system.starts.check(), everyMs: GROUP_START_CHECK_MS },
+      reports && { name: "learning the members' memory", run: () => reports.poll(), everyMs: MEMORY_POLL_MS },
       { name: "changing the members", run: (signal) => system.start(signal), onFatal },
       hasPort && { name: "storing the previous secret's keys", run: () => this.rotation.start() },
       hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },

@@ -3,6 +3,7 @@
 
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
+import { checkHeap, HeapTooSmallError } from "../../runtime/index.js";
 import { concatBytes, decode, encode, Internal, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SINCE, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import { clusterTag, FIRST_RULES } from "../../service/internal.js";
@@ -30,11 +31,16 @@ const PROGRESS_KEY = "/.last";
 const PIECE_BYTES = 1 << 20;
 const NO_DATA = new Uint8Array(0);
 
-/** Applies a group's snapshot and log. @throws BackupFileError if this release cannot. */
+/** Applies a group's snapshot and log. @throws BackupFileError if this release cannot; HeapTooSmallError */
 async function replay<C, R>(group: BackupGroup, sessions: Sessions<C, R>): Promise<Sessions<C, R>> {
   try {
-    if (group.snapshot !== null) await sessions.restore(new SnapshotChunks(group.snapshot));
+    if (group.snapshot !== null) {
+      const chunks = new SnapshotChunks(group.snapshot);
+      chunks[Internal.checkHeap] = checkHeap;
+      await sessions.restore(chunks);
+    }
     for (const [i, [term, type, data]] of group.entries.entries()) {
+      checkHeap();
       if (type === EntryType.command) sessions.apply(decode(data) as Entry<C>, { index: group.index + 1 + i, term });
     }
     return sessions;
@@ -52,7 +58,8 @@ export function unlessMalformed<T>(name: string, read: () => T): T {
   }
 }
 
-function unreadable(name: string, cause: unknown): BackupFileError {
+function unreadable(name: string, cause: unknown): Error {
+  if (cause instanceof HeapTooSmallError) return cause;
   const { message } = cause as Error;
   const why = `group "${name}" of the backup cannot be read: ${message}`;
   // The checksums have passed, so a broken invariant that names no damage means a format that this release does not know.

@@ -32,6 +32,14 @@ const ENTRY_HEAP_BYTES = 256;
 const MIN_ENTRY_BYTES = 32;
 const KEPT_LOG_BYTES = 8 << 20;
 
+/** Returns the size of a node's heap, and the memory that it may use. A figure that is not known is Infinity. */
+export function memoryOf(
+  { maxMemoryBytes }: Config,
+  { heapBytes = Infinity, memoryBytes = Infinity }: Heap,
+): Required<Heap> {
+  return { heapBytes, memoryBytes: maxMemoryBytes ?? memoryBytes };
+}
+
 function shareOf({ groups }: Config, { heapBytes = Infinity }: Heap): number {
   return Math.max(heapBytes - RESERVED_BYTES, heapBytes / 4) / Math.max(1, groups.length);
 }
@@ -101,6 +109,15 @@ export function memoryCapacityOf(config: Config, heap: Heap): MemoryCapacity {
     heapBytes: count * Math.floor(Math.min(heapBytes, shareOf(config, heap))),
     historyBytes: count * historyBytes,
   };
+}
+
+/** Returns what the node's own memory holds of one group: the default limits, or more if `maxStateBytes` says so. */
+export function groupCapacityOf(config: Config, heap: Heap): MemoryCapacity {
+  const given = memoryCapacityOf(config, heap);
+  const byDefault = memoryCapacityOf({ ...config, maxStateBytes: undefined }, heap);
+  const share = (limit: keyof MemoryCapacity): number =>
+    Math.max(given[limit], byDefault[limit]) / Math.max(1, config.groups.length);
+  return { stateBytes: share("stateBytes"), heapBytes: share("heapBytes"), historyBytes: share("historyBytes") };
 }
 
 export interface LogLimits {

@@ -15,6 +15,7 @@ import type { DurableStorage, Storage } from "../../storage/index.js";
 import type { AuditLog } from "../audit/audit-log.js";
 import { auditLeases } from "../audit/lease-revocations.js";
 import { auditShards } from "../audit/shard-calls.js";
+import { groupCapacityOf } from "../config/state-limits.js";
 import { AnswerCounter } from "../monitoring/answer-counter.js";
 import { GroupWatch, type GroupWatcher } from "../monitoring/observer.js";
 import { forwarding } from "../peers/forward.js";
@@ -235,7 +236,8 @@ export class Group {
 
   status(): GroupStatus {
     const { failure, kv, service } = this;
-    const { state } = this.#options;
+    const { state, runtime } = this.#options;
+    const capacity = state.kind === "kv" ? groupCapacityOf(state.settings, runtime) : undefined;
     const { read, write } = this.#answered;
     const isMeasured = kv !== null && this.#options.observer !== undefined;
     return {
@@ -247,7 +249,7 @@ export class Group {
       ...(state.kind === "custom" && { newestRules: state.settings.rules ?? 1 }),
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
       disk: this.#durable && diskStatus(this.#durable, this.#options.storage?.dir as string),
-      store: kv && storeStatus(kv.status()),
+      store: kv && storeStatus(kv.status(), capacity),
       ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
       answered: isMeasured ? { reads: read.figures(), writes: write.figures() } : null,
     };

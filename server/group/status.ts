@@ -1,7 +1,8 @@
 import { maxBytesOf, type KVServer, type KVServerStatus } from "../../kvraft/internal.js";
 import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
-import type { GroupStatus, ShardingStatus } from "../protocol/status.js";
+import type { MemoryCapacity } from "../config/state-limits.js";
+import type { GroupStatus, ShardingStatus, StoreStatus } from "../protocol/status.js";
 
 /** Returns the fields of a group's status that come from its replicated log. */
 export function replicaStatus(
@@ -33,11 +34,35 @@ export function diskStatus(durable: DurableStorage, dir: string): GroupStatus["d
   return { ...durable.stats(), dir, recovered: describeRecovery(durable.recovery) };
 }
 
-export function storeStatus(status: KVServerStatus): GroupStatus["store"] {
+export function storeStatus(status: KVServerStatus, capacity?: MemoryCapacity): GroupStatus["store"] {
   const { keys, bytes, heapBytes, historyBytes, limits, revision, sessions } = status;
   const orNull = (limit: number): number | null => (limit === Infinity ? null : limit);
   const maxBytes = orNull(maxBytesOf(status));
-  return { keys, maxKeys: orNull(limits.keys), bytes, maxBytes, heapBytes, historyBytes, revision, sessions };
+  const sizes = { keys, maxKeys: orNull(limits.keys), bytes, maxBytes, heapBytes, historyBytes, revision, sessions };
+  return { ...sizes, ...(capacity && ownMemoryOf(status, capacity)), ...originOfLimit(status) };
+}
+
+function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<StoreStatus, "ownMemory"> {
+  if (capacity.stateBytes === Infinity) return {};
+  // The leader decides how much history every replica must keep, so any excess takes the room of keys.
+  const history = Math.min(status.historyBytes, status.limits.historyBytes ?? 0);
+  const excess = Math.max(0, history - capacity.historyBytes);
+  const byHeap = (status.heapBytes + excess) / capacity.heapBytes;
+  const byMemory = (status.bytes + excess) / capacity.stateBytes;
+  return { ownMemory: { fullness: Math.max(byHeap, byMemory), kind: byHeap >= byMemory ? "heap" : "memory" } };
+}
+
+function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | "keepsOldLimit"> {
+  const { basis, heapBytes, stateBytes } = status.limits;
+  if (basis === undefined) return {};
+  const kept = basis.keepsOldLimit ? { keepsOldLimit: true as const } : {};
+  // Only the default limits bound the heap.
+  if (heapBytes === undefined) return kept;
+  const isByHeap = maxBytesOf(status) < stateBytes;
+  return {
+    ...kept,
+    limitedBy: isByHeap ? { node: basis.heapNode, kind: "heap" } : { node: basis.memoryNode, kind: "memory" },
+  };
 }
 
 export function shardingStatus(server: NodeShardServer): ShardingStatus {

@@ -1,4 +1,4 @@
-import { poll, type Disk, type Runtime } from "../../runtime/index.js";
+import { Internal, poll, type Disk, type Runtime } from "../../runtime/index.js";
 import { DeferredStorage, Directory, DiskFullError, openStorage } from "../../storage/index.js";
 import type { DurableStorage, LogWitness, PagingOptions, StorageHealth, StoredState } from "../../storage/index.js";
 import type { Logger } from "../../transport/index.js";
@@ -103,7 +103,7 @@ export class GroupStorage {
       upgrade,
       disk,
       onHealth,
-      paging,
+      paging: paging && { ...paging, checkHeap: runtime[Internal.checkHeap] },
       lineageBarrier: () => this.lineage.save(),
     });
     const recovered = describeRecovery(durable.recovery);

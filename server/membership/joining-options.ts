@@ -8,7 +8,7 @@ import { diskFullGuard } from "../identity/admission.js";
 import type { AdmissionFilter } from "../identity/admission.js";
 import type { Identity } from "../identity/identity.js";
 import type { Peers } from "../peers/peers.js";
-import type { Capacity, Self } from "../protocol/standing.js";
+import type { Capacity, Self, Standing } from "../protocol/standing.js";
 
 /** The replicated state that `Joining` reads and changes. */
 export interface JoiningCluster {
@@ -34,6 +34,7 @@ export interface JoiningOptions {
   readonly admission: AdmissionFilter;
   readonly cluster: JoiningCluster;
   readonly measure: () => Promise<Capacity>;
+  readonly memory?: Standing["memory"];
   /** The settings that a suggested command needs to connect to the cluster from this machine. */
   readonly clientFlags?: ClientFlags;
   readonly clock: Clock;

@@ -285,7 +285,7 @@ export class Joining {
   }
 
   #standing(caller: number): Standing {
-    const { identity, config, cluster } = this.#options;
+    const { identity, config, cluster, memory } = this.#options;
     const { memberIncarnation: incarnation, instanceId, state } = identity;
     const lists = this.#lists;
     return {
@@ -297,6 +297,7 @@ export class Joining {
       isLeading: cluster.logs.some((log) => log.getState().isLeader),
       isAdmitted: takesPart(state),
       isWaiting: mayBeAdded(state),
+      ...(memory && { memory }),
       hasJoined: addedAt(state) !== null,
       clusterVersion: cluster.version(),
       known: identity.incarnationOf(caller),

@@ -11,6 +11,7 @@ import { FULL, fullness, NEARLY_FULL, type StoreStatus } from "../protocol/store
 import { OPEN_DEFAULT_NOTICE } from "../users/users.js";
 import { bytes, count, percent } from "./figures.js";
 import type { Health } from "./health.js";
+import { MORE_OF, oldLimitWarnings, smallNodeWarnings } from "./memory-findings.js";
 import type { Sample } from "./rates.js";
 import { problemLines } from "./verdict.js";
 
@@ -34,6 +35,7 @@ export function findingsOf(health: Health): Finding[] {
     ...outage,
     ...[...newestStores(samples)].flatMap(([name, store]) => [
       ...capacityOf(name, store),
+      ...oldLimitWarnings(name, store),
       ...historyFindings(samples, name),
     ]),
     ...conflictsOf(samples),
@@ -42,7 +44,13 @@ export function findingsOf(health: Health): Finding[] {
     ...samples.flatMap(({ status }) =>
       status === null
         ? []
-        : [...spaceOf(status), ...connectionsOf(status), ...keptFilesOf(status), ...versionNotes(status)],
+        : [
+            ...smallNodeWarnings(status),
+            ...spaceOf(status),
+            ...connectionsOf(status),
+            ...keptFilesOf(status),
+            ...versionNotes(status),
+          ],
     ),
     ...warnings.map((text): Finding => ({ severity: "warning", text })),
     ...rotationNotes(samples),
@@ -108,7 +116,7 @@ function conflictsOf(samples: readonly Sample[]): Finding[] {
 function capacityOf(name: string, store: StoreStatus): Finding[] {
   const fraction = fullness(store);
   if (fraction < NEARLY_FULL) return [];
-  const { keys, maxKeys, maxBytes } = store;
+  const { keys, maxKeys, maxBytes, limitedBy } = store;
   const isByKeys = keys / (maxKeys ?? Infinity) === fraction;
   const room = (maxBytes ?? Infinity) - store.bytes;
   const isFull =
@@ -118,7 +126,11 @@ function capacityOf(name: string, store: StoreStatus): Finding[] {
     : `${bytes(store.bytes)} of ${bytes(maxBytes ?? 0)}`;
   const usage = name === "kv" ? '"kvraft usage"' : `"kvraft usage --group ${name}"`;
   const limit = isByKeys ? "maxKeys" : "maxStateBytes or the memory";
-  const advice = `run ${usage} to find keys to delete, or raise ${limit} on every node`;
+  const remedy =
+    isByKeys || limitedBy === undefined
+      ? `raise ${limit} on every node`
+      : `give node ${limitedBy.node}, and every node as small, ${MORE_OF[limitedBy.kind]}`;
+  const advice = `run ${usage} to find keys to delete, or ${remedy}`;
   return isFull
     ? [{ severity: "error", text: `group ${name}: the store is full (${used}), so it refuses new data`, advice }]
     : [{ severity: "warning", text: `group ${name}: the store is ${percent(fraction)} full (${used})`, advice }];

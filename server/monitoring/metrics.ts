@@ -6,6 +6,7 @@ import { RELEASE } from "../config/release.js";
 import { isLoneFounder } from "../membership/lone-founders.js";
 import { ERROR_REASONS, reportingErrors } from "../protocol/request-errors.js";
 import { fullness, NEARLY_FULL, notReady } from "../protocol/status.js";
+import { isTooSmall } from "../protocol/store-status.js";
 import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus } from "../protocol/status.js";
 import type { NodeCredentials } from "../users/node-credentials.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
@@ -93,6 +94,18 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   kvraft_store_nearly_full: [
     "1 while the store is at least 80 % full; writes fail when it is full",
     (group) => group.store && (fullness(group.store) >= NEARLY_FULL ? 1 : 0),
+  ],
+  kvraft_store_memory_fullness: [
+    "size of the store as a fraction of what this node's own memory holds safely",
+    (group) => group.store?.ownMemory?.fullness ?? null,
+  ],
+  kvraft_node_too_small: [
+    "1 while the store nearly fills this node's memory, and its limits do not protect the node",
+    (group) => group.store && (isTooSmall(group.store) ? 1 : 0),
+  ],
+  kvraft_store_keeps_old_limit: [
+    "1 while only the leader's memory limits the store, because it was too large for a majority at its upgrade",
+    (group) => group.store && (group.store.keepsOldLimit ? 1 : 0),
   ],
   kvraft_sessions: ["client sessions", (group) => group.store?.sessions ?? null],
   kvraft_has_shard_map: ["1 in the group with the shard map", ({ sharding }) => (sharding ? +sharding.hasMap : null)],

@@ -32,6 +32,8 @@ export interface Standing {
   readonly isWaiting: boolean;
   /** Present while the node `isWaiting`. Release 0.2.0 omits it. */
   readonly capacity?: Capacity;
+  /** The size of the node's heap, and the memory that it may use. Releases before 0.4.0 omit it. */
+  readonly memory?: { readonly heapBytes: number; readonly memoryBytes: number };
   /** Whether the node became a member by being added, and not by bootstrapping. */
   readonly hasJoined: boolean;
   readonly clusterVersion: number;

@@ -13,7 +13,18 @@ export interface StoreStatus {
   readonly historyBytes: number;
   readonly revision: number;
   readonly sessions: number;
+  /**
+   * The store's size as a fraction of what this node's heap or memory holds safely, whichever is scarcer. It can exceed 1.
+   * Releases before 0.4.0 omit this and the next two fields.
+   */
+  readonly ownMemory?: { readonly fullness: number; readonly kind: "heap" | "memory" };
+  /** The node whose heap or memory sets `maxBytes`. It is absent if `maxStateBytes` does, and below cluster version 4. */
+  readonly limitedBy?: { readonly node: number; readonly kind: "heap" | "memory" };
+  /** Present while only the leader's memory limits the store, because it was too large for a majority at its upgrade. */
+  readonly keepsOldLimit?: true;
 }
+
+export type MemoryKind = NonNullable<StoreStatus["ownMemory"]>["kind"];
 
 /** Returns how full a store is, from 0 to 1, by bytes or by keys, whichever is closer to its limit. */
 export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): number {
@@ -25,3 +36,12 @@ export const NEARLY_FULL = 0.8;
 
 /** A store refuses a write before it reaches its limit of bytes, so it counts as full from this fraction of them on. */
 export const FULL = 0.99;
+
+/** Machines of one type report slightly different memory, so a node counts as smaller only beyond this factor. */
+const TOLERANCE = 1.05;
+
+/** Whether the node's own memory is nearly full, and the store's limits do not protect it. */
+export function isTooSmall(store: StoreStatus): boolean {
+  const own = store.ownMemory?.fullness ?? 0;
+  return own >= NEARLY_FULL && own > TOLERANCE * Math.min(1, fullness(store));
+}

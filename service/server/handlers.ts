@@ -28,7 +28,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #state: Sessions<C, R>;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #upgrader: Upgrader;
-  readonly #proposer: Proposer<C, R>;
+  readonly proposer: Proposer<C, R>;
   readonly #registrar: Registrar<C, R>;
   readonly #batcher: ProposalBatcher<C, R>;
   readonly #queries: QueryHandler<Q, A>;
@@ -48,7 +48,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.#state = parts.state;
     this.#rsm = parts.rsm;
     this.#upgrader = parts.upgrader;
-    this.#proposer = proposer;
+    this.proposer = proposer;
     this.#registrar = new Registrar({ ...parts, proposer, maxSessions });
     parts.rsm.log.onStateChange(() => this.#registrar.queue.callAll());
     this.#batcher = new ProposalBatcher(proposer, isBatching ? runtime.atTurnEnd : undefined);
@@ -90,7 +90,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
   readonly #checkAccess: SharedStep<C, Q> = (request, proceed) => {
     // A guard may read the state, so the request waits until that is readable.
     if (this.#options.guard && !this.isReadable()) return this.whenReadable(() => this.#checkAccess(request, proceed));
-    return this.#proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
+    return this.proposer.refuseUnlessLeader() ?? this.authorize(request) ?? proceed(request);
   };
 
   /** The leader or the caller's permissions may change while the host holds a write. */
@@ -117,7 +117,7 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
     this.host.throttle?.(write.calls)?.then(() => proceed(write)) ?? proceed(write);
 
   readonly #answerEarly: Step<Read<Q>> = (read, proceed) => {
-    if (!this.#rsm.isBacklogged || this.#proposer.refuseUnlessLeader() !== null) return proceed(read);
+    if (!this.#rsm.isBacklogged || this.proposer.refuseUnlessLeader() !== null) return proceed(read);
     return this.#queries.handleEarly(read)?.then((reply) => reply ?? proceed(read)) ?? proceed(read);
   };
 
@@ -165,11 +165,11 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   #register(args: unknown, caller: Caller | undefined): Reply | Promise<Reply> {
     const [token] = parseFields(args, REGISTER) as [string];
-    return this.#proposer.refuseUnlessLeader() ?? this.#registrar.register(token, caller?.name ?? "");
+    return this.proposer.refuseUnlessLeader() ?? this.#registrar.register(token, caller?.name ?? "");
   }
 
   async #endSession(args: unknown): Promise<Reply> {
-    const proposer = this.#proposer;
+    const proposer = this.proposer;
     const [session, token] = parseFields(args, END_SESSION) as [number, string];
     // A client's probe for the leader needs no log entry: see failover.ts.
     if (session === NO_SESSION[0]) {
@@ -210,12 +210,12 @@ export class Handlers<C, R, Q, A> implements Leader<Q, A> {
 
   /** A restore or a rebuild takes long, so a server that could not answer afterwards redirects the client at once. */
   whenReadable(reply: () => Reply | Promise<Reply>): Reply | Promise<Reply> {
-    const refuse = (): Reply | null => (this.#rsm.isRestoring ? this.#proposer.refuseUnlessLeader() : null);
+    const refuse = (): Reply | null => (this.#rsm.isRestoring ? this.proposer.refuseUnlessLeader() : null);
     return this.#rsm[Internal.access].whenReadable<Reply>(reply, { refuse, onError: this.#onError });
   }
 
   confirm(): Promise<Reply | null> {
-    const proposer = this.#proposer;
+    const proposer = this.proposer;
     return this.#options.readMode === "log" ? proposer.propose([EntryKind.pass], () => null) : proposer.passBarrier();
   }
 

@@ -27,6 +27,8 @@ export interface ProposerOptions<C, R> {
 }
 
 export class Proposer<C, R> {
+  /** Replaces the fixed limits. It may build on those in force, so a new leader applies its log before it proposes anything. */
+  limitPolicy: (() => StateLimits) | undefined;
   readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #log: ReplicatedLog;
   readonly #options: ProposerOptions<C, R>;
@@ -34,6 +36,8 @@ export class Proposer<C, R> {
   #settingsTerm = 0;
   #settingsVersion = 0;
   #settingsAtMs = 0;
+  #caughtUpTerm = 0;
+  #catchingUp: Promise<unknown> | undefined;
   /** The latest time seen in the log, and the local time at which it was seen. */
   #logTimeMs = 0;
   #logTimeSeenMs = 0;
@@ -82,20 +86,54 @@ export class Proposer<C, R> {
       // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
       return upgrader.begin().then(() => this.#submit(entry, isFirst));
     }
-    const now = clock.now();
     const { term } = this.#log.getState();
-    const isLate = isFirst && now - this.#settingsAtMs >= idleMs * TIME_FRACTION;
-    const { clusterVersion } = state;
-    const hasNewLimits = clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
-    if (term !== this.#settingsTerm || hasNewLimits || isLate) {
-      this.#settingsTerm = term;
-      this.#settingsVersion = clusterVersion;
-      this.#settingsAtMs = now;
-      const written = writtenLimits(limitsUnder(clusterVersion, limits));
-      const settings = [EntryKind.settings, Math.floor(this.logTime()), ...written] as const;
-      this.#rsm.submit(settings).catch(() => {});
-    }
+    if (this.limitPolicy !== undefined && term !== this.#caughtUpTerm)
+      return this.#catchUp().then(() => this.#submit(entry, isFirst));
+    const isLate = isFirst && clock.now() - this.#settingsAtMs >= idleMs * TIME_FRACTION;
+    const hasNewLimits = state.clusterVersion !== this.#settingsVersion && limits.heapBytes !== undefined;
+    if (term !== this.#settingsTerm || hasNewLimits || isLate) this.#submitSettings().catch(() => {});
     return this.#rsm.submit(entry);
+  }
+
+  /** The limits that this server puts into force if it leads. */
+  get limits(): StateLimits {
+    const { limits, state } = this.#options;
+    return limitsUnder(state.clusterVersion, this.limitPolicy?.() ?? limits);
+  }
+
+  /** Resolves once the limits of `limitPolicy` are in force, without waiting for a write. Rejects as `Rsm.submit` does. */
+  async updateLimits(): Promise<void> {
+    const textOf = (limits: StateLimits): string => JSON.stringify(writtenLimits(limits));
+    for (let isWoken = false; ;) {
+      if (this.#log.getState().term !== this.#caughtUpTerm) await this.#catchUp();
+      // A caller of `drained` must submit an entry, because that wakes the next one.
+      if (!isWoken && textOf(this.limits) === textOf(this.#options.state.limits)) return;
+      try {
+        await this.#submitSettings();
+        isWoken = false;
+      } catch (error) {
+        if (!(error instanceof OverloadedError)) throw error;
+        await this.#rsm.drained();
+        isWoken = true;
+      }
+    }
+  }
+
+  /** Resolves once the entries of earlier leaders are applied. Concurrent callers share one read barrier, and keep their order. */
+  #catchUp(): Promise<unknown> {
+    const { term } = this.#log.getState();
+    this.#catchingUp ??= this.#rsm
+      .read(() => (this.#caughtUpTerm = term))
+      .finally(() => (this.#catchingUp = undefined));
+    return this.#catchingUp;
+  }
+
+  #submitSettings(): Promise<Results> {
+    const { clock, state } = this.#options;
+    this.#settingsTerm = this.#log.getState().term;
+    this.#settingsVersion = state.clusterVersion;
+    this.#settingsAtMs = clock.now();
+    return this.#rsm.submit([EntryKind.settings, Math.floor(this.logTime()), ...writtenLimits(this.limits)]);
   }
 
   /** Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions. */

@@ -9,6 +9,7 @@ import {
   assert,
   CALL_OPTIONS,
   checkOptions,
+  HeapTooSmallError,
   Internal,
   InvalidArgumentError,
   Queue,
@@ -309,6 +310,7 @@ export class Rsm<E, R> {
 
   #onRunEnded(): void {
     this.#slices.onRunEnded(this.#lastApplied);
+    if (this.#slices.isLoading && this.log.lag?.().isCurrent !== false) this.#slices.isLoading = false;
     this.#compaction.snapshotIfCaughtUp();
     this[Internal.onApplied]?.();
   }
@@ -328,8 +330,12 @@ export class Rsm<E, R> {
       throw failed(`restore ${name}`, cause);
     };
     this[Internal.access].endViews();
+    this.#slices.isLoading = true;
     this.#compaction.onRestore(index, data.length);
-    const restore = (chunks: SnapshotChunks): void | Promise<void> => this.#machine.restore(chunks, index);
+    const restore = (chunks: SnapshotChunks): void | Promise<void> => {
+      chunks[Internal.checkHeap] = this.#runtime[Internal.checkHeap];
+      return this.#machine.restore(chunks, index);
+    };
     if (!data.isInMemory) {
       const opened = openChunks(data, this.#runtime, this.#machine[Internal.streamsRestore] === true);
       // A server that stops closes the file.
@@ -439,7 +445,8 @@ function copyIn(message: ApplyMsg & { type: "snapshot" }): StateCopy {
   return { index: message.index, data: message.data ?? new SnapshotBlob([message.snapshot]) };
 }
 
-function failed(what: string, cause: unknown): StateMachineError {
+function failed(what: string, cause: unknown): Error {
+  if (cause instanceof HeapTooSmallError) return cause;
   const why = cause instanceof Error ? cause.message : String(cause);
   return new StateMachineError(`the state machine failed to ${what}: ${why}`, cause);
 }

@@ -2,7 +2,7 @@
 
 import { checkOptions, ignoreExpected, type TimerHandle } from "../../runtime/index.js";
 import type { Service } from "../../labrpc/internal.js";
-import { HANDLERS, limitsUnder, NO_LIMITS, SINCE } from "../../service/internal.js";
+import { HANDLERS, SINCE } from "../../service/internal.js";
 import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from "../../kvraft/internal.js";
 import type { KVServerOptions, KVServerStatus } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
@@ -147,7 +147,7 @@ export class ShardServer extends KVServerBase {
     const { enrollment, mapOf, hasPlainData, usage } = this.group;
     usage.refresh();
     // The log learns this leader's limits only with the next write, which a group that waits for a shard may never get.
-    const limits = limitsUnder(this.versions.cluster, this.#options.limits ?? NO_LIMITS);
+    const { limits } = this[HANDLERS].proposer;
     const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
     const freeDiskBytes = this.#host.diskRoom();
     return {

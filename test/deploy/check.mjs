@@ -103,7 +103,7 @@ async function systemd() {
   assert.ok(isFinal(removed), `systemd would restart a removed node, which exits with ${removed}`);
   assert.equal(String(removed), unit.SuccessExitStatus);
   assert.equal(await (await start(host, { KVRAFT_MYID: id })).exited(), removed, "after a reboot");
-  assert.equal(unit.RestartPreventExitStatus, String(removed), "every other end is unplanned");
+  assert.equal(unit.RestartPreventExitStatus, `${removed} 8`, "a restart may cure all but a heap that is too small");
   await stopAll(nodes);
 }
 

@@ -73,6 +73,8 @@ export const Exit = {
   output: 6,
   /** This node was removed from the cluster. A supervisor should not restart it. */
   removed: 7,
+  /** The data does not fit into the heap. A supervisor should not restart the node with the same one. */
+  heap: 8,
   /** An unexpected error in kvraft itself. */
   bug: 70,
 } as const;
@@ -86,7 +88,8 @@ Exit codes:
   4  a node refused the connection or the request
   5  this node cannot run because of its data directory, disk or port
   6  the command succeeded, but its output could not be written
-  7  this node was removed from the cluster`;
+  7  this node was removed from the cluster
+  8  the data does not fit into the heap; raise --max-old-space-size in NODE_OPTIONS`;
 
 export const EXIT_OF: Readonly<Record<string, number>> = {
   CONFIG: Exit.usage,
@@ -117,6 +120,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   NODE_NOT_JOINING: Exit.refused,
   NODE_TOO_SMALL: Exit.refused,
   SUPERSEDED: Exit.refused,
+  HEAP_TOO_SMALL: Exit.heap,
   REMOVED: Exit.removed,
   NOT_A_MEMBER: Exit.node,
   BUSY: Exit.unavailable,

@@ -183,7 +183,7 @@ export class Crew {
     const serve = ["serve", ...this.#flags, "--config", nodeFile(directory, id)];
     const supervisor = new Supervisor({
       command: [process.execPath, ...process.execArgv, script as string, ...serve],
-      finalCodes: [Exit.usage, Exit.removed],
+      finalCodes: [Exit.usage, Exit.removed, Exit.heap],
       logFile: join(directory, `node-${id}.log`),
       onReady: ({ address, http, etcd }, pid) => {
         const ports = `${address}  http://${http}${etcd === undefined ? "" : `  etcd ${etcd}`}`;

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { nonEmpty, setting, withDeprecatedNames } from "../../../runtime/index.js";
+import { HeapTooSmallError, nonEmpty, setting, withDeprecatedNames } from "../../../runtime/index.js";
 import { resolveNode, type ResolvedNode } from "../../../server/config/config.js";
 import { CREDENTIAL_SETTINGS } from "../../../server/config/credential-files.js";
 import { nodeSettings, type NodeConfig } from "../../../server/config/settings.js";
@@ -130,17 +130,18 @@ async function untilStopped(
   const exitCode = await new Promise<number>((resolve) => {
     void stopRequest.then(() => resolve(Exit.ok));
     // A node that has lost a group is of little use, so exit. A restart recovers whatever is recoverable.
-    node.on("error", () => resolve(Exit.node));
+    node.on("error", (error) => resolve(error instanceof HeapTooSmallError ? Exit.heap : Exit.node));
     node.on("removed", () => resolve(Exit.removed));
   });
+  // A supervisor must not restart such a node, however it has ended.
+  const isFinal = exitCode === Exit.removed || exitCode === Exit.heap;
   // This timer outlasts `close`, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
   const deadline = setTimeout(() => {
     logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
-    // A supervisor must not restart a removed node, however it has ended.
-    process.exit(exitCode === Exit.removed ? exitCode : Exit.node);
+    process.exit(isFinal ? exitCode : Exit.node);
   }, closeTimeoutMs + GRACE_MS).unref();
   await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS }).catch((err: unknown) => {
-    if (exitCode !== Exit.removed) throw err;
+    if (!isFinal) throw err;
     logger.error({ err }, "closing has failed");
   });
   if (isLookingUp()) {

@@ -1,0 +1,76 @@
+// Ends the loading of a state with an error just before V8 would abort the process for lack of heap.
+//
+// The size of a file says little about the heap that it needs, so the guard measures. Garbage must not count, so it collects that
+// first. It does so only when the heap is about to overflow, and leaves any other process alone.
+
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+
+import { flaggedOldBytes, HeapTooSmallError, oldGenerationBytes } from "./heap.js";
+
+/** The heap that is left for one more step of loading, and for reporting the error. */
+const MARGIN_BYTES = 2 << 20;
+/** V8 begins to count futile collections a little above this fraction of the heap. */
+const NEAR_FRACTION = 3 / 4;
+/** A collection must leave this fraction of the heap for further loading, or the next one would follow at once. */
+const MIN_FREE_FRACTION = 0.002;
+/** V8 reserves three semi-spaces for the young generation, of which the "new space" has two. */
+const YOUNG_PER_NEW_SPACE = 3 / 2;
+
+type Collect = (options?: { type: "minor" }) => void;
+
+let collect: Collect | undefined;
+let flags: string | undefined;
+let leastLimit: number | undefined;
+let youngBytes = 0;
+
+const nodeFlags = (): string => (flags ??= [process.env.NODE_OPTIONS, ...process.execArgv].join(" "));
+
+/** Returns the size of this process's old generation, or a little less. */
+export function heapBytesOfProcess(): number {
+  return oldGenerationBytes(getHeapStatistics().heap_size_limit, nodeFlags());
+}
+
+/** Call it between the steps of loading a state. @throws HeapTooSmallError if the heap is full of live objects. */
+export function checkHeap(): void {
+  if (getHeapStatistics().total_heap_size < (leastLimit ??= heapBytesOfProcess()) / 2) return;
+  const { taken, limit } = measure();
+  if (taken < limit * NEAR_FRACTION) return;
+  collect ??= exposeCollector();
+  if (taken < limit - MARGIN_BYTES) return;
+
+  const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES;
+  collect({ type: "minor" });
+  if (hasRoom()) return;
+  collect();
+  if (hasRoom()) return;
+  setFlagsFromString("--compact-on-every-full-gc");
+  collect();
+  setFlagsFromString("--no-compact-on-every-full-gc");
+  if (!hasRoom()) throw new HeapTooSmallError(limit);
+}
+
+/**
+ * Returns the limit of the old generation, and what would count against it if all young objects survived. V8 counts whole pages.
+ * Without a flag the limit is too high until the young generation has its full size, which it reaches early in a long load.
+ */
+function measure(): { readonly taken: number; readonly limit: number } {
+  let taken = 0;
+  for (const { space_name: name, space_size: size, space_used_size: used } of getHeapSpaceStatistics()) {
+    if (name === "new_space") youngBytes = Math.max(youngBytes, size * YOUNG_PER_NEW_SPACE);
+    taken += name.startsWith("new_") ? used : size;
+  }
+  const total = getHeapStatistics().heap_size_limit;
+  return { taken, limit: flaggedOldBytes(total, nodeFlags()) ?? total - youngBytes };
+}
+
+function exposeCollector(): Collect {
+  // V8 also aborts after four collections in a row that free little, and would count those of the guard.
+  setFlagsFromString("--no-detect-ineffective-gcs-near-heap-limit");
+  const { gc } = globalThis as { gc?: unknown };
+  if (typeof gc === "function") return gc as Collect;
+  setFlagsFromString("--expose-gc");
+  const exposed = runInNewContext("gc") as Collect;
+  setFlagsFromString("--no-expose-gc");
+  return exposed;
+}

@@ -1,0 +1,75 @@
+// While a node leads a key/value group, it asks its peers for their memory, and keeps the group's limits in step with the answers.
+
+import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
+import type { NodeShardServer } from "../../shards/internal.js";
+import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
+import type { NodeParts } from "../assembly/node-parts.js";
+import { memoryOf, stateLimitsOf } from "../config/state-limits.js";
+import { JOINING_SERVICE, type Standing } from "../protocol/standing.js";
+import { sharedLimits } from "./shared-limits.js";
+
+export const MEMORY_POLL_MS = 1000;
+
+type Parts = Pick<NodeParts, "id" | "config" | "groups" | "identity" | "logger" | "peers" | "runtime">;
+
+export class MemoryReports {
+  readonly #parts: Parts;
+  /** The groups that this node leads, with the reports since its election. An earlier one may be older than the logged one. */
+  readonly #led = new Map<NodeShardServer, Map<number, MemoryReport>>();
+  readonly #inBackground: SingleFlight<number | NodeShardServer>;
+
+  /** Takes over the limits of the node's key/value groups. Returns null if the runtime does not know its memory. */
+  static start(parts: Parts): MemoryReports | null {
+    const { heapBytes, memoryBytes } = memoryOf(parts.config, parts.runtime);
+    return Math.min(heapBytes, memoryBytes) === Infinity ? null : new MemoryReports(parts);
+  }
+
+  private constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#inBackground = singleFlight(reportTo(parts, "adapting the limits to the members' memory has failed"));
+    for (const { kv } of parts.groups.values()) {
+      if (kv === null) continue;
+      kv[HANDLERS].proposer.limitPolicy = () => this.#limitsOf(kv);
+      kv.raft.onStateChange(() => this.#onStateChange(kv));
+      this.#onStateChange(kv);
+    }
+  }
+
+  poll(): void {
+    if (this.#led.size === 0) return;
+    const { peers } = this.#parts;
+    for (const id of peers.ids) if (peers.isConnected(id)) this.#inBackground(id, () => this.#ask(id));
+  }
+
+  #onStateChange(server: NodeShardServer): void {
+    if (!server.raft.getState().isLeader) this.#led.delete(server);
+    else if (!this.#led.has(server)) {
+      this.#led.set(server, new Map());
+      this.poll();
+    }
+  }
+
+  async #ask(id: number): Promise<void> {
+    const standing = await this.#parts.peers.call<Standing>(id, `${JOINING_SERVICE}.Standing`, []);
+    if (standing?.memory === undefined || !standing.isAdmitted) return;
+    for (const [server, heard] of this.#led) {
+      heard.set(id, { id, incarnation: standing.incarnation, ...standing.memory });
+      if (supports(server.versions.cluster, "sharedLimits"))
+        this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
+    }
+  }
+
+  #limitsOf(server: NodeShardServer): StateLimits {
+    const { id, config, identity, runtime } = this.#parts;
+    if (!supports(server.versions.cluster, "sharedLimits")) return stateLimitsOf(config, runtime);
+    const { committed, latest } = server.raft.members();
+    return sharedLimits({
+      leader: { id, incarnation: identity.memberIncarnation, ...memoryOf(config, runtime) },
+      heard: [...(this.#led.get(server)?.values() ?? [])],
+      logged: server.limits.basis,
+      lists: [committed, latest],
+      store: server.status(),
+      limitsOn: (node) => stateLimitsOf({ ...config, maxMemoryBytes: undefined }, node),
+    });
+  }
+}

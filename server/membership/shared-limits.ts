@@ -1,0 +1,103 @@
+// Derives a store's default limits from the memory of its voters: it is full at what both the leader and a majority can hold.
+//
+// The leader logs the members' reports with the limits. So a later leader knows the memory of a voter that it has never heard,
+// also after a restart of all nodes. Learners report too, so that they count from their promotion on.
+
+import type { MemberList } from "../../consensus/index.js";
+import type { LimitBasis, MemoryReport, StateLimits } from "../../service/internal.js";
+import { mayBe } from "../protocol/standing.js";
+import { NEARLY_FULL } from "../protocol/store-status.js";
+
+/** What a group's leader knows when it sets the limits. */
+export interface LimitFacts {
+  readonly leader: MemoryReport;
+  /** The reports that the leader has received itself. They replace the logged ones. */
+  readonly heard: readonly MemoryReport[];
+  /** The basis of the limits in force. There is none if they date from before cluster version 4. */
+  readonly logged: LimitBasis | undefined;
+  /** The committed and the latest members. During a change, a majority of each must hold the store. */
+  readonly lists: readonly MemberList[];
+  readonly store: { readonly bytes: number; readonly heapBytes: number };
+  /** Returns the limits that the leader's settings give on a node with this memory. */
+  readonly limitsOn: (node: MemoryReport) => StateLimits;
+}
+
+/** The limits of one node, or the lowest of several. */
+type Room = Record<"stateBytes" | "heapBytes" | "historyBytes", number>;
+type Holder = Room & { readonly id: number };
+
+/** The voters of one member list that have reported, and the number of all its voters. */
+interface Electorate {
+  readonly known: readonly Holder[];
+  readonly size: number;
+}
+
+/** Returns the limits that the leader puts into force, with their basis. */
+export function sharedLimits(facts: LimitFacts): StateLimits {
+  const { logged, lists, limitsOn } = facts;
+  const holderOf = (report: MemoryReport): Holder => {
+    const { stateBytes, heapBytes = stateBytes, historyBytes = 0 } = limitsOn(report);
+    return { id: report.id, stateBytes, heapBytes, historyBytes };
+  };
+  const reports = lastReports(facts);
+  const electorates = lists.map(({ members }): Electorate => {
+    const voters = members.filter(({ isVoter }) => isVoter);
+    const known = reports.filter((report) => voters.some((voter) => mayBe(voter, report)));
+    return { known: known.map(holderOf), size: voters.length };
+  });
+  const own = limitsOn(facts.leader);
+  // The first basis decides whether the old limits are kept, so it waits for the reports of a majority.
+  if (logged === undefined && electorates.some(({ known, size }) => 2 * known.length <= size)) return own;
+
+  const leader = holderOf(facts.leader);
+  const keepsOldLimit = needsOldLimit(facts, electorates);
+  const holders = keepsOldLimit ? [leader] : holdersUnder(leader, electorates);
+  const { stateBytes, heapBytes, historyBytes } = lowestOf(holders);
+  const heapNode = (holders.find((each) => each.heapBytes === heapBytes) ?? leader).id;
+  const memoryNode = (holders.find((each) => each.stateBytes === stateBytes) ?? leader).id;
+  const basis = { reports, keepsOldLimit, heapNode, memoryNode };
+  return { ...own, stateBytes, historyBytes, ...(own.heapBytes !== undefined && { heapBytes }), basis };
+}
+
+/** Returns the newest report of each member, by id. That of a removed member or of a replaced machine is dropped. */
+function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport[] {
+  const members = lists.flatMap((list) => list.members);
+  const all = [...(logged?.reports ?? []), ...heard, leader];
+  const current = all.filter((report) => members.some((member) => mayBe(member, report)));
+  return [...new Map(current.map((report) => [report.id, report])).values()].sort((a, b) => a.id - b.id);
+}
+
+/**
+ * Returns the leader, and of each electorate the majority that lowers its limits least. The same nodes must hold every limit,
+ * because a node with a large heap may have little memory. A voter that has never reported is not relied on.
+ */
+function holdersUnder(leader: Holder, electorates: readonly Electorate[]): Holder[] {
+  const fit = ({ stateBytes, heapBytes }: Room): number =>
+    Math.min(stateBytes / leader.stateBytes, heapBytes / leader.heapBytes);
+  const bestFirst = (a: Room, b: Room): number => fit(b) - fit(a) || b.historyBytes - a.historyBytes;
+  const majorities = electorates.flatMap(({ known, size }) =>
+    known.toSorted(bestFirst).slice(0, Math.floor(size / 2) + 1),
+  );
+  return [leader, ...majorities];
+}
+
+function lowestOf(rooms: readonly Room[]): Room {
+  const lowest = (limit: keyof Room): number => Math.min(...rooms.map((room) => room[limit]));
+  return { stateBytes: lowest("stateBytes"), heapBytes: lowest("heapBytes"), historyBytes: lowest("historyBytes") };
+}
+
+/**
+ * Whether the leader's memory alone still sets the limits, because the upgrade would otherwise stop writes that some leader has
+ * accepted so far. That ends for good once the store would not even be nearly full under the new limits.
+ */
+function needsOldLimit({ logged, store }: LimitFacts, electorates: readonly Electorate[]): boolean {
+  if (logged?.keepsOldLimit === false) return false;
+  const threshold = logged === undefined ? 1 : NEARLY_FULL;
+  const fullnessIn = (room: Room): number => Math.max(store.bytes / room.stateBytes, store.heapBytes / room.heapBytes);
+  const mayHaveLarger = electorates.some(({ known, size }) => known.length < size);
+  const voters = electorates.flatMap(({ known }) => known);
+  return voters.some((leader) => {
+    const shared = fullnessIn(lowestOf(holdersUnder(leader, electorates)));
+    return shared > threshold && (mayHaveLarger || shared > fullnessIn(leader));
+  });
+}
