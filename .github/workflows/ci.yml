@@ -21,6 +21,7 @@ jobs:
             package,
             docs,
             deploy,
+            host,
             newest,
             slow,
             sweep,
@@ -47,6 +48,10 @@ jobs:
       # .ci/run installs actionlint and Kubernetes with micromamba.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run ${{ matrix.stage }}
+        if: matrix.stage != 'host'
+      # On Ubuntu, only root may create namespaces.
+      - run: sudo env "PATH=$PATH" .ci/run host
+        if: matrix.stage == 'host'
 
   quick:
     strategy:

@@ -1,0 +1,107 @@
+// The faults of the machines. Each checks what the cluster must do meanwhile, and then repairs what it has broken.
+import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
+import { connect as dial } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { ETCD_PORT, kvraft, newClient, OPEN_FILES, until } from "./cluster.mjs";
+
+const HOUR_MS = 3_600_000;
+/** Longer than the transport's idle timeout, so that the nodes have to connect again. */
+const DISCONNECT_MS = 7000;
+const CLOCK_CACHE_MS = 2500;
+
+const write = ({ operator }) => operator.clerk.put("probe", "written");
+const times = (length, make) => Array.from({ length }, make);
+
+/** These restart every node, so they run only in the first round. */
+export const FIRST_FAULTS = {
+  async "a start with the clocks behind keeps a TTL, and downtime ends one"(cluster) {
+    const { clerk } = cluster.operator;
+    const restartAt = async (offset) => {
+      await Promise.all(cluster.nodes.map((node) => node.stop("SIGKILL")));
+      for (const node of cluster.nodes) node.setClock(offset);
+      await cluster.start();
+    };
+    await clerk.put("hour", "kept", { ttlMs: HOUR_MS });
+    await clerk.put("day", "kept", { ttlMs: 24 * HOUR_MS });
+    await restartAt("-400d");
+    assert.equal(await clerk.get("hour"), "kept");
+    await restartAt("+2h");
+    assert.deepEqual([await clerk.get("hour"), await clerk.get("day")], ["", "kept"]);
+    for (const node of cluster.nodes) node.setClock("+0");
+  },
+};
+
+/** None of these restarts node 1, because a restart would hide a leak. */
+export const FAULTS = {
+  async "the leader is cut off silently, and returns while the name server is dead"(cluster) {
+    const { network } = cluster;
+    const leader = await cluster.leader();
+    network.silenceNameServer();
+    network.isolate(leader.id);
+    await Promise.all([write(cluster), sleep(DISCONNECT_MS)]);
+    network.rejoin(leader.id);
+    await cluster.leader();
+    network.repairNames();
+  },
+
+  async "a node is down and its name fails slowly, and it returns at another address"(cluster) {
+    const [, restarted, dead] = cluster.nodes;
+    cluster.network.withdrawName(dead.id);
+    await dead.stop("SIGKILL");
+    await sleep(2000);
+    assert.equal(await restarted.stop(), 0);
+    restarted.start();
+    await write(cluster);
+    assert.match((await kvraft("status")).output, /DNS/);
+    cluster.network.changeAddress(dead.id);
+    cluster.network.repairNames();
+    dead.start();
+  },
+
+  async "all clocks are behind for a while, and the leader freezes"(cluster) {
+    const { clerk } = cluster.operator;
+    await clerk.put("hour", "kept", { ttlMs: HOUR_MS });
+    for (const node of cluster.nodes) node.setClock("-30d");
+    await sleep(CLOCK_CACHE_MS);
+    const leader = await cluster.leader();
+    leader.signal("SIGSTOP");
+    for (const node of cluster.nodes) node.setClock("+0");
+    assert.equal(await clerk.get("hour"), "kept");
+    leader.signal("SIGCONT");
+  },
+
+  async "a program leaks connections to both ports"(cluster) {
+    const host = cluster.network.addressOf(1);
+    const sockets = times(OPEN_FILES, () => dial(ETCD_PORT, host).on("error", () => {}));
+    const clients = [];
+    await until("a refusal names the limit", () => {
+      clients.push(...times(8, () => newClient()));
+      return clients.some((client) => client.whyNot().includes(`${OPEN_FILES} open files`));
+    });
+    assert.match((await kvraft("status")).output, /node 1 has \d+ of the \d+ client connections/);
+    await write(cluster);
+    await cluster.operator.snapshot(1);
+    for (const { log } of cluster.nodes) assert.doesNotMatch(log, /EMFILE/);
+    for (const socket of sockets) socket.destroy();
+    await Promise.all(clients.map((client) => client.close()));
+  },
+
+  async "another program fills all disks"({ nodes, operator: { clerk } }) {
+    const ballast = Buffer.alloc(64 << 20, 1);
+    for (const { disk } of nodes) assert.throws(() => writeFileSync(`${disk}/ballast`, ballast), { code: "ENOSPC" });
+    const value = "x".repeat(512 << 10);
+    let stored = 0;
+    const tryToStore = () =>
+      clerk.put(`large/${stored}`, value).then(
+        () => ++stored,
+        (error) => assert.equal(error.code, "DISK_FULL"),
+      );
+    while (await tryToStore());
+    for (const { disk } of nodes) rmSync(`${disk}/ballast`);
+    await until("writes resume", tryToStore);
+    assert.equal((await clerk.list("large/", { keysOnly: true })).entries.length, stored);
+    await clerk.deleteRange("large/");
+  },
+};
