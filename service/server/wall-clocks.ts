@@ -37,6 +37,8 @@ interface Bounds {
 const ROUND_MS = 200;
 /** Clocks agree if they differ by at most this. */
 const TOLERANCE_MS = 100;
+/** A smaller step is no jump, because a wall clock that stands still loses the duration of every poll. */
+const JUMP_MS = 1000;
 /** Bounds that are in use are refreshed in the background at the first age, and are not trusted beyond the second. */
 const REFRESH_MS = 1000;
 const MAX_AGE_MS = 60_000;
@@ -70,10 +72,10 @@ export class WallClocks {
     return bounds.earliestMs + Math.floor(Math.max(0, Math.min(...this.#spansSince(bounds.ended))));
   }
 
-  /** Whether this server's wall clock has jumped since the last poll. That may be its own error, which only a poll can tell. */
+  /** Whether this server's wall clock has jumped since the last poll began. Only another poll can tell if the others have too. */
   get hasJumped(): boolean {
-    const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#spansSince(this.#bounds.ended);
-    return Math.abs(wallMs - monotonicMs) > TOLERANCE_MS;
+    const [monotonicMs, wallMs] = this.#bounds === undefined ? [0, 0] : this.#spansSince(this.#bounds.began);
+    return Math.abs(wallMs - monotonicMs) > JUMP_MS;
   }
 
   /** The total time for which this server's machine has been suspended. */
@@ -83,8 +85,8 @@ export class WallClocks {
 
   /** Starts a poll if the last one is old, or if a clock was set. */
   refresh(): void {
-    const ageMs = this.#options.runtime.clock.now() - (this.#bounds?.ended.monotonicMs ?? -Infinity);
-    if (!this.isFresh || ageMs > REFRESH_MS || this.hasJumped) void this.poll();
+    const [monotonicMs, wallMs] = this.#bounds === undefined ? [Infinity, 0] : this.#spansSince(this.#bounds.ended);
+    if (!this.isFresh || monotonicMs > REFRESH_MS || Math.abs(wallMs - monotonicMs) > TOLERANCE_MS) void this.poll();
   }
 
   /** Returns a time that has certainly not been passed, or 0. It calls `refresh`. */

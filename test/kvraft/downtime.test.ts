@@ -341,14 +341,17 @@ describe("a sharded store", () => {
     group.startAll();
     group.heal();
   };
+  /** How far all wall clocks are ahead. */
+  let errorMs = 0;
   const sharded = (tell: (scene: ShardScene) => Promise<void>, versionOfB?: number) =>
     shardStory(
       async (scene) => {
+        errorMs = 0;
         await scene.runtime.clock.sleep(1500);
         await tell(scene);
       },
       (group, _me, runtime: Runtime) => ({
-        runtime: { ...runtime, timeOfDay: () => EPOCH_MS + runtime.clock.now() },
+        runtime: { ...runtime, timeOfDay: () => EPOCH_MS + runtime.clock.now() + errorMs },
         maxClusterVersion: group === "b" ? versionOfB : undefined,
       }),
       1,
@@ -367,6 +370,30 @@ describe("a sharded store", () => {
       await outage(scene, "b", 14_000);
       expect(await clerk.read("a/long")).toBeNull();
     }),
+  );
+
+  test.each([3, 4])(
+    "a deadline survives a move to a group of version %i, and back under clocks that are behind",
+    (version) =>
+      sharded(async (scene) => {
+        const { clock } = scene.runtime;
+        const clerk = scene.clerk();
+        await clerk.put("a/k", "", { ttlMs: 100_000 });
+        const endsAt = clock.now() + 100_000;
+        await outage(scene, "a", 6000);
+        await scene.move("a/k", "b");
+        expect(await leftOf(clerk, "a/k")).toEqual(about(endsAt - clock.now()));
+        const slot = [...scene.groups["b"]!.nodes[0]!.group.slots.values()].find(({ store }) => store?.size === 1);
+        expect(slot?.store?.leases.ttlClock.save()).toHaveLength(version === 3 ? 2 : 3);
+        // A group of version 3 goes by its last stamp, so it must not see the wrong clocks.
+        if (version === 4) errorMs = -HOUR_MS;
+        await scene.move("a/k", "a");
+        errorMs = -HOUR_MS;
+        await clock.sleep(2000);
+        errorMs = 0;
+        await outage(scene, "a", 6000);
+        expect(await leftOf(clerk, "a/k")).toEqual(about(endsAt - clock.now()));
+      }, version)(),
   );
 
   test(
