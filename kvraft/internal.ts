@@ -77,3 +77,4 @@ export { isLocalLeaseId } from "./client/ids.js";
 export { DEFAULT_TTL_MS } from "./client/lease.js";
 export { SnapshotDigest } from "./store/snapshot-digest.js";
 export { RecalledError } from "./errors.js";
+export { wasAborted } from "./client/checked-signal.js";

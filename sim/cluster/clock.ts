@@ -4,7 +4,7 @@ interface Timer {
   /** The time at which the timer is due, on this machine's clock. */
   readonly at: number;
   fn: (() => void) | null;
-  /** The underlying timer on the simulation's clock, or null if the timer is never due. */
+  /** The underlying timer on the simulation's clock, or null if the timer is never due or the machine is suspended. */
   handle: TimerHandle | null;
 }
 
@@ -22,6 +22,9 @@ export class MachineClock {
   /** The latest time returned during this boot, which keeps the clock monotonic. */
   #floor = 0;
   #boot = 0;
+  /** The virtual time at which the present suspend began, and the total duration of the earlier ones. */
+  #suspendedAt: number | null = null;
+  #suspendedMs = 0;
   readonly #timers = new Set<Timer>();
 
   /**
@@ -40,12 +43,26 @@ export class MachineClock {
     return this.#floor;
   }
 
-  /** @internal Returns the time as a wall clock shows it, which does follow a backward jump. */
+  /** @internal Returns the time as a wall clock shows it, which does follow a backward jump, and includes suspends. */
   wallMs(): number {
     const now = this.now();
     const linear = this.#linear();
     // A smaller difference is a rounding error.
-    return now - linear < 1 ? now : linear;
+    return (now - linear < 1 ? now : linear) + this.suspendedMs();
+  }
+
+  /** @internal Returns the total time for which the machine has been suspended. */
+  suspendedMs(): number {
+    return this.#suspendedMs + (this.#suspendedAt === null ? 0 : this.#simClock.now() - this.#suspendedAt);
+  }
+
+  /** @internal Stops or restarts this clock and its timers. */
+  setSuspended(isSuspended: boolean): void {
+    if (isSuspended === (this.#suspendedAt !== null)) return;
+    const base = this.#linear();
+    this.#suspendedMs = this.suspendedMs();
+    this.#suspendedAt = isSuspended ? this.#simClock.now() : null;
+    this.#continueFrom(base, this.#rate);
   }
 
   get rate(): number {
@@ -57,7 +74,11 @@ export class MachineClock {
     if (!(rate >= 0) || !Number.isFinite(jumpMs)) {
       emitWarning(`clock.change needs a rate of 0 or more and a jump in ms, not ${rate} and ${jumpMs}`);
     }
-    this.#base = this.#linear() + jumpMs;
+    this.#continueFrom(this.#linear() + jumpMs, rate);
+  }
+
+  #continueFrom(base: number, rate: number): void {
+    this.#base = base;
     this.#baseSimMs = this.#simClock.now();
     this.#rate = rate;
     for (const timer of this.#timers) {
@@ -91,6 +112,7 @@ export class MachineClock {
   }
 
   #linear(): number {
+    if (this.#suspendedAt !== null) return this.#base;
     return this.#base + (this.#simClock.now() - this.#baseSimMs) * this.#rate;
   }
 
@@ -103,6 +125,8 @@ export class MachineClock {
   }
 
   #schedule(timer: Timer): void {
+    timer.handle = null;
+    if (this.#suspendedAt !== null) return;
     const delayMs = (timer.at - this.#linear()) / this.#rate;
     timer.handle = this.#simClock.setTimeout(() => this.#gate(() => this.#fire(timer)), delayMs);
   }

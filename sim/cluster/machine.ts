@@ -149,6 +149,7 @@ export abstract class Machine {
     const { host } = this;
     host.isDark = false;
     const clock = this.clock.beginLife();
+    const suspendedAtBootMs = this.clock.suspendedMs();
     const reporters = this.#reporters;
     let served: Service[] = [];
     const process: Process = {
@@ -156,6 +157,7 @@ export abstract class Machine {
       // The callback runs after all work that is queued for the CPU by then.
       atTurnEnd: (fn) => void clock.setTimeout(fn, 0),
       random: forkRandom(this.#random, `life ${boot}`),
+      suspendedMs: () => this.clock.suspendedMs() - suspendedAtBootMs,
       me: this.number,
       boot,
       life: boot,
@@ -207,6 +209,15 @@ export abstract class Machine {
     this.host.gate = this.#hold;
   }
 
+  /**
+   * Suspends the machine, as closing a laptop does. It is a `pause` in which the monotonic clock stands still too, while the wall
+   * clock and the process's `suspendedMs` go on. `resume` ends it.
+   */
+  suspend(): void {
+    this.pause();
+    if (this.isPaused) this.clock.setSuspended(true);
+  }
+
   resume(): void {
     if (this.#pauses > 0) this.#pauses--;
     if (this.#pauses > 0 || !this.isPaused) return;
@@ -223,6 +234,7 @@ export abstract class Machine {
 
   /** Clears the paused state and the deferred callbacks. */
   #wake(): void {
+    this.clock.setSuspended(false);
     this.isPaused = false;
     this.host.gate = this.#gate;
     this.#due = [];

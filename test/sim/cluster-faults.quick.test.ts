@@ -40,3 +40,30 @@ test("a record has the cuts, and the roles of kvraft's servers", () =>
     expect(events.kind.at(-1)).toBe(EventKind.faultEnd);
     expect(events.data).toContainEqual(expect.objectContaining({ r: ROLES.indexOf("leader") }));
   }));
+
+test("a suspend stops the monotonic clock and its timers, but not the wall clock", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const readings: unknown[] = [];
+    const cluster = startCluster(runtime, {
+      servers: 1,
+      run: (process) => {
+        const read = () => readings.push([runtime.clock.now(), process.clock.now(), process.suspendedMs?.()]);
+        process.clock.setTimeout(read, 100);
+      },
+    });
+    const machine = cluster.machine(0);
+    await runtime.clock.sleep(40);
+    machine.suspend();
+    await runtime.clock.sleep(5000);
+    machine.resume();
+    await runtime.clock.sleep(160);
+    expect(machine.clock.wallMs()).toBe(5200);
+    machine.suspend();
+    machine.crash(true);
+    machine.start();
+    await runtime.clock.sleep(200);
+    expect(readings).toEqual([
+      [5100, 100, 5000],
+      [5300, 300, 0],
+    ]);
+  }));

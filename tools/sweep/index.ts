@@ -45,3 +45,8 @@ export { ms, type Of } from "./plan/shape.js";
 export { generateDisk, generateNetwork } from "./plan/generate.js";
 export { effectiveKv, mayOmitHistory } from "./plan/node-limits.js";
 export { forwardingMs } from "./plan/stress.js";
+export { CLOCK_FOLDER, clockPlan, describeClocks, generateClocks, MAX_CLOCK_ERROR_MS } from "./plan/clocks.js";
+export type { ClockPlan } from "./plan/clocks.js";
+export { scheduleClockFaults } from "./cluster/clock-faults.js";
+export { checkClocks, ROUNDING_MS, type CheckedStore } from "./workload/clock-check.js";
+export { withClocks } from "./workload/node-clocks.js";

@@ -27,6 +27,7 @@ export const INVARIANTS = {
   transactions: "transactions are serializable",
   lists: "a list shows one revision",
   // For the scale loads.
+  ttlDeadline: "a key keeps its deadline through wrong clocks and suspends",
   ttlDowntime: "a TTL counts the time for which the cluster was down, and no more",
   ttlEnds: "a TTL runs out in time, although leaders change",
   expiryEntries: "expiries are batched, and proposed once",

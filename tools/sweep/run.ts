@@ -3,6 +3,8 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import { checkLinearizable, simulate, type Pace, type SimRuntime } from "../../sim/internal.js";
 import type { Intervention, ClusterAction } from "./cluster/actions.js";
 import { Budget } from "./plan/budget.js";
+import { scheduleClockFaults } from "./cluster/clock-faults.js";
+import { checkNodeClocks, CLOCK_CHECK_MS } from "./workload/node-clocks.js";
 import { Coordination } from "./workload/coordination.js";
 import type { Coverage } from "./coverage/coverage.js";
 import { generatePlan } from "./plan/generate.js";
@@ -63,6 +65,7 @@ export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
 export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Outcome> {
   const run = plan.shards === undefined ? new Run(plan, options) : new ShardedRun(plan, plan.shards, options);
   const { pace, signal } = options;
+  const checksMs = (plan.clocks?.checks.length ?? 0) * CLOCK_CHECK_MS;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   /** An error thrown by an observer, which is not a violation. */
   let watcherError: unknown = null;
@@ -80,7 +83,7 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
       {
         seed: plan.seed,
         ...(pace && { pace: { everyMs: pace.everyMs, pause } }),
-        limitMs: plan.chaosMs + (plan.members === undefined ? 3 : 4) * plan.limits.livenessMs,
+        limitMs: plan.chaosMs + (plan.members === undefined ? 3 : 4) * plan.limits.livenessMs + checksMs,
         onEnd: (end) => {
           report = end;
         },
@@ -154,6 +157,7 @@ class Run {
     hub.emit("phase", { phase: "chaos" });
     for (const machine of sim.cluster.machines) machine.start();
     nemesis.start();
+    if (plan.clocks !== undefined) scheduleClockFaults(plan.clocks, clock, sim.cluster.machines);
     sim.operator?.start();
     const working = Promise.all([load.run(), this.#coordination?.run()]);
     await this.#chaos(sim);
@@ -175,6 +179,7 @@ class Run {
     while (!this.#isSettled(sim)) await clock.sleep(LOOK_MS);
     clock.clearTimeout(bound);
     await this.#checkLeftOver(sim);
+    if (plan.clocks !== undefined) await checkNodeClocks(sim, plan.clocks);
   }
 
   async #chaos(sim: SimulatedCluster): Promise<void> {

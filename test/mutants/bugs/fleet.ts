@@ -3,6 +3,20 @@ import type { Mutant } from "../mutant.js";
 /** Bugs that show only where two features meet, which the sweep of fleets must find. */
 export const fleetMutants: readonly Mutant[] = [
   {
+    name: "downtime-from-the-last-stamp",
+    bug: "keys have no wall-clock deadlines, so the correction of a clock that was behind counts as downtime",
+    edits: [["kvraft/store/ttl-clock.ts", "if (hasDeadlines) this", "if (hasDeadlines && wallMs < 0) this"]],
+    scenario: "fleet",
+    sweep: 60,
+  },
+  {
+    name: "suspend-not-counted",
+    bug: "a leader goes on by its monotonic clock after its machine was suspended",
+    edits: [["kvraft/server/term-expiry.ts", "suspendedMs > this.#suspendedMs", "suspendedMs < this.#suspendedMs"]],
+    scenario: "fleet",
+    sweep: 60,
+  },
+  {
     name: "fleet-stranger-removes",
     bug: "a node keeps asking its configured addresses, and exits as removed on another cluster's member list",
     edits: [

@@ -1,5 +1,6 @@
 import {
   describeChange,
+  describeClocks,
   describeScaleLoads,
   describeShards,
   describeViolation,
@@ -27,6 +28,7 @@ export function describePlan(plan: Plan): string {
     `heartbeat ${raft.heartbeatMs} ms, election ${raft.electionTimeoutMinMs}-${raft.electionTimeoutMaxMs} ms`,
     ...(flags === "" ? [] : [flags]),
     snapshots,
+    ...describeClocks(plan.clocks),
     `faults: ${describeFaults(faults.map(({ kind }) => kind))}`,
     ...(members === undefined ? [] : [`${members.first} members at first`, ...members.changes.map(describeChange)]),
     `then ${core.servers.map((i) => `S${i}`).join(" ")} healed${core.others.map(({ server, fate }) => `, S${server} ${fate}`).join("")}`,

@@ -14,9 +14,9 @@ export class WallClock {
   }
 
   /** Returns its part of a `Runtime`, which is empty unless the plan counts downtime. `clock` is the simulation's. */
-  runtimeFor({ expiryLoad }: Plan, clock: Clock): Pick<Runtime, "timeOfDay"> {
-    if (expiryLoad?.downtime === undefined) return {};
-    const { server, clockErrors } = expiryLoad.downtime;
+  runtimeFor({ clocks, expiryLoad }: Plan, clock: Clock): Pick<Runtime, "timeOfDay"> {
+    if (expiryLoad?.downtime === undefined && clocks === undefined) return {};
+    const { server, clockErrors = [] } = expiryLoad?.downtime ?? {};
     const errors = server === this.#server ? clockErrors : [];
     const timeOfDay = (): number => {
       const nowMs = clock.now();

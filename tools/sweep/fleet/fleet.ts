@@ -90,6 +90,7 @@ export class Fleet {
         logMemoryBytes: maxRaftState / 4,
         ...(verifyInterval !== undefined && { verifyInterval }),
       },
+      timeOfDay: plan.clocks && this.timeOfDay,
       loggerOf: (service) => this.#judging(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
       fail: (rule, message) => this.fail(rule, message),

@@ -1,10 +1,12 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
-import { FOLLOWER_READ_FAULTS } from "../index.js";
+import { FOLLOWER_READ_FAULTS, generateClocks } from "../index.js";
 import { SHARD_STEPS, STEP_KINDS, STEP_WEIGHTS, type StepKind } from "./features.js";
 import { FAULT_SERVERS, FLEET_FAULTS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
 import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
 
+/** Suspends and wrong wall clocks end within this time after the first step has begun. */
+const CLOCK_WINDOW_MS = 8000;
 /** A step's faults begin within this time, which is about as long as a member change takes. */
 const FAULT_WINDOW_MS = 1000;
 const FIRST_FAULT_MS = 100;
@@ -17,6 +19,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
   const isSharded = chance(random, 0.45);
   const stores = [isSharded ? generateShardedStore(random, holdRate) : generateStore(random, holdRate)];
   if (chance(random, isSharded ? 0.15 : 0.6)) stores.push(generateStore(random, holdRate));
+  const clocks = generateClocks(seed, CLOCK_WINDOW_MS);
   return {
     seed,
     engine,
@@ -30,6 +33,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     disk: { ...generateDisk(forkRandom(root, "disk")), slowRate: 0 },
     stores,
     steps: generateSteps(forkRandom(root, "steps"), stores),
+    ...(clocks && { clocks }),
   };
 }
 

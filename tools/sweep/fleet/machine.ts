@@ -20,6 +20,8 @@ export interface Secrets {
 export interface FleetMachineContext extends Omit<ConstructorParameters<typeof Machine>[1], "processor"> {
   /** The settings that all nodes share. */
   readonly settings: NodeSettings;
+  /** The true time, or undefined if the nodes have no wall clocks. */
+  readonly timeOfDay: (() => number) | undefined;
   readonly loggerOf: (service: Service) => Logger | undefined;
   readonly note: (text: string) => void;
   readonly fail: (rule: Invariant, message: string) => void;
@@ -36,6 +38,7 @@ export class FleetMachine extends Machine {
   /** The retired services whose data are still on the disk. */
   readonly retired: Service[] = [];
   wasUsed = false;
+  readonly wallClock = { errorMs: 0 };
   /** The secrets in this machine's configuration. */
   secrets: Secrets = { secret: SECRET };
   readonly #context: FleetMachineContext;
@@ -74,6 +77,8 @@ export class FleetMachine extends Machine {
     const isCurrent = (): boolean => this.boot === process.boot;
     const onError = (error: Error): void => void (isCurrent() && this.#onError(service, error));
     const { secrets } = this;
+    const { timeOfDay } = this.#context;
+    if (timeOfDay !== undefined) process.timeOfDay = () => timeOfDay() + this.wallClock.errorMs;
     this.#startNode(service, process).then((node) => {
       if (!isCurrent()) return;
       if (secrets !== this.secrets) node.reload(this.secrets);

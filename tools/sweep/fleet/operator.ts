@@ -1,5 +1,6 @@
 import { forkRandom } from "../../../runtime/index.js";
 import { pick } from "../index.js";
+import { FleetClocks } from "./clocks.js";
 import { StepFaults } from "./faults.js";
 import type { StepKind } from "./features.js";
 import type { Fleet } from "./fleet.js";
@@ -61,6 +62,8 @@ export class Operator {
     const { clock, plan } = fleet;
     const stores = await Promise.all(plan.stores.map((store, i) => foundStore(fleet, STORE_NAMES.charAt(i), store)));
     await Promise.all(stores.map((store) => this.programs.start(store)));
+    const clocks = plan.clocks && new FleetClocks(fleet, plan.clocks);
+    if (clocks !== undefined) await clocks.start();
     for (const step of plan.steps) {
       await clock.sleep(step.pauseMs);
       await this.#begin(step);
@@ -70,6 +73,9 @@ export class Operator {
     await clock.sleep(Math.max(0, fleet.calmAtMs - clock.now()));
     fleet.note("all steps are done, and all faults have ended");
     await Promise.all(stores.map((store) => this.programs.served(store).then(() => checkStore(fleet, store))));
+    if (clocks === undefined) return;
+    for (const store of stores) this.programs.stop(store);
+    await Promise.all(stores.map((store) => clocks.check(store)));
   }
 
   /** Begins a step on a cluster that it fits. It waits for the steps in progress if they are in its way, and may be skipped. */

@@ -1,5 +1,15 @@
 import { allOf, boolean, integer, InvalidArgumentError, listOf, oneOf } from "../../../runtime/index.js";
-import { diskPlan, ENGINE_NAMES, fault, FAULT_KINDS, ms, networkPlan, type Of } from "../index.js";
+import {
+  clockPlan,
+  describeClocks,
+  diskPlan,
+  ENGINE_NAMES,
+  fault,
+  FAULT_KINDS,
+  ms,
+  networkPlan,
+  type Of,
+} from "../index.js";
 import { STEP_KINDS } from "./features.js";
 
 /** The servers in a step's faults are numbered below this. The run maps them to the machines that the step concerns. */
@@ -63,7 +73,7 @@ const fleetPlan = allOf(
     stores: listOf(store, "stores"),
     steps: listOf(step, "steps"),
   },
-  { verifyInterval: integer() },
+  { verifyInterval: integer(), clocks: clockPlan },
 );
 
 /** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */
@@ -93,7 +103,7 @@ export function machinesOf(stores: readonly StorePlan[]): number {
 }
 
 /** Summarizes a plan in one line. */
-export function describeFleet({ engine, machines, stores, steps }: FleetPlan): string {
+export function describeFleet({ clocks, engine, machines, stores, steps }: FleetPlan): string {
   const sizeOf = ({ size, isHeld }: ClusterPlan): string => `${size}${isHeld ? " (version 2)" : ""}`;
   const storeOf = ({ home, groups, shards }: StorePlan): string =>
     `${shards === 0 ? "a store" : `${shards} shards`} on ${[home, ...groups].map(sizeOf).join(" + ")}`;
@@ -102,6 +112,7 @@ export function describeFleet({ engine, machines, stores, steps }: FleetPlan): s
     `${machines} machines of ${engine}`,
     ...stores.map(storeOf),
     `steps: ${steps.map(({ kind }) => kind).join(", ") || "none"}`,
+    ...describeClocks(clocks),
     `${faults} faults`,
   ].join("; ");
 }

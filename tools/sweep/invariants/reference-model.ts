@@ -11,6 +11,7 @@ import {
 } from "../../../kvraft/internal.js";
 import { equalBytes } from "../hash.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import { CLOCK_FOLDER } from "../plan/clocks.js";
 import type { Plan } from "../plan/plan.js";
 import type { Invariant } from "../invariant-list.js";
 import { ModelStore } from "./model-store.js";
@@ -58,11 +59,11 @@ export class ReferenceModel extends FastClocks implements StoreModel {
   /** The time at which each term's leader was elected. */
   readonly #terms = new Map<number, number>();
 
-  constructor({ chaosMs, expiryLoad, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
+  constructor({ chaosMs, clocks, expiryLoad, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
     super();
     this.#sessions = new Sessions(this.store, { idleMs: kv.sessionIdleMs ?? chaosMs / 4 });
     this.#fail = fail;
-    this.#calls = expiryLoad?.downtime && new Map();
+    this.#calls = (expiryLoad?.downtime ?? clocks) && new Map();
   }
 
   onTtlCall(key: string, ttlMs: number, atMs: number): void {
@@ -109,6 +110,8 @@ export class ReferenceModel extends FastClocks implements StoreModel {
     const since = Math.max(grant.atMs, ledSince);
     if (atMs - since >= grant.ttlMs * (1 - SPEEDS) || this.wasFastSince(since)) return;
     const keys = [...(this.store.revisions.at(-1)?.after.keys() ?? [])].join(", ");
+    // These keys meet a majority of wrong clocks, and have an oracle of their own.
+    if (keys.startsWith(`${CLOCK_FOLDER}/`)) return;
     this.#fail("leaseTime", `${keys} had ${grant.ttlMs} ms to live, but expired after ${Math.floor(atMs - since)} ms`);
   }
 }

@@ -3,6 +3,7 @@ import { integer, boolean, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
 import { checkOperation, intervention } from "../cluster/actions.js";
 import { fault } from "./faults.js";
+import { clockPlan } from "./clocks.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
@@ -180,6 +181,8 @@ const plan = allOf(
     workers: listOf(worker, "workers"),
     watchers: listOf(watcher, "watchers"),
     ...scaleLoads,
+    /** If set, the servers have wall clocks, which may be wrong, and their machines may be suspended. */
+    clocks: clockPlan,
     far: listOf(farServer, "servers"),
     /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
@@ -251,7 +254,7 @@ function checkCore({ core: healed, servers }: GroupPlan, field: string): void {
   if (twice !== undefined) throw new InvalidArgumentError(`${field} names server ${twice} twice`);
 }
 
-const NOT_SHARDED = ["nodes", "members", "far", "electionTimeouts", ...Object.keys(scaleLoads)];
+const NOT_SHARDED = ["nodes", "members", "clocks", "far", "electionTimeouts", ...Object.keys(scaleLoads)];
 
 function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNullable<Plan["shards"]>): void {
   const other = NOT_SHARDED.find((name) => name in whole);

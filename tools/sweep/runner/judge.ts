@@ -1,5 +1,5 @@
 import type { FleetPlan } from "../fleet/index.js";
-import { forwardingMs, generatePlan, generateShardedPlan, runPlan } from "../index.js";
+import { forwardingMs, generatePlan, generateShardedPlan, runPlan, withClocks } from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
 /**
@@ -29,7 +29,7 @@ export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.
-  const onNodes = { ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
+  const onNodes = withClocks({ ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } });
   return seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes;
 }
 

@@ -55,6 +55,9 @@ export async function shrinkFleet(
       }),
     );
     await reduce(plan.stores, (stores) => ({ ...plan, stores }));
+    const { clocks, ...withoutClocks } = plan;
+    if (clocks !== undefined && !(await adopt(withoutClocks)))
+      await reduce(clocks.faults, (faults) => ({ ...plan, clocks: { ...clocks, faults } }));
   }
   return { plan, outcome, runs };
 }

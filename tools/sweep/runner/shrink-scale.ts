@@ -1,6 +1,6 @@
 import type { Plan } from "../index.js";
 
-type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad" | "etcdLoad";
+type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad" | "etcdLoad" | "clocks";
 
 /** A list in a scale load from which items can be removed. */
 interface ScaleList {
@@ -53,6 +53,8 @@ export const SCALE_LISTS = [
   listIn("jobLoad", "clockErrors"),
   listIn("etcdLoad", "watches"),
   listIn("etcdLoad", "calls"),
+  listIn("clocks", "faults"),
+  listIn("clocks", "checks"),
   listIn("shards", "strikes"),
   listIn("shards", "scans"),
   listIn("shards", "changes"),
@@ -82,6 +84,7 @@ export const SMALLER_LOADS: readonly ((plan: Plan) => Plan | null)[] = [
   without("watchLoad"),
   without("jobLoad"),
   without("etcdLoad"),
+  without("clocks"),
   ({ workers, ...rest }) => (workers === undefined || rest.shards === undefined ? null : rest),
   ({ watchers, ...rest }) => (watchers === undefined || rest.shards === undefined ? null : rest),
   (plan) => {

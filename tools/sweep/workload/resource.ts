@@ -1,4 +1,4 @@
-import type { Lock } from "../../../kvraft/internal.js";
+import { wasAborted, type Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { StoreModel } from "../invariants/reference-model.js";
 import type { Invariant } from "../invariant-list.js";
@@ -97,4 +97,5 @@ export function mayNotKnow(process: ClientProcess, model: StoreModel, sinceMs: n
   return process.isAsleep || process.wokeAtMs >= sinceMs || model.wasFastSince(sinceMs);
 }
 
-const isHolding = ({ lock, process, boot }: Holder): boolean => process.boot === boot && !lock.signal.aborted;
+/** Reading `aborted` would itself notify the holder, and so hide a missing timer. */
+const isHolding = ({ lock, process, boot }: Holder): boolean => process.boot === boot && !wasAborted(lock.signal);
