@@ -10,6 +10,8 @@ import { flaggedOldBytes, HeapTooSmallError, oldGenerationBytes } from "./heap.j
 
 /** The heap that is left for one more step of loading, and for reporting the error. */
 const MARGIN_BYTES = 2 << 20;
+/** A load that has less than this to go is never refused, because the margin and the young generation may hold the rest. */
+const MAX_LAST_BYTES = 3 << 20;
 /** V8 begins to count futile collections a little above this fraction of the heap. */
 const NEAR_FRACTION = 3 / 4;
 /** A collection must leave this fraction of the heap for further loading, or the next one would follow at once. */
@@ -31,15 +33,35 @@ export function heapBytesOfProcess(): number {
   return oldGenerationBytes(getHeapStatistics().heap_size_limit, nodeFlags());
 }
 
-/** Call it between the steps of loading a state. @throws HeapTooSmallError if the heap is full of live objects. */
-export function checkHeap(): void {
-  if (getHeapStatistics().total_heap_size < (leastLimit ??= heapBytesOfProcess()) / 2) return;
+/**
+ * Returns the check to call between the steps of one load. It throws HeapTooSmallError if the heap is full of live objects.
+ * `progress` returns the fraction of the load that is done. With it, a load that is likely to end within the margin goes on.
+ */
+export function guardHeap(progress?: () => number): () => void {
+  let leastUsed = Infinity;
+  const expectedGrowth = (): number => {
+    if (progress === undefined) return Infinity;
+    const used = getHeapStatistics().used_heap_size;
+    leastUsed = Math.min(leastUsed, used);
+    const done = progress();
+    return done > 0 ? ((used - leastUsed) * (1 - done)) / done : 0;
+  };
+  return () => {
+    const { used_heap_size: used, total_heap_size: total } = getHeapStatistics();
+    leastUsed = Math.min(leastUsed, used);
+    if (total >= (leastLimit ??= heapBytesOfProcess()) / 2) makeRoom(expectedGrowth);
+  };
+}
+
+/** Collects garbage if the heap is full, the cheapest way first. @throws HeapTooSmallError */
+function makeRoom(expectedGrowth: () => number): void {
   const { taken, limit } = measure();
   if (taken < limit * NEAR_FRACTION) return;
   collect ??= exposeCollector();
-  if (taken < limit - MARGIN_BYTES) return;
+  const mayFit = (): boolean => expectedGrowth() < MAX_LAST_BYTES;
+  if (taken < limit - MARGIN_BYTES || mayFit()) return;
 
-  const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES;
+  const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES || mayFit();
   collect({ type: "minor" });
   if (hasRoom()) return;
   collect();

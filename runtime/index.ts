@@ -30,7 +30,7 @@ export {
   type LastReply,
 } from "./errors.js";
 export { HeapTooSmallError } from "./heap.js";
-export { checkHeap } from "./heap-guard.js";
+export { guardHeap } from "./heap-guard.js";
 export { alarmIn, closeWithin, onAbort, refusal, withDeadline, watchDeadline, within } from "./deadlines.js";
 export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";

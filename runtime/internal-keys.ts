@@ -15,7 +15,7 @@ export const minQueryRules = Symbol.for("kvraft.key.minQueryRules");
 // Runtimes and clocks
 export const fake = Symbol.for("kvraft.key.fake");
 export const runningJobs = Symbol.for("kvraft.key.runningJobs");
-export const checkHeap = Symbol.for("kvraft.key.checkHeap");
+export const guardHeap = Symbol.for("kvraft.key.guardHeap");
 export const applySlice = Symbol.for("kvraft.key.applySlice");
 
 // Sockets

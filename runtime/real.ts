@@ -6,7 +6,7 @@ import { scheduler } from "node:timers/promises";
 
 import * as Internal from "./internal-keys.js";
 import { isFakeDate, isFakeTimer, MAX_TIMEOUT_MS, realFunction } from "./fake-timers.js";
-import { checkHeap, heapBytesOfProcess } from "./heap-guard.js";
+import { guardHeap, heapBytesOfProcess } from "./heap-guard.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 
@@ -176,7 +176,7 @@ export function realRuntime(seed?: number): Runtime {
     hostname: os.hostname(),
     pid: process.pid,
     heapBytes: heapBytesOfProcess(),
-    [Internal.checkHeap]: checkHeap,
+    [Internal.guardHeap]: guardHeap,
     // Without a limit, constrainedMemory gives 0, undefined or 2^64, depending on the version of Node.
     memoryBytes: Math.min(os.totalmem(), process.constrainedMemory() || Infinity),
   };

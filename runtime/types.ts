@@ -96,8 +96,8 @@ export interface Runtime {
   readonly pid?: number;
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */
   readonly heapBytes?: number;
-  /** @internal Called between the steps of loading a state. @throws HeapTooSmallError */
-  readonly [Internal.checkHeap]?: () => void;
+  /** @internal See heap-guard.ts. */
+  readonly [Internal.guardHeap]?: (progress?: () => number) => () => void;
   /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */
   readonly memoryBytes?: number;
   /**

@@ -129,8 +129,7 @@ function notChunks(found: unknown): InvalidArgumentError {
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
   readonly #bytes: BlobReader;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock"> | undefined;
-  /** @internal Called before each step of the restore. */
-  [Internal.checkHeap]: (() => void) | undefined;
+  #checkHeap: (() => void) | undefined;
   #isOver = false;
   #sliceBegan: number;
   /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
@@ -146,6 +145,11 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     const start = this.#bytes.peek(Math.min(MAGIC.length, data.length));
     this.isOld = !MAGIC.every((byte, i) => start[i] === byte);
     if (!this.isOld) this.#bytes.take(MAGIC.length);
+  }
+
+  /** @internal Has the heap checked before each step of the restore. */
+  [Internal.guardHeap](guardHeap: Runtime[typeof Internal.guardHeap]): void {
+    this.#checkHeap = guardHeap?.(() => 1 - this.#bytes.left / this.#bytes.length);
   }
 
   /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */
@@ -170,7 +174,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
   next(): IteratorResult<Uint8Array, undefined> {
     if (this.#isOver) return { done: true, value: undefined };
-    this[Internal.checkHeap]?.();
+    this.#checkHeap?.();
     const bytes = this.#bytes;
     this.#isOver = this.isOld;
     if (this.isOld) return { done: false, value: bytes.take(bytes.length) };
@@ -204,7 +208,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
 
   /** @internal Yields to the event loop if the restore has used up its time slice. */
   async [Internal.pauseIfLong](): Promise<void> {
-    this[Internal.checkHeap]?.();
+    this.#checkHeap?.();
     const { atTurnEnd, clock } = this.#runtime ?? {};
     if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
     await new Promise<void>((resolve) => atTurnEnd(resolve));

@@ -3,7 +3,7 @@
 
 import { EntryType } from "../../consensus/index.js";
 import { JOBS, oldFormat, type Retention, type Value } from "../../kvraft/internal.js";
-import { checkHeap, HeapTooSmallError } from "../../runtime/index.js";
+import { guardHeap, HeapTooSmallError } from "../../runtime/index.js";
 import { concatBytes, decode, encode, Internal, InvariantError, SnapshotBlob } from "../../runtime/index.js";
 import { EntryKind, joinChunks, Sessions, SINCE, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import { clusterTag, FIRST_RULES } from "../../service/internal.js";
@@ -36,10 +36,13 @@ async function replay<C, R>(group: BackupGroup, sessions: Sessions<C, R>): Promi
   try {
     if (group.snapshot !== null) {
       const chunks = new SnapshotChunks(group.snapshot);
-      chunks[Internal.checkHeap] = checkHeap;
+      chunks[Internal.guardHeap](guardHeap);
       await sessions.restore(chunks);
     }
+    let applied = 0;
+    const checkHeap = guardHeap(() => applied / group.entries.length);
     for (const [i, [term, type, data]] of group.entries.entries()) {
+      applied = i;
       checkHeap();
       if (type === EntryType.command) sessions.apply(decode(data) as Entry<C>, { index: group.index + 1 + i, term });
     }

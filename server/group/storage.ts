@@ -103,7 +103,7 @@ export class GroupStorage {
       upgrade,
       disk,
       onHealth,
-      paging: paging && { ...paging, checkHeap: runtime[Internal.checkHeap] },
+      paging: paging && { ...paging, checkHeap: runtime[Internal.guardHeap]?.() },
       lineageBarrier: () => this.lineage.save(),
     });
     const recovered = describeRecovery(durable.recovery);

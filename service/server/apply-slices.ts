@@ -21,9 +21,8 @@ const BACKLOG_MS = 200;
 export class ApplySlices {
   /** Resolves when the entry that has paused is applied, and rejects if the server stops first. Null between two entries. */
   applying: Promise<void> | null = null;
-  /** Whether the server has yet to catch up after its start or a snapshot. Until then the heap is checked before each step. */
-  isLoading = true;
-  readonly #checkHeap: (() => void) | undefined;
+  readonly #runtime: Runtime;
+  #checkHeap: (() => void) | undefined;
   readonly #slicer: TimeSlicer;
   readonly #status: ReplicatedLog["status"];
   readonly #clock: Clock;
@@ -34,11 +33,28 @@ export class ApplySlices {
     const { clock, [Internal.applySlice]: applySlice = { work: SLICE_WORK, pauseMs: 0 } } = runtime;
     this.#status = status;
     this.#clock = clock;
-    this.#checkHeap = runtime[Internal.checkHeap];
+    this.#runtime = runtime;
+    this.beginLoad(0);
     this.#slicer = new TimeSlicer(applySlice.work, (run) => {
       const timer = clock.setTimeout(run, applySlice.pauseMs);
       return () => clock.clearTimeout(timer);
     });
+  }
+
+  /** Checks the heap before each step, while the server catches up from its start or a snapshot at index `first`. */
+  beginLoad(first: number): void {
+    this.#checkHeap = this.#runtime[Internal.guardHeap]?.(() => {
+      const { appliedIndex, lastIndex } = this.#status();
+      return (appliedIndex - first) / (lastIndex - first);
+    });
+  }
+
+  get isLoading(): boolean {
+    return this.#checkHeap !== undefined;
+  }
+
+  endLoad(): void {
+    this.#checkHeap = undefined;
   }
 
   /** Whether the next entry must wait for `pause`. */
@@ -67,7 +83,7 @@ export class ApplySlices {
 
   /** Applies an entry, and calls `onApplied` in the same step as its last change. Returns a promise only if the entry has paused. */
   run<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> | undefined {
-    if (this.isLoading) this.#checkHeap?.();
+    this.#checkHeap?.();
     const first = runSlice(steps, this.#slicer);
     if (first.done === true) {
       // Renew the budget when half of it is spent, so that a steady load of small entries never waits for that.
@@ -81,7 +97,7 @@ export class ApplySlices {
   async #resume<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> {
     for (;;) {
       await this.pause();
-      if (this.isLoading) this.#checkHeap?.();
+      this.#checkHeap?.();
       const next = runSlice(steps, this.#slicer);
       if (next.done !== true) continue;
       this.applying = null;

@@ -310,7 +310,7 @@ export class Rsm<E, R> {
 
   #onRunEnded(): void {
     this.#slices.onRunEnded(this.#lastApplied);
-    if (this.#slices.isLoading && this.log.lag?.().isCurrent !== false) this.#slices.isLoading = false;
+    if (this.#slices.isLoading && this.log.lag?.().isCurrent !== false) this.#slices.endLoad();
     this.#compaction.snapshotIfCaughtUp();
     this[Internal.onApplied]?.();
   }
@@ -330,10 +330,10 @@ export class Rsm<E, R> {
       throw failed(`restore ${name}`, cause);
     };
     this[Internal.access].endViews();
-    this.#slices.isLoading = true;
+    this.#slices.beginLoad(index);
     this.#compaction.onRestore(index, data.length);
     const restore = (chunks: SnapshotChunks): void | Promise<void> => {
-      chunks[Internal.checkHeap] = this.#runtime[Internal.checkHeap];
+      chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap]);
       return this.#machine.restore(chunks, index);
     };
     if (!data.isInMemory) {

@@ -1,0 +1,68 @@
+import { spawnSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+import { expect, onTestFinished, test } from "vitest";
+
+import { openStore } from "../../server/index.js";
+import { Exit } from "../../tools/cli/outside.js";
+
+const MAIN = fileURLToPath(new URL("../../dist/tools/cli/main.js", import.meta.url));
+const SERVER = new URL("../../dist/server/index.js", import.meta.url).href;
+const WRITES = 40_000;
+const BATCH = 200;
+const valueOf = (i: number): string => String(i).padEnd(800, "x");
+
+/** Writes 32 MB to so many keys, and returns the data directory and a backup. */
+async function written(keys: number, maxRaftState: number): Promise<{ dataDir: string; backup: string }> {
+  const root = mkdtempSync(join(tmpdir(), "kvraft-heap-"));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  const paths = { dataDir: join(root, "data"), backup: join(root, "backup") };
+  const store = await openStore({ dataDir: paths.dataDir, maxRaftState, maxHistoryBytes: 0 });
+  for (let first = 0; first < WRITES; first += BATCH)
+    await Promise.all(Array.from({ length: BATCH }, (_, i) => store.put(`k${(first + i) % keys}`, valueOf(first + i))));
+  await writeFile(paths.backup, store.backup());
+  await store.close();
+  return paths;
+}
+
+function inSmallHeap(...args: string[]): { status: number | null; stdout: string; stderr: string } {
+  return spawnSync(process.execPath, ["--max-old-space-size=32", ...args], { encoding: "utf8", timeout: 60_000 });
+}
+
+/** Returns the length of a value, or the code of the error. */
+function readInSmallHeap(dataDir: string): string {
+  const program = `
+    const { openStore } = await import(${JSON.stringify(SERVER)});
+    const store = await openStore(${JSON.stringify({ dataDir })});
+    process.stdout.write(await store.get("k0").then((value) => String(value.length), (error) => error.code));
+    await store.close();`;
+  const { status, stdout, stderr } = inSmallHeap("--input-type=module", "--eval", program);
+  expect(status, stderr).toBe(0);
+  return stdout;
+}
+
+const REFUSAL = { status: Exit.heap, stderr: expect.stringContaining("--max-old-space-size") };
+
+test("a snapshot or a backup that cannot fit ends the command with the setting's name", async () => {
+  const { dataDir, backup } = await written(WRITES, 1 << 20);
+  const serve = ["serve", "--nodes", "1=127.0.0.1:0", "--myid", "1", "--data-dir", dataDir];
+  expect(inSmallHeap(MAIN, ...serve)).toMatchObject(REFUSAL);
+  const restore = ["restore", backup, "--nodes", "1=127.0.0.1:7001", "--data-dir", `${dataDir}-restored`];
+  expect(inSmallHeap(MAIN, ...restore)).toMatchObject(REFUSAL);
+});
+
+test("a log that cannot fit fails the calls of openStore, and loses nothing", async () => {
+  const { dataDir } = await written(WRITES, -1);
+  expect(readInSmallHeap(dataDir)).toBe("HEAP_TOO_SMALL");
+  const store = await openStore({ dataDir });
+  expect(await store.get(`k${WRITES - 1}`).finally(() => store.close())).toBe(valueOf(WRITES - 1));
+});
+
+test("garbage does not count", async () => {
+  const { dataDir } = await written(4000, -1);
+  expect(readInSmallHeap(dataDir)).toBe("800");
+});
