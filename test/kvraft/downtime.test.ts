@@ -179,25 +179,27 @@ test(
 
 describe.each([-1, 300])("wall-clock deadlines (maxRaftState %i)", (maxRaftState) => {
   const ttlMs = 100_000;
-  const scenario = (name: string, tell: (world: World) => Promise<void>, options = {}): void =>
-    test(name, story(tell, { maxRaftState, ...options }));
+  const scenario = (tell: (world: World) => Promise<void>, options = {}) => story(tell, { maxRaftState, ...options });
 
-  scenario("clocks that are behind at a start or in a run cost no key", async ({ clerk, clock, errors, outage }) => {
-    await clerk.put("k", "", { ttlMs });
-    const endsAt = clock.now() + ttlMs;
-    for (const pass of [() => outage(5000), () => clock.sleep(2000)]) {
-      errors.fill(-HOUR_MS);
-      await pass();
-      await clerk.put("other", "", { ttlMs });
-      errors.fill(0);
-      await outage(5000);
-      expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
-    }
-  });
+  test(
+    "clocks that are behind at a start or in a run cost no key",
+    scenario(async ({ clerk, clock, errors, outage }) => {
+      await clerk.put("k", "", { ttlMs });
+      const endsAt = clock.now() + ttlMs;
+      for (const pass of [() => outage(5000), () => clock.sleep(2000)]) {
+        errors.fill(-HOUR_MS);
+        await pass();
+        await clerk.put("other", "", { ttlMs });
+        errors.fill(0);
+        await outage(5000);
+        expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
+      }
+    }),
+  );
 
-  scenario(
+  test(
     "after clocks were ahead, downtime counts, and is never given back",
-    async ({ clerk, clock, errors, outage }) => {
+    scenario(async ({ clerk, clock, errors, outage }) => {
       errors.fill(HOUR_MS);
       await clerk.put("ahead", "", { ttlMs });
       await clock.sleep(10);
@@ -208,31 +210,37 @@ describe.each([-1, 300])("wall-clock deadlines (maxRaftState %i)", (maxRaftState
         await outage(20_000);
         expect([await leftOf(clerk, "ahead"), await leftOf(clerk, "k")]).toEqual([about(ttlMs), about(79_500)]);
       }
-    },
+    }),
   );
 
-  scenario("clocks that are ahead only within a run cost no key", async ({ clerk, clock, errors, outage }) => {
-    await clerk.put("k", "", { ttlMs });
-    errors.fill(HOUR_MS);
-    await clock.sleep(3000);
-    errors.fill(0);
-    await outage(10_000);
-    expect(await leftOf(clerk, "k")).toEqual(about(86_500));
-  });
+  test(
+    "clocks that are ahead only within a run cost no key",
+    scenario(async ({ clerk, clock, errors, outage }) => {
+      await clerk.put("k", "", { ttlMs });
+      errors.fill(HOUR_MS);
+      await clock.sleep(3000);
+      errors.fill(0);
+      await outage(10_000);
+      expect(await leftOf(clerk, "k")).toEqual(about(86_500));
+    }),
+  );
 
-  scenario("downtime counts when clocks are corrected after the start", async ({ clerk, clock, errors, outage }) => {
-    await clerk.put("old", "", { ttlMs });
-    errors.fill(-HOUR_MS);
-    await outage(20_000);
-    await clerk.put("new", "", { ttlMs });
-    errors.fill(0);
-    await clock.sleep(3000);
-    expect([await leftOf(clerk, "old"), await leftOf(clerk, "new")]).toEqual([about(76_500), about(97_000)]);
-  });
+  test(
+    "downtime counts when clocks are corrected after the start",
+    scenario(async ({ clerk, clock, errors, outage }) => {
+      await clerk.put("old", "", { ttlMs });
+      errors.fill(-HOUR_MS);
+      await outage(20_000);
+      await clerk.put("new", "", { ttlMs });
+      errors.fill(0);
+      await clock.sleep(3000);
+      expect([await leftOf(clerk, "old"), await leftOf(clerk, "new")]).toEqual([about(76_500), about(97_000)]);
+    }),
+  );
 
-  scenario(
+  test(
     "a suspend counts at once for keys, and not for leases",
-    async ({ clerk, client, errors, outage, suspend }) => {
+    scenario(async ({ clerk, client, errors, outage, suspend }) => {
       await client.submit([OpKind.grant, 8, 5000]);
       await clerk.put("leased", "", { lease: { id: 8 } });
       await clerk.put("long", "", { ttlMs });
@@ -244,40 +252,48 @@ describe.each([-1, 300])("wall-clock deadlines (maxRaftState %i)", (maxRaftState
       await outage(0);
       const { entries } = await clerk.list("", { withTtl: true });
       expect(entries.map(({ remainingMs }) => remainingMs)).toEqual([5000, 70_000, ttlMs].map(about));
-    },
+    }),
   );
 
-  scenario("an idle leader notices a suspend", async ({ clerk, clock, cluster, suspend }) => {
-    await clerk.put("k", "", { ttlMs });
-    suspend(HOUR_MS);
-    await clock.sleep(1500);
-    expect(cluster.nodes.map((node) => node!.status().keys)).toEqual([0, 0, 0]);
-  });
-
-  scenario("downtime that a leader has ignored does not count later", async ({ clerk, clock, outage, suspend }) => {
-    await clerk.put("k", "", { ttlMs });
-    await outage(HOUR_MS, { ttlIgnoresDowntime: true });
-    await clock.sleep(1500);
-    suspend(HOUR_MS);
-    await outage(0, { ttlIgnoresDowntime: false });
-    expect(await leftOf(clerk, "k")).toEqual(about(99_000));
-    await outage(20_000);
-    expect(await leftOf(clerk, "k")).toEqual(about(78_500));
-  });
-
-  scenario(
-    "a key of version 3 survives an upgrade under clocks that are behind",
-    async ({ clerk, clock, errors, outage }) => {
+  test(
+    "an idle leader notices a suspend",
+    scenario(async ({ clerk, clock, cluster, suspend }) => {
       await clerk.put("k", "", { ttlMs });
-      const endsAt = clock.now() + ttlMs;
-      errors.fill(-HOUR_MS);
-      await outage(5000, { maxClusterVersion: 4 });
-      await clock.sleep(3000);
-      errors.fill(0);
-      await outage(5000);
-      expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
-    },
-    { maxClusterVersion: 3 },
+      suspend(HOUR_MS);
+      await clock.sleep(1500);
+      expect(cluster.nodes.map((node) => node!.status().keys)).toEqual([0, 0, 0]);
+    }),
+  );
+
+  test(
+    "downtime that a leader has ignored does not count later",
+    scenario(async ({ clerk, clock, outage, suspend }) => {
+      await clerk.put("k", "", { ttlMs });
+      await outage(HOUR_MS, { ttlIgnoresDowntime: true });
+      await clock.sleep(1500);
+      suspend(HOUR_MS);
+      await outage(0, { ttlIgnoresDowntime: false });
+      expect(await leftOf(clerk, "k")).toEqual(about(99_000));
+      await outage(20_000);
+      expect(await leftOf(clerk, "k")).toEqual(about(78_500));
+    }),
+  );
+
+  test(
+    "a key of version 3 survives an upgrade under clocks that are behind",
+    scenario(
+      async ({ clerk, clock, errors, outage }) => {
+        await clerk.put("k", "", { ttlMs });
+        const endsAt = clock.now() + ttlMs;
+        errors.fill(-HOUR_MS);
+        await outage(5000, { maxClusterVersion: 4 });
+        await clock.sleep(3000);
+        errors.fill(0);
+        await outage(5000);
+        expect(await leftOf(clerk, "k")).toEqual(about(endsAt - clock.now()));
+      },
+      { maxClusterVersion: 3 },
+    ),
   );
 });
 

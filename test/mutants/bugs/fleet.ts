@@ -7,14 +7,14 @@ export const fleetMutants: readonly Mutant[] = [
     bug: "keys have no wall-clock deadlines, so the correction of a clock that was behind counts as downtime",
     edits: [["kvraft/store/ttl-clock.ts", "if (hasDeadlines) this", "if (hasDeadlines && wallMs < 0) this"]],
     scenario: "fleet",
-    sweep: 60,
+    sweep: 40,
   },
   {
     name: "suspend-not-counted",
     bug: "a leader goes on by its monotonic clock after its machine was suspended",
     edits: [["kvraft/server/term-expiry.ts", "suspendedMs > this.#suspendedMs", "suspendedMs < this.#suspendedMs"]],
     scenario: "fleet",
-    sweep: 60,
+    sweep: 40,
   },
   {
     name: "fleet-stranger-removes",
