@@ -5,7 +5,7 @@ export { describeData } from "./describe.js";
 export { installStubsEarly, runningScopes, keepGuard } from "./guard.js";
 export type { MachineContext } from "./cluster/machine.js";
 export { entryIn, HOLE, logChanges, storedLog } from "./record/logs.js";
-export { checkConditions, socketsOf } from "./net/index.js";
+export { checkConditions, NameServer, socketsOf } from "./net/index.js";
 export {
   EventKind,
   type KvEntry,

@@ -18,8 +18,8 @@ export function resolvedTo(addresses: readonly string[] = []): { lookup?: Lookup
   if (first === undefined) return {};
   return {
     // A TLS socket is not set up until `connect` has returned, so the answer must come later.
-    lookup: (_name, options, done) =>
-      void MICROTASK.then(() => (options.all ? done(null, all) : done(null, first.address, first.family))),
+    lookup: (_name, options, answer) =>
+      void MICROTASK.then(() => (options.all ? answer(null, all) : answer(null, first.address, first.family))),
   };
 }
 

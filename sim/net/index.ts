@@ -1,6 +1,7 @@
 export { checkConditions, quietConditions, within, type LinkConditions } from "./conditions.js";
 export { Host, Link, type Computer } from "./host.js";
 export type { Diversion, Leg, NetLoss, NetMessage, NetObserver } from "./message.js";
+export { NameServer } from "./names.js";
 export { LinkNetwork } from "./network.js";
 export { Pipe } from "./pipe.js";
 export { socketsOf } from "./sockets.js";

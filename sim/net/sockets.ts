@@ -1,8 +1,9 @@
 import { EventEmitter } from "node:events";
 
-import type { Listener, Socket, Sockets } from "../../runtime/index.js";
+import { Internal, type Listener, type Resolver, type Socket, type Sockets } from "../../runtime/index.js";
 import type { Host, Stack } from "./host.js";
 import { DirectedLink } from "./directed-link.js";
+import { nameServerOf, SimResolver } from "./names.js";
 
 /** The receive window: maximum bytes in flight to a program or waiting to be read by it. */
 const WINDOW_BYTES = 1 << 20;
@@ -26,14 +27,26 @@ class TcpStack implements Sockets, Stack {
   readonly listeners = new Map<number, TcpListener>();
   #lastPort = FIRST_FREE_PORT;
   #isOver = false;
+  #resolver: Resolver | undefined;
 
   constructor(host: Host) {
     this.host = host;
   }
 
-  connect({ host, port }: { readonly host: string; readonly port: number }): Socket {
-    const socket = new TcpSocket(this, this.host.network.host(host), port);
-    if (!this.#isOver) socket.call();
+  get [Internal.resolver](): Resolver | undefined {
+    const server = nameServerOf(this.host.network);
+    return server && (this.#resolver ??= new SimResolver(this.host, server, (act) => this.tell(act)));
+  }
+
+  connect({ host, port, addresses }: Parameters<Sockets["connect"]>[0]): Socket {
+    const { network } = this.host;
+    const owner = addresses === undefined ? host : nameServerOf(network)?.ownerOf(addresses);
+    const socket = new TcpSocket(this, network.host(owner ?? host), port);
+    // An address that no host has never answers.
+    if (this.#isOver || owner === undefined) return socket;
+    const resolver = this[Internal.resolver];
+    if (resolver !== undefined && addresses === undefined) socket.callAfter(resolver.lookup(host));
+    else socket.call();
     return socket;
   }
 
@@ -48,6 +61,7 @@ class TcpStack implements Sockets, Stack {
   end(power: boolean): void {
     this.#isOver = true;
     for (const socket of this.sockets) socket.die(power);
+    nameServerOf(this.host.network)?.onCrash(this.host.name);
   }
 
   /** Runs a callback of the program. It is deferred while the program is paused, and dropped after this boot ends. */
@@ -82,7 +96,8 @@ class TcpListener extends EventEmitter implements Listener {
     if (listeners.has(port)) {
       return this.#stack.tellLater(() => void this.emit("error", failure("listen", "EADDRINUSE", host, port)));
     }
-    this.#at = { address: host, port: port === 0 ? this.#stack.freePort() : port };
+    const address = nameServerOf(this.#stack.host.network)?.addressOf(host) ?? host;
+    this.#at = { address, port: port === 0 ? this.#stack.freePort() : port };
     listeners.set(this.#at.port, this);
     this.#stack.tellLater(onListening);
   }
@@ -175,6 +190,14 @@ class TcpSocket extends EventEmitter implements Socket {
       called.#way.carry(() => this.#onConnected(called));
       listener.take(called);
     });
+  }
+
+  /** Connects once a lookup has succeeded, as Node does with a host name. */
+  callAfter(lookup: Promise<unknown>): void {
+    lookup.then(
+      () => this.#isClosed || this.call(),
+      ({ code }: { code: string }) => this.#fail("getaddrinfo", code),
+    );
   }
 
   #onConnected(called: TcpSocket): void {

@@ -22,7 +22,7 @@ export type PowerJob = { readonly kind: "power"; readonly firstSeed: number } & 
 export interface SweepJob {
   readonly kind: "sweep" | "blackBox";
   readonly engine: EngineName;
-  readonly scenario?: ScenarioName | "shards" | "fleet";
+  readonly scenario?: ScenarioName | "nodes" | "shards" | "fleet";
   readonly steps?: readonly StepKind[] | undefined;
   readonly firstSeed: number;
   readonly runs: number;

@@ -15,8 +15,8 @@ export interface Mutant {
   readonly edits: readonly Edit[];
   /** The engine on which the sweep runs. Default "raft". */
   readonly engine?: EngineName;
-  /** The sweep runs scenarios of this kind alone. "shards" and "fleet" select those sweeps. */
-  readonly scenario?: ScenarioName | "shards" | "fleet";
+  /** The sweep runs scenarios of this kind alone. "nodes", "shards" and "fleet" select those sweeps. */
+  readonly scenario?: ScenarioName | "nodes" | "shards" | "fleet";
   /** The sweep of fleets skips the seeds whose plans lack these steps in this order, because a fleet takes long to run. */
   readonly steps?: readonly StepKind[];
   /** Test files of which at least one must fail. Each includes its part in the soak tier, if it has one. */

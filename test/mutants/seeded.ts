@@ -5,6 +5,7 @@ import { writeFileSync } from "node:fs";
 import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
 import { generateFleetPlan, runFleet } from "../../tools/sweep/fleet/index.js";
 import { generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
+import { checkPlanRun, planOf } from "../../tools/sweep/runner/index.js";
 import { runRegisters } from "../paxos/registers-sweep/run.js";
 import { runBoots } from "../storage/boots.js";
 import type { PowerJob, RegistersJob, SweepJob, Tell, Told } from "./job.js";
@@ -48,10 +49,21 @@ async function findFleet({ engine, firstSeed, runs, steps = [] }: SweepJob, tell
   return SURVIVED;
 }
 
+async function findNodes({ engine, firstSeed, runs }: SweepJob, tell: Tell): Promise<Told> {
+  for (let run = 1; run <= runs; run++) {
+    const seed = firstSeed + run - 1;
+    tell({ run, seed });
+    const { violation } = await checkPlanRun(planOf(seed, { engine, nodes: true }), { checkDeterminism: false });
+    if (violation !== null) return { caught: true, by: violation.rule, detail: violation.message };
+  }
+  return SURVIVED;
+}
+
 export async function findSeed(job: SweepJob, tell: Tell): Promise<Told> {
   // A mutant gets scale loads only if it names their scenario, so a new load leaves the budgets of the others valid.
   const { kind, engine, firstSeed, runs, page, scenario = "general" } = job;
   if (scenario === "fleet") return findFleet(job, tell);
+  if (scenario === "nodes") return findNodes(job, tell);
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });

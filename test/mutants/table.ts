@@ -9,6 +9,7 @@ import { etcdSweepMutants } from "./bugs/etcd-sweep.js";
 import { fleetMutants } from "./bugs/fleet.js";
 import { memberChangeMutants } from "./bugs/member-changes.js";
 import { memberSweepMutants } from "./bugs/member-sweep.js";
+import { nameMutants } from "./bugs/names.js";
 import { orderAndVersionMutants } from "./bugs/order-and-versions.js";
 import { pacingMutants } from "./bugs/pacing.js";
 import { paxosMutants } from "./bugs/paxos.js";
@@ -49,4 +50,5 @@ export const mutants: readonly Mutant[] = [
   ...reconcilerMutants,
   ...storageFaultMutants,
   ...fleetMutants,
+  ...nameMutants,
 ];

@@ -44,7 +44,7 @@ test("a user's sockets get the name, and nothing is looked up", async () => {
   await using world = new World();
   const { port } = (await world.listen()).address;
   const asked = resolveTo(["127.0.0.1"]);
-  const connect = vi.fn(() => nodeSockets.connect({ host: "127.0.0.1", port }));
+  const connect = vi.fn<typeof nodeSockets.connect>(() => nodeSockets.connect({ host: "127.0.0.1", port }));
   await world.connect(port, { host: "tunnel.test", sockets: { ...nodeSockets, connect } }).ready();
   expect(connect.mock.calls).toStrictEqual([[{ host: "tunnel.test", port }]]);
   expect(asked).toEqual([]);

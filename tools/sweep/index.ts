@@ -50,3 +50,5 @@ export type { ClockPlan } from "./plan/clocks.js";
 export { scheduleClockFaults } from "./cluster/clock-faults.js";
 export { checkClocks, ROUNDING_MS, type CheckedStore } from "./workload/clock-check.js";
 export { withClocks } from "./workload/node-clocks.js";
+export { describeDns, dnsDelayMs, dnsPlan, generateDns, withoutDns, type DnsPlan } from "./plan/dns.js";
+export { startDns } from "./cluster/dns.js";

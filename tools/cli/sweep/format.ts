@@ -1,6 +1,7 @@
 import {
   describeChange,
   describeClocks,
+  describeDns,
   describeScaleLoads,
   describeShards,
   describeViolation,
@@ -29,6 +30,7 @@ export function describePlan(plan: Plan): string {
     ...(flags === "" ? [] : [flags]),
     snapshots,
     ...describeClocks(plan.clocks),
+    ...describeDns(plan.dns),
     `faults: ${describeFaults(faults.map(({ kind }) => kind))}`,
     ...(members === undefined ? [] : [`${members.first} members at first`, ...members.changes.map(describeChange)]),
     `then ${core.servers.map((i) => `S${i}`).join(" ")} healed${core.others.map(({ server, fate }) => `, S${server} ${fate}`).join("")}`,

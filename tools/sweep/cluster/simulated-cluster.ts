@@ -2,6 +2,7 @@ import type { Clock, Runtime } from "../../../runtime/index.js";
 import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
 import type { Link } from "../../../sim/internal.js";
 import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/internal.js";
+import { startDns } from "./dns.js";
 import { Hub } from "./hub.js";
 import { KvMachine } from "./machine.js";
 import type { CoreState, ServerView, ClusterObserver, ClusterState } from "./observer.js";
@@ -100,6 +101,7 @@ export class SimulatedCluster implements ClusterState {
       },
     };
     this.cluster = new Cluster(network, plan.servers, (server) => new KvMachine(server, context));
+    if (plan.dns !== undefined) startDns(plan.dns, network, this.cluster.machines);
     this.#placeFarServers();
     this.interventions = new Interventions(this);
     if (plan.members === undefined) this.operator = null;

@@ -2,7 +2,7 @@
 // serves what it has until a comparison finds it.
 
 import { shardOf } from "../../../shards/internal.js";
-import { RECONNECT_MS, type Fleet } from "./fleet.js";
+import type { Fleet } from "./fleet.js";
 import { nameOf, type Service, type Site } from "./inventory.js";
 
 export class Canary {
@@ -74,7 +74,7 @@ export class Canary {
 
   #onWrongMove({ name }: Site): void {
     this.target = undefined;
-    const sinceMs = this.#fleet.clock.now() - RECONNECT_MS;
+    const sinceMs = this.#fleet.clock.now() - this.#fleet.reconnectMs;
     const voter = this.rightVoters.find((each) => (this.#downAtMs.get(each) ?? -Infinity) < sinceMs);
     if (voter === undefined) return;
     this.#fleet.fail("lastCopyKept", `a wrong value has moved to ${name}, although ${nameOf(voter)} had ${this.right}`);

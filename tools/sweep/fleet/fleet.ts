@@ -2,7 +2,7 @@ import { forkRandom, poll, type Clock, type Random } from "../../../runtime/inde
 import { connect, type KvClient } from "../../../server/internal.js";
 import { clientName, LinkNetwork, socketsOf, type Host, type SimRuntime } from "../../../sim/internal.js";
 import { silentLogger, type Logger } from "../../../transport/index.js";
-import { INVARIANTS, type Invariant, type Violation } from "../index.js";
+import { dnsDelayMs, INVARIANTS, type Invariant, type Violation } from "../index.js";
 import { SECRET } from "../nodes/index.js";
 import { Interruptions } from "./interruptions.js";
 import { nameOf, type Service, type Site, type Store } from "./inventory.js";
@@ -14,8 +14,7 @@ import { Pool } from "./pool.js";
 export const LIVENESS_MS = 45_000;
 /** A fault or a stopped node explains failed commands for this long: an election, a reconnection, and a status that is stale. */
 const AFTERMATH_MS = 8000;
-/** A fault may hinder calls for this long after its end, until the nodes have reconnected. */
-export const RECONNECT_MS = 3000;
+const RECONNECT_MS = 3000;
 /** The time of day at which a run begins. It makes revisions as large as in a real restore. */
 const EPOCH_MS = Date.UTC(2030, 0, 1);
 const LOOK_MS = 50;
@@ -57,6 +56,8 @@ export class Fleet {
   events = 0;
   /** The time at which the last fault that has been scheduled ends. */
   calmAtMs = 0;
+  /** The time at which the last failing DNS lookup ends. Like a stopped node, it explains failed commands. */
+  lookupFailsAtMs = -Infinity;
   #stoppedAtMs = -Infinity;
   #break: () => void = () => {};
   #hosts = 0;
@@ -100,6 +101,12 @@ export class Fleet {
   }
 
   readonly timeOfDay = (): number => EPOCH_MS + this.clock.now();
+
+  /** A fault may hinder calls for this long after its end, until the nodes have reconnected. */
+  get reconnectMs(): number {
+    const { dns } = this.plan;
+    return RECONNECT_MS + (dns === undefined ? 0 : dnsDelayMs(dns, 1));
+  }
 
   get sites(): Site[] {
     return this.stores.flatMap(({ sites }) => sites);
@@ -201,7 +208,8 @@ export class Fleet {
         } catch (error) {
           state = `${codeOf(error)}: ${(error as Error).message}`;
           this.note(`${what} fails with ${state}`);
-          const isDisturbed = Math.max(this.calmAtMs, this.#stoppedAtMs) + AFTERMATH_MS > beganAtMs;
+          const isDisturbed =
+            Math.max(this.calmAtMs, this.#stoppedAtMs, this.lookupFailsAtMs) + AFTERMATH_MS > beganAtMs;
           if (!isDisturbed || !PASSING_CODES.includes(codeOf(error))) {
             return this.abandon("commandsWork", `${what} has failed with ${state}`);
           }

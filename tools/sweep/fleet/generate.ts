@@ -1,6 +1,6 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
-import { FOLLOWER_READ_FAULTS, generateClocks } from "../index.js";
+import { FOLLOWER_READ_FAULTS, generateClocks, generateDns } from "../index.js";
 import { SHARD_STEPS, STEP_KINDS, STEP_WEIGHTS, type StepKind } from "./features.js";
 import { FAULT_SERVERS, FLEET_FAULTS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
 import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
@@ -10,6 +10,8 @@ const CLOCK_WINDOW_MS = 8000;
 /** A step's faults begin within this time, which is about as long as a member change takes. */
 const FAULT_WINDOW_MS = 1000;
 const FIRST_FAULT_MS = 100;
+/** The operator's commands have their default timeouts, which a resolver that stays slow would exceed. */
+const DNS_BOUNDS = { withinMs: 15_000, deadNameMs: 5000, mayStaySlow: false };
 
 /** Generates the plan of a seed. Both engines get the same plan. */
 export function generateFleetPlan(seed: number, engine: EngineName = "raft"): FleetPlan {
@@ -20,9 +22,11 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
   const stores = [isSharded ? generateShardedStore(random, holdRate) : generateStore(random, holdRate)];
   if (chance(random, isSharded ? 0.15 : 0.6)) stores.push(generateStore(random, holdRate));
   const clocks = generateClocks(seed, CLOCK_WINDOW_MS);
+  const dns = generateDns(seed, DNS_BOUNDS);
   return {
     seed,
     engine,
+    ...(dns && { dns }),
     // A small pool makes the operator reuse machines soon.
     machines: machinesOf(stores) + random.int(2, 3),
     electionTimeout: pick(random, [500, 1000, 1000]),

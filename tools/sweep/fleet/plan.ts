@@ -2,7 +2,9 @@ import { allOf, boolean, integer, InvalidArgumentError, listOf, oneOf } from "..
 import {
   clockPlan,
   describeClocks,
+  describeDns,
   diskPlan,
+  dnsPlan,
   ENGINE_NAMES,
   fault,
   FAULT_KINDS,
@@ -73,7 +75,7 @@ const fleetPlan = allOf(
     stores: listOf(store, "stores"),
     steps: listOf(step, "steps"),
   },
-  { verifyInterval: integer(), clocks: clockPlan },
+  { verifyInterval: integer(), clocks: clockPlan, dns: dnsPlan },
 );
 
 /** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */
@@ -103,7 +105,7 @@ export function machinesOf(stores: readonly StorePlan[]): number {
 }
 
 /** Summarizes a plan in one line. */
-export function describeFleet({ clocks, engine, machines, stores, steps }: FleetPlan): string {
+export function describeFleet({ clocks, dns, engine, machines, stores, steps }: FleetPlan): string {
   const sizeOf = ({ size, isHeld }: ClusterPlan): string => `${size}${isHeld ? " (version 2)" : ""}`;
   const storeOf = ({ home, groups, shards }: StorePlan): string =>
     `${shards === 0 ? "a store" : `${shards} shards`} on ${[home, ...groups].map(sizeOf).join(" + ")}`;
@@ -113,6 +115,7 @@ export function describeFleet({ clocks, engine, machines, stores, steps }: Fleet
     ...stores.map(storeOf),
     `steps: ${steps.map(({ kind }) => kind).join(", ") || "none"}`,
     ...describeClocks(clocks),
+    ...describeDns(dns),
     `${faults} faults`,
   ].join("; ");
 }

@@ -3,6 +3,7 @@
 
 import { simulate } from "../../../sim/internal.js";
 import { violationOf, type Outcome, type Violation } from "../index.js";
+import { startFleetDns } from "./dns.js";
 import { FEATURES, pairsOf } from "./features.js";
 import { Fleet } from "./fleet.js";
 import { Operator } from "./operator.js";
@@ -24,6 +25,7 @@ export async function runFleet(plan: FleetPlan, { onLine }: FleetOptions = {}): 
   try {
     await simulate({ seed: plan.seed, limitMs: LIMIT_MS, onEnd: (end) => void (report = end) }, (runtime) => {
       const fleet = (parts.fleet = new Fleet(plan, runtime, onLine));
+      if (plan.dns !== undefined) startFleetDns(fleet, plan.dns);
       parts.operator = new Operator(fleet);
       return Promise.race([fleet.broken, parts.operator.run()]);
     });

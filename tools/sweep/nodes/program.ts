@@ -33,6 +33,8 @@ export function nodeProgram(plan: Plan): Program {
   /** The nodes that the operator has asked to remove or replace. */
   const removals = new Set<number>();
   const clientHosts = new Set<Host>();
+  // The first lookups of a client count towards its timeout.
+  const clientSettings = { secret: SECRET, ...(plan.dns && { connectTimeoutMs: Infinity }) };
   // Without ids, the clients also have to learn the members.
   const seeds = hidesLeader === true ? nodes.map(({ host, port }) => ({ host, port })) : nodes;
   return {
@@ -67,12 +69,12 @@ export function nodeProgram(plan: Plan): Program {
     isLetIn: (server) => running.get(server)?.status().isAdmitted === true,
     waitsToBeAdded: (server) => running.get(server)?.status().memberState === "waiting",
     makeCommands: (host, runtime) => {
-      const client = connect({ nodes, secret: SECRET, runtime, sockets: socketsOf(host) });
+      const client = connect({ ...clientSettings, nodes, runtime, sockets: socketsOf(host) });
       return commandsOf(client, nodes, nodes.slice(0, members?.first), running, removals);
     },
     makeClerks: (host, runtime) => {
       clientHosts.add(host);
-      const client = connect({ nodes: seeds, secret: SECRET, group: GROUP, runtime, sockets: socketsOf(host) });
+      const client = connect({ ...clientSettings, nodes: seeds, group: GROUP, runtime, sockets: socketsOf(host) });
       return { make: () => client.makeClerk(), close: () => client.close() };
     },
   };

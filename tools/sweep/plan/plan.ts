@@ -2,6 +2,7 @@ import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } 
 import { integer, boolean, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
 import { checkOperation, intervention } from "../cluster/actions.js";
+import { dnsPlan } from "./dns.js";
 import { fault } from "./faults.js";
 import { clockPlan } from "./clocks.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
@@ -175,6 +176,8 @@ const plan = allOf(
     nodes: boolean,
     /** If true, no client reaches the leader after the chaos phase, so the other nodes must forward. It needs `nodes`. */
     hidesLeader: boolean,
+    /** If set, nodes and clients look up the names of the servers. It needs `nodes`. */
+    dns: dnsPlan,
     /** If true, results include revisions, and the history is checked in revision order. */
     hasRevisions: boolean,
     /** Additional clients that use locks, leases and transactions. With them, the store has no limits. */

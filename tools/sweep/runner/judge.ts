@@ -1,5 +1,13 @@
 import type { FleetPlan } from "../fleet/index.js";
-import { forwardingMs, generatePlan, generateShardedPlan, runPlan, withClocks } from "../index.js";
+import {
+  dnsDelayMs,
+  forwardingMs,
+  generateDns,
+  generatePlan,
+  generateShardedPlan,
+  runPlan,
+  withClocks,
+} from "../index.js";
 import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
 /**
@@ -30,7 +38,20 @@ export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.
   const onNodes = withClocks({ ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } });
-  return seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes;
+  return withDns(seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes);
+}
+
+/** Adds the seed's DNS, and the time that its lookups may take, unless the plan measures latency or load. */
+function withDns(plan: Plan): Plan {
+  const { livenessMs, eventsPerSecond, firstAnswerMs, ...measured } = plan.limits;
+  const dns = generateDns(plan.seed, { withinMs: plan.chaosMs, deadNameMs: 10_000, mayStaySlow: true });
+  if (dns === undefined || Object.keys(measured).length > 0) return plan;
+  const delayMs = dnsDelayMs(dns, plan.servers);
+  const first = firstAnswerMs === undefined ? {} : { firstAnswerMs: firstAnswerMs + delayMs };
+  // A client that is renewed is a new process, which knows no addresses.
+  const renewals = plan.clients.map(({ operations }) => operations.filter(({ kind }) => kind === "renew").length);
+  const allDelaysMs = delayMs * (1 + Math.max(0, ...renewals));
+  return { ...plan, dns, limits: { livenessMs: livenessMs + allDelaysMs, eventsPerSecond, ...first } };
 }
 
 /** Cuts the clients off from the leader, unless the plan measures latency or load, or has no other node to forward. */

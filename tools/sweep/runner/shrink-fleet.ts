@@ -1,5 +1,5 @@
 import type { FleetPlan } from "../fleet/index.js";
-import type { Outcome } from "../index.js";
+import { withoutDns, type Outcome } from "../index.js";
 import { ddmin } from "./ddmin.js";
 
 /** Removing a part changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
@@ -46,6 +46,8 @@ export async function shrinkFleet(
     );
   for (let last: FleetPlan | null = null; last !== plan;) {
     last = plan;
+    const direct = withoutDns(plan);
+    if (direct !== null) await adopt(direct);
     await reduce(plan.steps, (steps) => ({ ...plan, steps }));
     await reduce(
       plan.steps.flatMap(({ faults }) => faults),

@@ -1,4 +1,4 @@
-import { runPlan, type MemberChange, type Outcome, type Plan } from "../index.js";
+import { runPlan, withoutDns, type MemberChange, type Outcome, type Plan } from "../index.js";
 import { ddmin } from "./ddmin.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
@@ -139,6 +139,7 @@ function sizeOf(plan: Plan): number {
 
 /** Each function returns a simpler plan, or null if its simplification does not apply. */
 const PLAINER: readonly ((plan: Plan) => Plan | null)[] = [
+  withoutDns,
   (plan) => {
     const { network } = plan;
     if (network.loss + network.slow + network.duplicate === 0) return null;

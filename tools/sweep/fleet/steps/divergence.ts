@@ -5,7 +5,7 @@ import { poll } from "../../../../runtime/index.js";
 import { shardOf } from "../../../../shards/internal.js";
 import { chance, pick } from "../../index.js";
 import { Canary } from "../canary.js";
-import { codeOf, RECONNECT_MS, type Fleet } from "../fleet.js";
+import { codeOf, type Fleet } from "../fleet.js";
 import { directoryOf, nameOf, type Service, type Site } from "../inventory.js";
 import { comparisonProblem, foldersOf, membersProblem } from "../verdict.js";
 import { takeBackup } from "./backups.js";
@@ -93,7 +93,8 @@ async function misapply(site: Site, context: StepContext, canary: Canary, wrong:
   follower.close();
 }
 
-const isQuiet = ({ calmAtMs, clock }: Fleet): boolean => calmAtMs === 0 || calmAtMs + RECONNECT_MS < clock.now();
+const isQuiet = ({ calmAtMs, clock, reconnectMs }: Fleet): boolean =>
+  calmAtMs === 0 || calmAtMs + reconnectMs < clock.now();
 
 function follow(fleet: Fleet, { store }: Site, key: string): { value: unknown; close(): void } {
   const client = fleet.connect(store.home, { connectTimeoutMs: Infinity });
