@@ -74,11 +74,14 @@ export abstract class Program {
 
   /** Whether a write sent at `sinceMs` may be refused for lack of space. That takes a cluster in which no majority has room. */
   protected mayLackSpace(sinceMs: number): boolean {
-    const lacksSpace = ({ voters, fullUntilMs }: Site): boolean => {
+    const lacksSpace = ({ fullUntilMs }: Site, voters: Site["voters"]): boolean => {
       const roomy = voters.filter(({ machine }) => (fullUntilMs.get(machine) ?? -Infinity) + RESUME_MS < sinceMs);
       const running = roomy.filter((voter) => this.fleet.pool.machineOf(voter).node !== null);
       return roomy.length < voters.length && 2 * running.length <= voters.length;
     };
-    return this.store.hasFullDisks || this.store.sites.some(lacksSpace);
+    // A removal takes effect before the operator's command returns.
+    const staying = ({ voters }: Site): Site["voters"] => voters.filter(({ isRemoved }) => !isRemoved);
+    const { hasFullDisks, sites } = this.store;
+    return hasFullDisks || sites.some((site) => lacksSpace(site, site.voters) || lacksSpace(site, staying(site)));
   }
 }
