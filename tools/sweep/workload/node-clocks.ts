@@ -3,6 +3,7 @@
 import { supports } from "../../../service/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 import { CLOCK_FOLDER, generateClocks, type ClockPlan } from "../plan/clocks.js";
+import { dnsDelayMs } from "../plan/dns.js";
 import type { Plan } from "../plan/plan.js";
 import { hasCoordination } from "../plan/scale.js";
 import { ClientProcess } from "./client-process.js";
@@ -44,9 +45,12 @@ export async function checkNodeClocks(sim: SimulatedCluster, { checks, machine }
     call: (_, act) => act(clerk),
     fail: (message) => sim.fail("ttlDeadline", message),
   };
+  // Names are looked up when the client starts, and after each of two restarts.
+  const { dns, servers } = sim.plan;
+  const limitMs = CLOCK_CHECK_MS + (dns === undefined ? 0 : 3 * dnsDelayMs(dns, servers));
   for (const check of checks) {
-    const tooLate = (): void => sim.fail("liveness", `a check of the clocks has taken ${CLOCK_CHECK_MS} ms`);
-    const bound = clock.setTimeout(tooLate, CLOCK_CHECK_MS);
+    const tooLate = (): void => sim.fail("liveness", `a check of the clocks has taken ${limitMs} ms`);
+    const bound = clock.setTimeout(tooLate, limitMs);
     await checkClocks(store, check).catch((error: unknown) => sim.failBy("a check of the clocks", error));
     while (!sim.hasConverged) await clock.sleep(LOOK_MS);
     clock.clearTimeout(bound);
