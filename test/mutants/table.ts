@@ -7,6 +7,7 @@ import { electionMutants } from "./bugs/elections.js";
 import { etcdAccessMutants } from "./bugs/etcd-access.js";
 import { etcdSweepMutants } from "./bugs/etcd-sweep.js";
 import { fleetMutants } from "./bugs/fleet.js";
+import { memoryMutants } from "./bugs/memory.js";
 import { memberChangeMutants } from "./bugs/member-changes.js";
 import { memberSweepMutants } from "./bugs/member-sweep.js";
 import { nameMutants } from "./bugs/names.js";
@@ -51,4 +52,5 @@ export const mutants: readonly Mutant[] = [
   ...storageFaultMutants,
   ...fleetMutants,
   ...nameMutants,
+  ...memoryMutants,
 ];

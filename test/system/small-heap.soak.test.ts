@@ -16,7 +16,7 @@ const WRITES = 40_000;
 const BATCH = 200;
 const valueOf = (i: number): string => String(i).padEnd(800, "x");
 
-/** Writes 32 MB to so many keys, and returns the data directory and a backup. */
+/** Writes 32 MB to so many keys, and returns the data directory and, if the store takes snapshots, a backup. */
 async function written(keys: number, maxRaftState: number): Promise<{ dataDir: string; backup: string }> {
   const root = mkdtempSync(join(tmpdir(), "kvraft-heap-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
@@ -24,7 +24,7 @@ async function written(keys: number, maxRaftState: number): Promise<{ dataDir: s
   const store = await openStore({ dataDir: paths.dataDir, maxRaftState, maxHistoryBytes: 0 });
   for (let first = 0; first < WRITES; first += BATCH)
     await Promise.all(Array.from({ length: BATCH }, (_, i) => store.put(`k${(first + i) % keys}`, valueOf(first + i))));
-  await writeFile(paths.backup, store.backup());
+  if (maxRaftState > 0) await writeFile(paths.backup, store.backup());
   await store.close();
   return paths;
 }

@@ -43,6 +43,7 @@ export { fault, generateFaults, LOST_PARTS, type LostPart } from "./plan/faults.
 export { disk as diskPlan, network as networkPlan } from "./plan/plan.js";
 export { ms, type Of } from "./plan/shape.js";
 export { generateDisk, generateNetwork } from "./plan/generate.js";
+export { describeHeaps, generateHeaps, heapsPlan, withoutHeaps } from "./plan/memory.js";
 export { effectiveKv, mayOmitHistory } from "./plan/node-limits.js";
 export { forwardingMs } from "./plan/stress.js";
 export { CLOCK_FOLDER, clockPlan, describeClocks, generateClocks, MAX_CLOCK_ERROR_MS } from "./plan/clocks.js";

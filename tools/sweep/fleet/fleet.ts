@@ -92,6 +92,7 @@ export class Fleet {
         ...(verifyInterval !== undefined && { verifyInterval }),
       },
       timeOfDay: plan.clocks && this.timeOfDay,
+      heapsMib: plan.heapsMib,
       loggerOf: (service) => this.#judging(service, this.#loggerOf(nameOf(service))),
       note: (text) => this.note(text),
       fail: (rule, message) => this.fail(rule, message),

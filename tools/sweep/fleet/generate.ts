@@ -1,6 +1,6 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, generateDisk, generateFaults, generateNetwork, pick, type EngineName, type Fault } from "../index.js";
-import { FOLLOWER_READ_FAULTS, generateClocks, generateDns } from "../index.js";
+import { FOLLOWER_READ_FAULTS, generateClocks, generateDns, generateHeaps } from "../index.js";
 import { SHARD_STEPS, STEP_KINDS, STEP_WEIGHTS, type StepKind } from "./features.js";
 import { FAULT_SERVERS, FLEET_FAULTS, machinesOf, type ClusterPlan, type FleetPlan } from "./plan.js";
 import type { ProgramPlan, StepPlan, StorePlan } from "./plan.js";
@@ -37,6 +37,7 @@ export function generateFleetPlan(seed: number, engine: EngineName = "raft"): Fl
     disk: { ...generateDisk(forkRandom(root, "disk")), slowRate: 0 },
     stores,
     steps: generateSteps(forkRandom(root, "steps"), stores),
+    ...generateHeaps(seed),
     ...(clocks && { clocks }),
   };
 }

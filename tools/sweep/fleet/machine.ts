@@ -3,7 +3,7 @@ import { startNode, type KvNode } from "../../../server/internal.js";
 import { Machine, type Process } from "../../../sim/internal.js";
 import type { Logger } from "../../../transport/index.js";
 import { chance, followLossAdvice, hasLossAdvice, type Invariant } from "../index.js";
-import { SECRET, type NodeSettings } from "../nodes/index.js";
+import { memoryOfNode, SECRET, watchLimits, type NodeSettings } from "../nodes/index.js";
 import { etcdPortOf } from "./programs/etcd-port.js";
 import { directoryOf, nameOf, type Service } from "./inventory.js";
 
@@ -22,6 +22,7 @@ export interface FleetMachineContext extends Omit<ConstructorParameters<typeof M
   readonly settings: NodeSettings;
   /** The true time, or undefined if the nodes have no wall clocks. */
   readonly timeOfDay: (() => number) | undefined;
+  readonly heapsMib: readonly number[] | undefined;
   readonly loggerOf: (service: Service) => Logger | undefined;
   readonly note: (text: string) => void;
   readonly fail: (rule: Invariant, message: string) => void;
@@ -83,6 +84,8 @@ export class FleetMachine extends Machine {
       if (!isCurrent()) return;
       if (secrets !== this.secrets) node.reload(this.secrets);
       this.node = node;
+      const { heapsMib, fail } = this.#context;
+      watchLimits(node, heapsMib, process, (message) => fail("invariant", `in ${service.site.name}, ${message}`));
       node.on("error", onError);
       node.on("removed", ({ reason }) => void (isCurrent() && this.#onRemoved(service, reason)));
     }, onError);
@@ -99,7 +102,7 @@ export class FleetMachine extends Machine {
       myid: address.id,
       clusterId: site.clusterId,
       ...this.secrets,
-      runtime: process,
+      runtime: { ...process, ...memoryOfNode(this.#context.heapsMib, address.id) },
       disk: process.disk,
       sockets: process.sockets,
       ...(logger && { logger }),

@@ -3,11 +3,13 @@ import {
   clockPlan,
   describeClocks,
   describeDns,
+  describeHeaps,
   diskPlan,
   dnsPlan,
   ENGINE_NAMES,
   fault,
   FAULT_KINDS,
+  heapsPlan,
   ms,
   networkPlan,
   type Of,
@@ -75,7 +77,7 @@ const fleetPlan = allOf(
     stores: listOf(store, "stores"),
     steps: listOf(step, "steps"),
   },
-  { verifyInterval: integer(), clocks: clockPlan, dns: dnsPlan },
+  { verifyInterval: integer(), clocks: clockPlan, dns: dnsPlan, heapsMib: heapsPlan },
 );
 
 /** Everything that decides a run of a fleet: stores on a pool of machines, and what an operator does with them. It is JSON. */
@@ -105,7 +107,7 @@ export function machinesOf(stores: readonly StorePlan[]): number {
 }
 
 /** Summarizes a plan in one line. */
-export function describeFleet({ clocks, dns, engine, machines, stores, steps }: FleetPlan): string {
+export function describeFleet({ clocks, dns, engine, heapsMib, machines, stores, steps }: FleetPlan): string {
   const sizeOf = ({ size, isHeld }: ClusterPlan): string => `${size}${isHeld ? " (version 2)" : ""}`;
   const storeOf = ({ home, groups, shards }: StorePlan): string =>
     `${shards === 0 ? "a store" : `${shards} shards`} on ${[home, ...groups].map(sizeOf).join(" + ")}`;
@@ -114,6 +116,7 @@ export function describeFleet({ clocks, dns, engine, machines, stores, steps }: 
     `${machines} machines of ${engine}`,
     ...stores.map(storeOf),
     `steps: ${steps.map(({ kind }) => kind).join(", ") || "none"}`,
+    ...describeHeaps(heapsMib),
     ...describeClocks(clocks),
     ...describeDns(dns),
     `${faults} faults`,

@@ -2,3 +2,4 @@ export { NodeCluster, type NodeClusterOptions } from "./cluster.js";
 export { nodeProgram } from "./program.js";
 export { NodeMachine, type NodeFailure, type NodeSettings } from "./machine.js";
 export { SECRET } from "./addresses.js";
+export { memoryOfNode, watchLimits } from "./memory.js";

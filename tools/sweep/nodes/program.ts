@@ -1,9 +1,11 @@
+import { InvariantError } from "../../../runtime/index.js";
 import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";
 import type { Replicated, Sessions } from "../../../service/internal.js";
 import { socketsOf, type Host } from "../../../sim/internal.js";
 import { effectiveKv, mayOmitHistory, type Plan, type Program } from "../index.js";
 import { commandsOf } from "./commands.js";
 import { addressesOf, SECRET } from "./addresses.js";
+import { memoryOfNode, watchLimits } from "./memory.js";
 
 const GROUP = "kv";
 /** If the members change, the nodes have this group too, so that three groups take their steps independently. */
@@ -44,7 +46,7 @@ export function nodeProgram(plan: Plan): Program {
       running.delete(myid);
       const state: typeof watch.state = (inner) => watch.state(mayOmitHistory(plan) ? withAgreedState(inner) : inner);
       const environment = {
-        runtime: process,
+        runtime: { ...process, ...memoryOfNode(plan.heapsMib, myid) },
         disk,
         sockets,
         watch: (group: string) => (group === GROUP ? { ...watch, state } : undefined),
@@ -60,6 +62,7 @@ export function nodeProgram(plan: Plan): Program {
         else watch.failed(error);
       });
       node.on("removed", () => watch.removed());
+      watchLimits(node, plan.heapsMib, process, (message) => watch.failed(new InvariantError(message)));
       running.set(myid, node);
     },
     pathsOf: (server) => {

@@ -5,6 +5,7 @@ import { checkOperation, intervention } from "../cluster/actions.js";
 import { dnsPlan } from "./dns.js";
 import { fault } from "./faults.js";
 import { clockPlan } from "./clocks.js";
+import { heapsPlan } from "./memory.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
@@ -195,6 +196,8 @@ const plan = allOf(
     upgradeFrom: integer(1),
     /** If set, `servers` is a pool of machines, and the members change. `core` then applies to the final members. */
     members: membersPlan,
+    /** The heaps of whole nodes. Default: no limit. */
+    heapsMib: heapsPlan,
     /** The CPU speed. Default: computation takes no time. */
     processor,
     /** If set, the apply loop pauses after this little work, for this long. */

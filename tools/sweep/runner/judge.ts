@@ -3,6 +3,7 @@ import {
   dnsDelayMs,
   forwardingMs,
   generateDns,
+  generateHeaps,
   generatePlan,
   generateShardedPlan,
   runPlan,
@@ -37,7 +38,13 @@ export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.
-  const onNodes = withClocks({ ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } });
+  const onNodes = withClocks({
+    ...plan,
+    ...generateHeaps(seed),
+    nodes,
+    disk,
+    raft: { ...plan.raft, lossyNetwork: false },
+  });
   return withDns(seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes);
 }
 

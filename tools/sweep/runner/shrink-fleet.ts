@@ -1,5 +1,5 @@
 import type { FleetPlan } from "../fleet/index.js";
-import { withoutDns, type Outcome } from "../index.js";
+import { withoutDns, withoutHeaps, type Outcome } from "../index.js";
 import { ddmin } from "./ddmin.js";
 
 /** Removing a part changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
@@ -56,6 +56,8 @@ export async function shrinkFleet(
         steps: plan.steps.map((step) => ({ ...step, faults: step.faults.filter((fault) => kept.includes(fault)) })),
       }),
     );
+    const unlimited = withoutHeaps(plan);
+    if (unlimited !== null) await adopt(unlimited);
     await reduce(plan.stores, (stores) => ({ ...plan, stores }));
     const { clocks, ...withoutClocks } = plan;
     if (clocks !== undefined && !(await adopt(withoutClocks)))

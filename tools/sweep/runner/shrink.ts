@@ -1,4 +1,4 @@
-import { runPlan, withoutDns, type MemberChange, type Outcome, type Plan } from "../index.js";
+import { runPlan, withoutDns, withoutHeaps, type MemberChange, type Outcome, type Plan } from "../index.js";
 import { ddmin } from "./ddmin.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
@@ -140,6 +140,7 @@ function sizeOf(plan: Plan): number {
 /** Each function returns a simpler plan, or null if its simplification does not apply. */
 const PLAINER: readonly ((plan: Plan) => Plan | null)[] = [
   withoutDns,
+  withoutHeaps,
   (plan) => {
     const { network } = plan;
     if (network.loss + network.slow + network.duplicate === 0) return null;

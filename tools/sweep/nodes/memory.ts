@@ -1,0 +1,54 @@
+// Gives whole nodes the heaps of a plan, and checks each leader's limits against the formula in docs/reference/limits.md.
+
+import type { Runtime } from "../../../runtime/index.js";
+import type { KvNode } from "../../../server/internal.js";
+import { supports } from "../../../service/internal.js";
+
+const MIB = 1 << 20;
+const MEMORY_PER_HEAP = 4;
+const LOOK_MS = 250;
+/** A leader with a working majority has this many looks to hear the voters and to log the limits. */
+const PATIENCE = 16;
+
+type Heaps = readonly number[] | undefined;
+
+const heapOf = (heapsMib: Heaps, id: number): number => (heapsMib?.[id % heapsMib.length] ?? Infinity) * MIB;
+
+/** Returns the fields that tell a node's runtime of its memory. */
+export function memoryOfNode(heapsMib: Heaps, id: number): Pick<Runtime, "heapBytes" | "memoryBytes"> {
+  const heapBytes = heapOf(heapsMib, id);
+  return heapBytes === Infinity ? {} : { heapBytes, memoryBytes: MEMORY_PER_HEAP * heapBytes };
+}
+
+/** Calls `fail` if the node keeps leading under limits that it or a majority cannot hold. `clock` must stop with its process. */
+export function watchLimits(node: KvNode, heapsMib: Heaps, { clock }: Runtime, fail: (message: string) => void): void {
+  if (heapsMib === undefined) return;
+  let last: string | null = null;
+  let looks = 0;
+  const look = (): void => {
+    const problem = limitProblem(node, heapsMib);
+    looks = problem === last ? looks + 1 : 0;
+    last = problem;
+    if (problem !== null && looks >= PATIENCE) fail(problem);
+    else clock.setTimeout(look, LOOK_MS);
+  };
+  clock.setTimeout(look, LOOK_MS);
+}
+
+function limitProblem(node: KvNode, heapsMib: Heaps): string | null {
+  const { isLeader, raft, service } = node.groupOf("kv");
+  const { heapBytes } = service.limits;
+  // A `maxStateBytes` replaces the limit on the heap.
+  if (!isLeader || heapBytes === undefined || !supports(service.versions.cluster, "sharedLimits")) return null;
+  const { term, members: voters, followers } = raft.status();
+  const isWorking = followers.filter(({ active, isVoter }) => active && isVoter).length + 1 > voters.length / 2;
+  if (!isWorking || service.isRestoring || !service.isCaughtUp) return null;
+
+  const stores = Object.values(node.status().groups).filter(({ kind }) => kind === "kv").length;
+  const holders = voters.filter((id) => (heapOf(heapsMib, id) - 32 * MIB) / 3 / stores >= heapBytes);
+  if (holders.includes(node.id) && holders.length > voters.length / 2) return null;
+  // A leader whose entries are stuck cannot change the limits.
+  if (service.pending.entries > 0 || !raft.status().isSettled) return null;
+  const limit = `node ${node.id} leads term ${term} with a limit of ${heapBytes} bytes of heap`;
+  return `${limit}, which of the voters [${voters.join()}] only [${holders.join()}] can hold`;
+}
