@@ -8,6 +8,7 @@ import { connect, createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { backsUp } from "./backups.mjs";
 import { hangup } from "./hangup.mjs";
 import { eventually, freePort, Machines, run } from "./processes.mjs";
 
@@ -95,6 +96,7 @@ async function systemd() {
   for (const [id, host] of hosts) nodes.push(await start(host, { KVRAFT_MYID: id, ...(nodes.length === 0 && etcd) }));
   await serves(nodes);
   await reloads(nodes, unit.ExecReload);
+  await backupTimer(nodes[0]);
 
   const isFinal = (code) => unit.RestartPreventExitStatus.split(" ").includes(String(code));
   const [id, host] = hosts.at(-1);
@@ -105,6 +107,16 @@ async function systemd() {
   assert.equal(await (await start(host, { KVRAFT_MYID: id })).exited(), removed, "after a reboot");
   assert.equal(unit.RestartPreventExitStatus, `${removed} 8`, "a restart may cure all but a heap that is too small");
   await stopAll(nodes);
+}
+
+async function backupTimer({ env, root }) {
+  const names = ["kvraft-backup.service", "kvraft-backup.timer"];
+  const copies = names.map((name) => write(join(scratch, name), read(`systemd/${name}`).replace("/usr/local", tools)));
+  assert.doesNotMatch(await run(["systemd-analyze", "verify", ...copies]), /kvraft/);
+  const unit = pairs(read("systemd/kvraft-backup.service"), /^(\w+)=(.*)$/gm);
+  const directory = `/var/lib/${unit.StateDirectory}`;
+  const [, ...args] = unit.ExecStart.replace("${STATE_DIRECTORY}", directory).split(" ");
+  await backsUp({ args, env, root, directory });
 }
 
 /** Returns the variables for the etcd port that kvraft.env suggests, after checking that they keep passwords secret. */
@@ -263,9 +275,24 @@ async function balancer(nodes) {
   return `127.0.0.1:${port}`;
 }
 
+/** `address` stands in for the Service. */
+async function backupJob([claim, cronJob], service, address) {
+  const { containers, volumes } = cronJob.spec.jobTemplate.spec.template.spec;
+  const [{ args, env: variables, volumeMounts }] = containers;
+  const mountOf = (volume) => volumeMounts.find(({ name }) => name === volume.name).mountPath;
+  const own = Object.fromEntries(variables.map(({ name, value }) => [name, value]));
+  assert.equal(own.KVRAFT_NODES, `${service.metadata.name}:${service.spec.ports[0].port}`);
+  const root = join(scratch, "backup");
+  writeSecrets(root + mountOf(volumes.find((volume) => volume.secret)));
+  const moved = { KVRAFT_NODES: address, KVRAFT_SECRET_FILE: root + own.KVRAFT_SECRET_FILE };
+  const directory = mountOf(volumes.find((volume) => volume.persistentVolumeClaim?.claimName === claim.metadata.name));
+  await backsUp({ args, env: { ...image.env, ...serviceLinks(service), ...own, ...moved }, root, directory });
+}
+
 async function kubernetes() {
   const { parseAllDocuments } = createRequire(join(tools, "lib/"))("yaml");
-  const objects = parseAllDocuments(read("kubernetes/kvraft.yaml")).map((document) => document.toJS());
+  const objectsIn = (path) => parseAllDocuments(read(path)).map((document) => document.toJS());
+  const objects = objectsIn("kubernetes/kvraft.yaml");
   const find = (kind, name) => objects.find((each) => each.kind === kind && each.metadata.name === name);
   const { metadata, spec } = find("StatefulSet", "kvraft");
   const [container] = spec.template.spec.containers;
@@ -300,6 +327,7 @@ async function kubernetes() {
   await serves(pods);
   const service = await balancer(pods);
   await kvraft(service, "put", "early", "kept");
+  await backupJob(objectsIn("kubernetes/backup.yaml"), find("Service", "kvraft-client"), service);
 
   const volumeOf = (pod) => join(pod.root, image.env.KVRAFT_DATA_DIR);
   const rejoins = async (ordinal) => {

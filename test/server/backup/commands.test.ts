@@ -224,3 +224,18 @@ test("a backup removes the partial files of killed backups, and no other file", 
     [running, elsewhere, "notes.tmp", "running.0123abcd.tmp", "other.0123abcd.tmp", "tuesday.backup"].sort(),
   );
 });
+
+test("--keep removes the oldest backups by number, only its own, and none after a failure", async () => {
+  const dir = scratch();
+  const source = ["--from-dir", `${OLD}/raft/node-3`];
+  const backUp = async (...more: string[]) => (await kvraft(["backup", dir, ...source, ...more])).code;
+  const fromWrongClock = "kvraft-000008-20990101T000000Z.backup";
+  const kept = ["kvraft-000001-20200101T000000Z.backup.gz", "kvraft-000009-19700101T000000Z.backup"];
+  for (const name of [fromWrongClock, ...kept]) writeFileSync(join(dir, name), "");
+
+  expect(await backUp("--keep", "1")).toBe(2);
+  expect(await backUp("--keep", "0", "--custom-groups", "sum")).toBe(2);
+  expect(readdirSync(dir)).toHaveLength(3);
+  expect(await backUp("--keep", "2", "--custom-groups", "sum")).toBe(0);
+  expect(readdirSync(dir).sort()).toEqual([...kept, expect.stringMatching(/^kvraft-000010-\d{8}T\d{6}Z\.backup$/)]);
+});

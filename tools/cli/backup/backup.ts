@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 
 import type { Command } from "commander";
 
-import { boolean, InvalidArgumentError, listOf, nonEmpty, oneOf, setting } from "../../../runtime/index.js";
+import { boolean, integer, InvalidArgumentError, listOf, nonEmpty, oneOf, setting } from "../../../runtime/index.js";
 import { backupFromDirectory } from "../../../server/backup/directory.js";
 import { toEtcdFormat } from "../../../server/backup/etcd-format.js";
 import { FORMATS, type BackupProgress, type CommonBackupOptions } from "../../../server/backup/options.js";
@@ -15,6 +15,7 @@ import { ProgressBar } from "../progress.js";
 import { bytes } from "../table.js";
 import { visible } from "../visible.js";
 import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./files.js";
+import { addToSeries } from "./retention.js";
 
 type Begin = (options: CommonBackupOptions) => AsyncIterable<Uint8Array>;
 
@@ -22,6 +23,12 @@ const names = listOf(nonEmpty, "group names");
 const ownFlags = {
   format: setting(oneOf(FORMATS), "kvraft", "<name>", "kvraft, or etcd for the file of `etcdctl snapshot save`"),
   group: setting(nonEmpty, DEFAULT_GROUP, "<name>", "with --format etcd: the one key/value group that the file holds"),
+  keep: setting(
+    integer(1, 100_000),
+    undefined,
+    "<count>",
+    "<file> is a directory: add a backup, and keep only this many",
+  ),
   fromDir: setting(nonEmpty, undefined, "<dir>", "read a stopped node's directory; acknowledged writes may be missing"),
   salvage: setting(boolean, false, "", "with --from-dir: save what is intact of damaged files"),
   groups: setting(names, undefined, "<names>", "with --from-dir: the key/value groups (default: kv)"),
@@ -44,13 +51,15 @@ export function backupCommand(program: Command, outside: Outside): void {
     'save all groups, or a whole sharded store, to a file while the cluster runs; "-" writes to a pipe';
   const spec = { usage: "backup <file>", description, flags: { ...ownFlags, ...connection } };
   addCommand(program, outside, spec, async (texts, [file = ""]) => {
-    const { format, group, fromDir, ...stored } = readFlags(ownFlags, texts);
+    const { format, group, keep, fromDir, ...stored } = readFlags(ownFlags, texts);
     checkTarget(file, texts, outside);
     const isEtcd = format === "etcd";
     if (!isEtcd && texts["group"] !== undefined)
       throw new InvalidArgumentError("--group needs --format etcd; any other backup covers all groups");
     const write = async (begin: Begin): Promise<void> => {
-      await save(file, texts, outside, begin);
+      const saveAs = (name: string): Promise<void> => save(name, texts, outside, begin);
+      const extension = isEtcd ? `${group}.db` : "backup";
+      await (keep === undefined ? saveAs(file) : addToSeries({ directory: file, extension, keep }, saveAs));
       if (isEtcd) warn(outside, etcdHoldsOnly(group));
     };
     if (fromDir !== undefined) {
