@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { resolve as absolute } from "node:path";
 
 import { DirectoryLockedError, InvalidArgumentError, processWide, type DiskLock } from "../runtime/index.js";
+import { diagnose } from "./diagnosis.js";
+import { diagnosisOf } from "./errors.js";
 
 /**
  * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the directory,
@@ -104,7 +106,10 @@ function listen(directory: string, path: string): Promise<Server> {
     server.unref();
     server.on("error", (cause: NodeJS.ErrnoException) => {
       const reason = `cannot lock the data directory ${directory} with a socket (${String(cause.code)})`;
-      reject(new InvalidArgumentError(`${reason}; use a writable directory on a local file system`));
+      void diagnose(cause, `${directory}/lock`).then(() => {
+        const remedy = diagnosisOf(cause) ?? "use a writable directory on a local file system";
+        reject(new InvalidArgumentError(`${reason}; ${remedy}`));
+      });
     });
     // Without `exclusive`, a worker of node:cluster would ask the primary process to listen in its place.
     server.listen({ path, exclusive: true }, () => resolve(server));

@@ -90,6 +90,21 @@ export class FormatTooNewError extends KvraftError {
   }
 }
 
+export const NO_INODES = "the file system has no free inodes (df -i); remove files from it, however small";
+const READ_ONLY =
+  "the file system is read-only; mount it for writing, or repair it if an error has caused that (dmesg)";
+
+const diagnoses = new WeakMap<object, string>();
+
+export function noteDiagnosis(error: Error, diagnosis: string): void {
+  diagnoses.set(error, diagnosis);
+}
+
+/** Returns the cause of a file system error and its remedy, if they are known; see diagnosis.ts. */
+export function diagnosisOf(error: unknown): string | undefined {
+  return (error as NodeJS.ErrnoException | undefined)?.code === "EROFS" ? READ_ONLY : diagnoses.get(error as object);
+}
+
 /** The remedy for each error code of resource exhaustion. With these codes the operation was refused and no data was harmed. */
 const SHORTAGES: Readonly<Record<string, string>> = {
   ENOSPC: "no space is left; free some",
@@ -107,7 +122,7 @@ const SHORTAGES: Readonly<Record<string, string>> = {
 export class DiskFullError extends KvraftError {
   constructor(directory: string, cause: unknown, outlook = "writing then resumes automatically") {
     const { code = "" } = cause as NodeJS.ErrnoException;
-    super("DISK_FULL", `cannot write to ${directory} (${code}): ${SHORTAGES[code]}; ${outlook}`, {
+    super("DISK_FULL", `cannot write to ${directory} (${code}): ${diagnosisOf(cause) ?? SHORTAGES[code]}; ${outlook}`, {
       cause,
     });
   }
@@ -117,7 +132,8 @@ export class DiskFullError extends KvraftError {
 export class DiskFailedError extends KvraftError {
   constructor(directory: string, cause: unknown) {
     const reason = cause instanceof Error ? cause.message : String(cause);
-    super("DISK_FAILED", `writing to ${directory} failed (${reason}); check the disk, then start this server again`, {
+    const remedy = diagnosisOf(cause) ?? "check the disk";
+    super("DISK_FAILED", `writing to ${directory} failed (${reason}); ${remedy}, then start this server again`, {
       cause,
     });
   }

@@ -1,13 +1,16 @@
 export {
   CorruptLogError,
+  diagnosisOf,
   DiskFailedError,
   DiskFullError,
   FormatTooNewError,
   isDamage,
   isDiskFull,
   isUnreadable,
+  NO_INODES,
   withAdvice,
 } from "./errors.js";
+export { isOutOfInodes } from "./diagnosis.js";
 export { extendChecksum } from "./checksum.js";
 export { DeferredStorage } from "./deferred.js";
 export { coalesce, Directory, KEPT_PREFIX, writeAll } from "./files.js";

@@ -2,6 +2,7 @@ import * as fs from "node:fs";
 import { dirname } from "node:path";
 
 import type { Disk, DiskFile, DiskLock } from "../runtime/index.js";
+import { diagnose } from "./diagnosis.js";
 import { lockDirectory } from "./directory-lock.js";
 import { isDiskFull } from "./errors.js";
 
@@ -10,7 +11,7 @@ type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 /** Promisifies a callback call. The file handles of fs/promises take twice as long for a small write. */
 function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
-    start((error, value) => (error ? reject(error) : resolve(value as T)));
+    start((error, value) => (error ? void diagnose(error).then(() => reject(error)) : resolve(value as T)));
   });
 }
 

@@ -3,7 +3,7 @@
 // gets much of the space. The logs may not take the part that the next snapshots need, because only a snapshot can free a log.
 
 import type { Disk, DiskFile } from "../runtime/index.js";
-import { isDiskFull } from "./errors.js";
+import { diagnosisOf, isDiskFull, NO_INODES } from "./errors.js";
 
 /** The groups have their directories beside the file, and no group's name begins with an underscore. */
 const NAME = "_reserve";
@@ -13,6 +13,8 @@ const OWN_SNAPSHOT = /^snapshot-.*-\d+\.tmp$/;
 const CHUNK_BYTES = 256 << 10;
 /** File systems free whole blocks, and a write may need some more for metadata. */
 const MIN_DRAW_BYTES = 16 << 10;
+/** If a change of a directory still fails after this many draws, it lacks something else than space, such as a quota of files. */
+const MAX_DIRECTORY_DRAWS = 64;
 
 export class Reserve {
   readonly directory: string;
@@ -122,14 +124,15 @@ export class Reserve {
     return done;
   }
 
-  #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0): Promise<T> {
+  #withRoom<T>(step: () => Promise<T>, floor = () => 0, bytes = 0, draws = 0): Promise<T> {
     return step().catch(async (error: unknown) => {
       if (!/^(ENOSPC|EDQUOT)$/.test((error as NodeJS.ErrnoException).code ?? "")) throw error;
       this.#draws++;
       this.onShortage();
+      if (diagnosisOf(error) === NO_INODES || (bytes === 0 && draws === MAX_DIRECTORY_DRAWS)) throw error;
       const hasDrawn = await this.#inTurn(() => this.#draw(floor(), bytes)).catch(() => false);
       if (!hasDrawn) throw error;
-      return this.#withRoom(step, floor, bytes);
+      return this.#withRoom(step, floor, bytes, draws + 1);
     });
   }
 

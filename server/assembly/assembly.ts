@@ -47,7 +47,7 @@ import { linkOptionsOf, startMovers } from "../shards/node-shards.js";
 import { shareRetiredKeys } from "../shards/retired-keys.js";
 import { Access } from "../users/access.js";
 import { confirmUsers, Dismissals } from "../users/native-port.js";
-import { NodeCredentials } from "../users/node-credentials.js";
+import { EXPIRY_CHECK_MS, NodeCredentials } from "../users/node-credentials.js";
 import { Rotation } from "../users/rotation.js";
 import type { UserRecord, UserStore } from "../users/users.js";
 import { ETCD_MEMBERS_MS } from "./etcd-members.js";
@@ -276,6 +276,7 @@ export class Assembly implements NodeParts {
   #tasks(hasPort: boolean, joining: Joining): (Task | false | null | undefined)[] {
     const { config, etcd, files, runtime, system, users } = this;
     const { isPersistent } = this.identity;
+    const tls = config.tls ?? config.etcdTls;
     const onFatal = (error: unknown): void => this.#onFatal(error);
     const reports = this.#memoryReports;
     const stored = isPersistent ? [...this.groups.values()] : [];
@@ -297,6 +298,7 @@ export class Assembly implements NodeParts {
       reports && { name: "learning the members' memory", run: () => reports.poll(), everyMs: MEMORY_POLL_MS },
       { name: "changing the members", run: (signal) => system.start(signal), onFatal },
       hasPort && { name: "storing the previous secret's keys", run: () => this.rotation.start() },
+      tls && { name: "checking the certificates", run: () => this.credentials.logExpiries(), everyMs: EXPIRY_CHECK_MS },
       hasPort && { name: "moving shards", run: () => startMovers(this, () => this.#node.userTable()) },
       isPersistent && { name: "keeping disk space in reserve", run: () => files.space.keeper.start() },
       isPersistent && { name: "repairing the node's files", run: (signal) => files.maintain(signal), onFatal },

@@ -7,7 +7,7 @@ import { join } from "node:path";
 
 import { pagingOf } from "../../consensus/index.js";
 import { poll, withDeadline, type Disk, type Runtime } from "../../runtime/index.js";
-import { isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
+import { isOutOfInodes, NO_INODES, nodeDisk, isDamage, Reserve, type CorruptLogError } from "../../storage/index.js";
 import { reportTo, type Logger } from "../../transport/index.js";
 import type { ResolvedNode } from "../config/config.js";
 import { engines } from "../group/engines.js";
@@ -48,6 +48,7 @@ export class NodeFiles {
   /** The last sample of the free space, or undefined if there is none or the disk has no fixed size. */
   freeBytes: number | undefined;
   #identity: Identity | undefined;
+  isOutOfInodes = false;
   readonly #options: NodeFilesOptions;
   readonly #storages = new Map<string, GroupStorage>();
 
@@ -164,8 +165,16 @@ export class NodeFiles {
     return poll(this.#options.runtime.clock, { intervalMs: SAMPLE_MS, signal }, async () => {
       const bytes = await this.reserve.disk.freeBytes?.(this.identity.directory).catch(() => undefined);
       this.freeBytes = Number.isFinite(bytes) ? bytes : undefined;
+      if (this.#options.disk === nodeDisk) await this.#checkInodes();
       for (const kept of this.space.keeper.kept) if (!signal.aborted) await kept.survey();
     });
+  }
+
+  async #checkInodes(): Promise<void> {
+    const { directory: dir } = this.identity;
+    const isOut = await isOutOfInodes(dir);
+    if (isOut && !this.isOutOfInodes) this.#options.logger.error({ dir }, NO_INODES);
+    this.isOutOfInodes = isOut;
   }
 
   /** Checks node.json, and replaces it if it is damaged. Resolves to the number of damaged files, 0 or 1. */

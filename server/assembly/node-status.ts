@@ -26,6 +26,7 @@ export type StatusParts = Pick<
   | "listed"
   | "system"
   | "rotation"
+  | "credentials"
   | "users"
   | "transport"
   | "connectionBudget"
@@ -64,6 +65,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
   const changeWaitsFor = parts.system.announcements.obstacle();
   const keptFiles = keptFilesStatus(parts.files.space.keeper.kept);
   const loopback = loopbackWarning(parts);
+  const expiryWarnings = parts.credentials.expiryWarnings();
   const previousSecret = parts.rotation.status();
   return {
     id: parts.id,
@@ -77,6 +79,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     ...(loopback && { loopbackWarning: loopback }),
     http: parts.http === undefined ? null : addressText(parts.http.address),
     ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
+    ...(expiryWarnings.length > 0 && { expiryWarnings }),
     ...(previousSecret && { previousSecret }),
     ...(parts.users?.isDefaultOpen === true && { isDefaultOpen: true }),
     pid: parts.runtime.pid ?? 0,
@@ -84,6 +87,7 @@ export function nodeStatus(parts: StatusParts): NodeStatus {
     persistent: enableDataPersistence,
     freeDiskBytes: parts.files.freeBytes ?? null,
     diskSpace: parts.files.space.keeper.state,
+    ...(parts.files.isOutOfInodes && { isOutOfInodes: true }),
     reserveBytes: parts.files.reserve.bytes,
     ...(keptFiles && { keptFiles }),
     isDamaged: parts.identity.isDamaged,

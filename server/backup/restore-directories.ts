@@ -9,6 +9,7 @@ import { basename, dirname, join } from "node:path";
 
 import { KvraftError, type Disk, type DiskLock, type Runtime } from "../../runtime/index.js";
 import {
+  diagnosisOf,
   coalesce,
   Directory,
   DiskFailedError,
@@ -61,7 +62,7 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
     (await disk.list(path)).filter((name) => !/^lock-.*\.sock/.test(name));
   const names = await list(directory).catch((error: unknown) => {
     if (codeOf(error) === "ENOENT") return [];
-    const advice = "choose a directory that this process may write to";
+    const advice = diagnosisOf(error) ?? "choose a directory that this process may write to";
     throw new ConfigError("dataDir", `dataDir: ${directory} cannot be used (${codeOf(error)}); ${advice}`);
   });
   const files: string[] = [];

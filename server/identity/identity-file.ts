@@ -4,7 +4,14 @@ import { join } from "node:path";
 import { crc32 } from "node:zlib";
 
 import { errorOf, ignoreExpected, shell, type Disk } from "../../runtime/index.js";
-import { Directory, DiskFailedError, DiskFullError, isDiskFull, isUnreadable } from "../../storage/index.js";
+import {
+  diagnosisOf,
+  Directory,
+  DiskFailedError,
+  DiskFullError,
+  isDiskFull,
+  isUnreadable,
+} from "../../storage/index.js";
 import { ConfigError } from "../config/error.js";
 import type { StoredState } from "../membership/member-state.js";
 
@@ -184,7 +191,8 @@ export async function makeDirectory(path: string, disk: Disk): Promise<void> {
 
 function unusable(path: string, error: unknown): ConfigError {
   const { code } = error as NodeJS.ErrnoException;
-  const message = `dataDir: ${path} cannot be used (${code}); choose a directory that this process may write to`;
+  const remedy = diagnosisOf(error) ?? "choose a directory that this process may write to";
+  const message = `dataDir: ${path} cannot be used (${code}); ${remedy}`;
   return new ConfigError("dataDir", message);
 }
 

@@ -3,6 +3,7 @@
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
 import { getOrMake } from "../../runtime/index.js";
 import { CLUSTER_VERSION } from "../../service/internal.js";
+import { NO_INODES } from "../../storage/index.js";
 import { RELEASE, UNREPORTED_RELEASE } from "../config/release.js";
 import { loneFounderWarnings } from "../membership/lone-founders.js";
 import { overviewOf } from "../membership/member-overview.js";
@@ -47,6 +48,7 @@ export function findingsOf(health: Health): Finding[] {
         : [
             ...smallNodeWarnings(status),
             ...spaceOf(status),
+            ...expiriesOf(status),
             ...connectionsOf(status),
             ...keptFilesOf(status),
             ...versionNotes(status),
@@ -190,7 +192,12 @@ function adviceFor({ status }: Sample, problems: readonly string[], isOutage: bo
   return "it should recover by itself; if this lasts, read its log";
 }
 
-function spaceOf({ id, diskSpace }: NodeStatus): Finding[] {
+function expiriesOf({ id, expiryWarnings = [] }: NodeStatus): Finding[] {
+  return expiryWarnings.map((warning) => ({ severity: "warning", text: `node ${id}: ${warning}`, node: id }));
+}
+
+function spaceOf({ id, diskSpace, isOutOfInodes }: NodeStatus): Finding[] {
+  if (isOutOfInodes === true) return [{ severity: "warning", text: `node ${id}: ${NO_INODES}`, node: id }];
   if (diskSpace !== "freeing") return [];
   const text = `node ${id} is short of disk space, and is freeing its log`;
   return [{ severity: "warning", text, advice: "enlarge its disk, or remove other files from it", node: id }];

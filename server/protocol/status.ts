@@ -209,6 +209,10 @@ export interface NodeStatus {
   readonly isRemoved?: boolean;
   readonly peers: readonly PeerStatus[];
   readonly clients: number;
+  /** Set while the file system of the data directory can create no file. */
+  readonly isOutOfInodes?: boolean;
+  /** Names each certificate in use that has expired, or soon will. */
+  readonly expiryWarnings?: readonly string[];
   /** The client connections of all ports, their limit, and what sets it. Release 0.3.0 omits this. */
   readonly connections?: { readonly used: number; readonly limit: number; readonly setBy: string };
   /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */

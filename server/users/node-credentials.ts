@@ -3,9 +3,10 @@
 // Certificate files take effect by themselves. Secret files wait for `reload`, because a rolling change of the nodes' secret alters
 // two files, and a node that read only one of them would drop the secret that the others still use.
 
+import type { X509Certificate } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
-import type { Clock } from "../../runtime/index.js";
+import { formatTimeOfDay, type Clock } from "../../runtime/index.js";
 import { certificatesIn, Keyring, oneLine, type Logger, type TransportTls } from "../../transport/index.js";
 import { resolveKeys, type ResolvedNode } from "../config/config.js";
 import { credentialsIn, filesOf, FileWatch, type CredentialSettings } from "../config/credential-files.js";
@@ -14,6 +15,10 @@ import { checkRenewal, checkSeparate, checkStaysNode, etcdTlsOf, tlsOf } from ".
 import type { ResolvedEtcdTls, ResolvedTls, TlsSetting } from "../config/tls-config.js";
 
 const DAY_MS = 86_400_000;
+/** A node warns this long before a certificate expires. A short-lived one is renewed late, so it must also be in its last tenth. */
+const WARNING_MS = 14 * DAY_MS;
+const WARNING_FRACTION = 1 / 10;
+export const EXPIRY_CHECK_MS = 3_600_000;
 const FINGERPRINT_DIGITS = 16;
 
 /** A certificate in use, and the time that it has left. */
@@ -51,6 +56,7 @@ export class NodeCredentials {
         logger.warn({ err }, "the node starts with a certificate that may not work");
       }
     }
+    this.logExpiries();
   }
 
   /** Reads everything again, from other settings if they are given. @throws ConfigError, after which nothing has changed. */
@@ -69,6 +75,30 @@ export class NodeCredentials {
 
   /** Lists the node's own certificates, their intermediate ones, and the authorities. */
   expiries(): Expiry[] {
+    return this.#certificates().map(([setting, { subject, fingerprint256, validTo }]) => ({
+      setting,
+      subject: oneLine(subject),
+      fingerprint: fingerprint256.replaceAll(":", "").slice(0, FINGERPRINT_DIGITS),
+      daysLeft: (Date.parse(validTo) - Date.now()) / DAY_MS,
+    }));
+  }
+
+  /** Returns a message for each of those that has expired, or soon will. */
+  expiryWarnings(): string[] {
+    return this.#certificates().flatMap(([setting, { subject, validFrom, validTo }]) => {
+      const endMs = Date.parse(validTo);
+      const leftMs = endMs - Date.now();
+      if (leftMs > Math.min(WARNING_MS, (endMs - Date.parse(validFrom)) * WARNING_FRACTION)) return [];
+      const when = `${leftMs < 0 ? "has expired" : "expires"} on ${formatTimeOfDay(endMs)}`;
+      return `the certificate "${oneLine(subject)}" in ${setting} ${when}; renew it, or remove it from its bundle`;
+    });
+  }
+
+  logExpiries(): void {
+    for (const warning of this.expiryWarnings()) this.#logger.warn({}, warning);
+  }
+
+  #certificates(): (readonly [setting: string, certificate: X509Certificate])[] {
     const { etcdTls } = this.#config;
     const inUse = {
       "tls.cert": this.keyring.tls?.cert,
@@ -77,12 +107,7 @@ export class NodeCredentials {
       "etcdTls.ca": etcdTls?.hasOwnAuthority === true ? this.etcdKeyring.tls?.ca : undefined,
     };
     return Object.entries(inUse).flatMap(([setting, pem = ""]) =>
-      certificatesIn(pem).map(({ subject, fingerprint256, validTo }) => ({
-        setting,
-        subject: oneLine(subject),
-        fingerprint: fingerprint256.replaceAll(":", "").slice(0, FINGERPRINT_DIGITS),
-        daysLeft: (Date.parse(validTo) - Date.now()) / DAY_MS,
-      })),
+      certificatesIn(pem).map((certificate) => [setting, certificate] as const),
     );
   }
 

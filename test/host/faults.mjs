@@ -5,6 +5,7 @@ import { connect as dial } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { ETCD_PORT, kvraft, newClient, OPEN_FILES, until } from "./cluster.mjs";
+import { sh } from "./network.mjs";
 
 const HOUR_MS = 3_600_000;
 /** Longer than the transport's idle timeout, so that the nodes have to connect again. */
@@ -14,8 +15,29 @@ const CLOCK_CACHE_MS = 2500;
 const write = ({ operator }) => operator.clerk.put("probe", "written");
 const times = (length, make) => Array.from({ length }, make);
 
-/** These restart every node, so they run only in the first round. */
+/** These restart node 1, so they run only in the first round. */
 export const FIRST_FAULTS = {
+  async "a file system has no inodes, and then is read-only"({ nodes: [node], operator }) {
+    const failsToStart = async (cause) => {
+      node.log = "";
+      node.start();
+      assert.notEqual(await node.exited, 0);
+      assert.match(node.log, cause);
+    };
+    const useUpInodes = () => sh(`cd ${node.disk}; touch $(seq -f empty%g 500) 2>/dev/null || true`);
+    useUpInodes();
+    await until("the log names the inodes", () => node.log.includes("no free inodes"));
+    assert.match((await kvraft("status")).output, /node 1: .* no free inodes/);
+    await assert.rejects(operator.snapshot(node.id), /no free inodes/);
+    await node.stop();
+    useUpInodes();
+    await failsToStart(/no free inodes/);
+    sh(`rm ${node.disk}/empty*; mount -o remount,bind,ro ${node.disk}`);
+    await failsToStart(/file system is read-only/);
+    sh(`mount -o remount,bind,rw ${node.disk}`);
+    node.start();
+  },
+
   async "a start with the clocks behind keeps a TTL, and downtime ends one"(cluster) {
     const { clerk } = cluster.operator;
     const restartAt = async (offset) => {

@@ -229,3 +229,13 @@ test("a metric gives the days left of every certificate and authority in use", a
   node.reload({ tls, etcdTls: issue(90) });
   expect(await samples()).toEqual([...ofNodes, `${own} 90`, "etcdTls.ca CN=etcd-ca 100"]);
 });
+
+test.each<[days: [number, number], warnings: RegExp[]]>([
+  [[-360, 5], [/^the certificate ".*" in tls.cert expires on \d{4}-/]],
+  [[-360, -1], [/has expired on/]],
+  [[-360, 20], []],
+  [[-1, 1], []],
+])("a certificate that is valid on the days %j gets the warnings %s", (days, warnings) => {
+  const { credentials } = follow({ tls: authority.issueFor({ names: ["1"], days }) });
+  expect(credentials.expiryWarnings()).toEqual(warnings.map((warning) => expect.stringMatching(warning)));
+});
