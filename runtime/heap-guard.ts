@@ -79,12 +79,15 @@ function makeRoom(expectedGrowth: () => number): void {
 function measure(): { readonly taken: number; readonly limit: number } {
   let taken = 0;
   for (const { space_name: name, space_size: size, space_used_size: used } of getHeapSpaceStatistics()) {
-    if (name === "new_space") youngBytes = Math.max(youngBytes, size * YOUNG_PER_NEW_SPACE);
+    if (name === "new_space") youngBytes = Math.max(youngBytes, roundDown(size) * YOUNG_PER_NEW_SPACE);
     taken += name.startsWith("new_") ? used : size;
   }
   const total = getHeapStatistics().heap_size_limit;
   return { taken, limit: flaggedOldBytes(total, nodeFlags()) ?? total - youngBytes };
 }
+
+/** A semi-space grows by doubling. The reported size may also include pages that a collection has kept in place. */
+const roundDown = (bytes: number): number => 2 ** Math.floor(Math.log2(bytes));
 
 function exposeCollector(): Collect {
   // V8 also aborts after four collections in a row that free little, and would count those of the guard.

@@ -12,6 +12,9 @@ export const beginRestore = Symbol.for("kvraft.key.beginRestore");
 export const adopt = Symbol.for("kvraft.key.adopt");
 export const minQueryRules = Symbol.for("kvraft.key.minQueryRules");
 
+// The limits of a state
+export const basis = Symbol.for("kvraft.key.basis");
+
 // Runtimes and clocks
 export const fake = Symbol.for("kvraft.key.fake");
 export const runningJobs = Symbol.for("kvraft.key.runningJobs");

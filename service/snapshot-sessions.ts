@@ -1,4 +1,4 @@
-import { decode, encode } from "../runtime/index.js";
+import { decode, encode, Internal } from "../runtime/index.js";
 import { clusterTag, splitClusterTag } from "./entries.js";
 import type { SessionRow } from "./server/sessions.js";
 import { limitsIn, writtenLimits, type WrittenLimits } from "./state-machine.js";
@@ -12,7 +12,8 @@ export function splitSessions(snapshot: Iterable<Uint8Array>): { readonly ids: n
   const next = (): unknown[] => decode(chunks.next().value as Uint8Array) as unknown[];
   const [cluster, [rules, sessionChunks, timeMs, ...written]] = splitClusterTag(next());
   const rows = Array.from({ length: sessionChunks as number }, next).flat() as SessionRow[];
-  const { basis, ...limits } = limitsIn(written as unknown as WrittenLimits);
-  const rest = basis === undefined ? written : writtenLimits({ ...limits, basis: { ...basis, reports: [] } });
+  const { [Internal.basis]: basis, ...limits } = limitsIn(written as unknown as WrittenLimits);
+  const rest =
+    basis === undefined ? written : writtenLimits({ ...limits, [Internal.basis]: { ...basis, reports: [] } });
   return { ids: rows.map(([id]) => id), header: encode([...clusterTag(cluster), rules, 0, timeMs, ...rest]) };
 }

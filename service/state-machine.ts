@@ -25,7 +25,7 @@ export interface StateLimits {
    */
   readonly heapBytes?: number;
   /** @internal It needs cluster version 4. */
-  readonly basis?: LimitBasis;
+  readonly [Internal.basis]?: LimitBasis;
 }
 
 /** @internal The memory of one member. A figure is Infinity if the member does not know it. */
@@ -64,7 +64,7 @@ export function writtenLimits({
   keys,
   historyBytes = 0,
   heapBytes = Infinity,
-  basis,
+  [Internal.basis]: basis,
 }: StateLimits): WrittenLimits {
   const written = (limit: number): number => (limit === Infinity ? 0 : limit);
   const common = [written(valueBytes), written(stateBytes), written(keys), historyBytes] as const;
@@ -83,7 +83,7 @@ export function limitsIn([
   const read = (written: number): number => written || Infinity;
   const common = { valueBytes: read(valueBytes), stateBytes: read(stateBytes), keys: read(keys), historyBytes };
   const limits = heapBytes === undefined || heapBytes === 0 ? common : { ...common, heapBytes };
-  return basis === undefined ? limits : { ...limits, basis: basis as LimitBasis };
+  return basis === undefined ? limits : { ...limits, [Internal.basis]: basis as LimitBasis };
 }
 
 /** What a state machine is told with each command: the command's log position, and the version and limits in force. */

@@ -1,4 +1,5 @@
 import { maxBytesOf, type KVServer, type KVServerStatus } from "../../kvraft/internal.js";
+import { Internal } from "../../runtime/index.js";
 import { ShardMemberAt, type NodeShardServer } from "../../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../../storage/index.js";
 import type { MemoryCapacity } from "../config/state-limits.js";
@@ -53,7 +54,7 @@ function ownMemoryOf(status: KVServerStatus, capacity: MemoryCapacity): Pick<Sto
 }
 
 function originOfLimit(status: KVServerStatus): Pick<StoreStatus, "limitedBy" | "keepsOldLimit"> {
-  const { basis, heapBytes, stateBytes } = status.limits;
+  const { [Internal.basis]: basis, heapBytes, stateBytes } = status.limits;
   if (basis === undefined) return {};
   const kept = basis.keepsOldLimit ? { keepsOldLimit: true as const } : {};
   // Only the default limits bound the heap.

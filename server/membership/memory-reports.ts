@@ -1,5 +1,6 @@
 // While a node leads a key/value group, it asks its peers for their memory, and keeps the group's limits in step with the answers.
 
+import { Internal } from "../../runtime/index.js";
 import { HANDLERS, supports, type MemoryReport, type StateLimits } from "../../service/internal.js";
 import type { NodeShardServer } from "../../shards/internal.js";
 import { reportTo, singleFlight, type SingleFlight } from "../../transport/index.js";
@@ -66,7 +67,7 @@ export class MemoryReports {
     return sharedLimits({
       leader: { id, incarnation: identity.memberIncarnation, ...memoryOf(config, runtime) },
       heard: [...(this.#led.get(server)?.values() ?? [])],
-      logged: server.limits.basis,
+      logged: server.limits[Internal.basis],
       lists: [committed, latest],
       store: server.status(),
       limitsOn: (node) => stateLimitsOf({ ...config, maxMemoryBytes: undefined }, node),

@@ -4,6 +4,7 @@
 // also after a restart of all nodes. Learners report too, so that they count from their promotion on.
 
 import type { MemberList } from "../../consensus/index.js";
+import { Internal } from "../../runtime/index.js";
 import type { LimitBasis, MemoryReport, StateLimits } from "../../service/internal.js";
 import { mayBe } from "../protocol/standing.js";
 import { NEARLY_FULL } from "../protocol/store-status.js";
@@ -56,7 +57,13 @@ export function sharedLimits(facts: LimitFacts): StateLimits {
   const heapNode = (holders.find((each) => each.heapBytes === heapBytes) ?? leader).id;
   const memoryNode = (holders.find((each) => each.stateBytes === stateBytes) ?? leader).id;
   const basis = { reports, keepsOldLimit, heapNode, memoryNode };
-  return { ...own, stateBytes, historyBytes, ...(own.heapBytes !== undefined && { heapBytes }), basis };
+  return {
+    ...own,
+    stateBytes,
+    historyBytes,
+    ...(own.heapBytes !== undefined && { heapBytes }),
+    [Internal.basis]: basis,
+  };
 }
 
 /** Returns the newest report of each member, by id. That of a removed member or of a replaced machine is dropped. */

@@ -109,7 +109,7 @@ test("every flag that a message names exists", () => {
   ]);
   // The demo has a parser of its own, and these lines are about other programs.
   const isForeign =
-    /^tools\/demo\/|--this|"git"|\bgit\(|completion\.ts|tarball\.ts|student\/process\.ts|npm |etcdctl|backup\.sh|max-old-space-size|var\(--/;
+    /^tools\/demo\/|--this|"git"|\bgit\(|completion\.ts|tarball\.ts|student\/process\.ts|npm |etcdctl|backup\.sh|max-old-space-size|setFlagsFromString|var\(--/;
   const unknown = lines.flatMap(({ file, text }) => {
     const flags = isForeign.test(`${file} ${text}`)
       ? []

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 
+import { Internal } from "../../../runtime/index.js";
 import { oldLimitWarnings, smallNodeWarnings } from "../../../server/monitoring/memory-findings.js";
 import type { StoreStatus } from "../../../server/protocol/status.js";
 import type { NodeCluster, NodeSettings } from "../../../tools/sweep/nodes/index.js";
@@ -109,7 +110,7 @@ test("a store above the new limit keeps the old one from its upgrade until it fi
       const sizes = [LARGE, SMALL, SMALL];
       await restart(cluster, sizes, { maxClusterVersion: 3 });
       await fill(cluster, 40);
-      expect(cluster.node(1).groupOf("kv").service.limits.basis).toBeUndefined();
+      expect(cluster.node(1).groupOf("kv").service.limits[Internal.basis]).toBeUndefined();
       await restart(cluster, sizes);
       await lead(cluster, 2);
       await restart(cluster, sizes);
