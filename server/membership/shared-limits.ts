@@ -79,8 +79,10 @@ function lastReports({ leader, heard, logged, lists }: LimitFacts): MemoryReport
  * because a node with a large heap may have little memory. A voter that has never reported is not relied on.
  */
 function holdersUnder(leader: Holder, electorates: readonly Electorate[]): Holder[] {
+  // An unknown limit is Infinity, and two of them must not give NaN.
+  const ratio = (limit: number, ofLeader: number): number => (ofLeader === Infinity ? Infinity : limit / ofLeader);
   const fit = ({ stateBytes, heapBytes }: Room): number =>
-    Math.min(stateBytes / leader.stateBytes, heapBytes / leader.heapBytes);
+    Math.min(ratio(stateBytes, leader.stateBytes), ratio(heapBytes, leader.heapBytes));
   const bestFirst = (a: Room, b: Room): number => fit(b) - fit(a) || b.historyBytes - a.historyBytes;
   const majorities = electorates.flatMap(({ known, size }) =>
     known.toSorted(bestFirst).slice(0, Math.floor(size / 2) + 1),
