@@ -4,6 +4,7 @@ const MIB = 1 << 20;
 /** The largest default young generation of Node 20 to 26. V8 does not report its size. */
 const MAX_YOUNG_BYTES = 192 * MIB;
 const PERCENTAGE_FLAG = /--max[-_]old[-_]space[-_]size[-_]percentage/;
+const SEMI_SPACE_FLAG = /--max[-_]semi[-_]space[-_]size/;
 
 /**
  * Returns the size of V8's old generation, where all lasting data must fit, or a little less. `limit` includes the young generation,
@@ -12,11 +13,21 @@ const PERCENTAGE_FLAG = /--max[-_]old[-_]space[-_]size[-_]percentage/;
 export function oldGenerationBytes(limit: number, flags: string): number {
   if (PERCENTAGE_FLAG.test(flags)) return Math.max(limit - MAX_YOUNG_BYTES, limit / 4);
   // Without a flag, V8 sizes the young generation in proportion to the heap.
-  return flaggedOldBytes(limit, flags) ?? limit - Math.min(MAX_YOUNG_BYTES, limit / 4);
+  return requestedOldBytes(limit, flags) ?? limit - Math.min(MAX_YOUNG_BYTES, limit / 4);
 }
 
-/** Returns the exact size of the old generation if a flag gives it. Of several flags the last counts. */
+/**
+ * Returns the exact size of the old generation if a flag gives it. A size far below `limit` is not in force: the program has changed
+ * NODE_OPTIONS after its start, for example by loading a .env file.
+ */
 export function flaggedOldBytes(limit: number, flags: string): number | undefined {
+  const requested = requestedOldBytes(limit, flags);
+  if (requested === undefined) return undefined;
+  return limit - requested <= MAX_YOUNG_BYTES || SEMI_SPACE_FLAG.test(flags) ? requested : undefined;
+}
+
+/** Of several flags the last counts. */
+function requestedOldBytes(limit: number, flags: string): number | undefined {
   const [, mebibytes] = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1) ?? [];
   const given = Number(mebibytes) * MIB;
   return given > 0 && given < limit && !PERCENTAGE_FLAG.test(flags) ? given : undefined;

@@ -2,7 +2,7 @@
 
 import type { EtcdDatabase, Rebase } from "../../etcd/index.js";
 import { DEFAULT_HISTORY_BYTES } from "../../kvraft/internal.js";
-import { KvraftError, type DiskFile, type Runtime } from "../../runtime/index.js";
+import { guardHeap, KvraftError, type DiskFile, type Runtime } from "../../runtime/index.js";
 import { DiskFailedError, nodeDisk } from "../../storage/index.js";
 import { DEFAULT_ENGINE, nodeSettings } from "../config/settings.js";
 import { BackupFileError } from "./errors.js";
@@ -45,7 +45,7 @@ export async function locate(source: Source, spool: Spool): Promise<Positioned |
   return source.path;
 }
 
-/** Reads the file that `locate` has returned, and keeps it open while `use` runs. @throws BackupFileError, DiskFailedError */
+/** Reads the file that `locate` has returned, and keeps it open while `use` runs. @throws BackupFileError, DiskFailedError, HeapTooSmallError */
 export async function withEtcdFile<T>(
   { onProgress }: Source,
   located: Positioned | string,
@@ -55,8 +55,14 @@ export async function withEtcdFile<T>(
   const etcd = await import("../../etcd/index.js");
   const { stateBytes: bytes, heapBytes = bytes } = limitsOfNode(maxMemoryBytes, runtime);
   const history = keepsHistory ? { memory: { bytes, heapBytes }, minBytes: DEFAULT_HISTORY_BYTES } : null;
+  let indexed = 0;
+  const checkHeap = guardHeap(() => indexed);
   const report: NonNullable<Source["onProgress"]> = (pass, fraction) => {
     checkCancelled();
+    if (pass === "reading") {
+      indexed = fraction;
+      checkHeap();
+    }
     onProgress?.(pass, fraction);
   };
   let opened: DiskFile | undefined;

@@ -7,7 +7,10 @@ import { fileURLToPath } from "node:url";
 
 import { expect, onTestFinished, test } from "vitest";
 
+import { SnapshotWriter } from "../../etcd/index.js";
+import { KvStore, OpKind } from "../../kvraft/index.js";
 import { openStore } from "../../server/index.js";
+import { NO_LIMITS } from "../../service/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 
 const MAIN = fileURLToPath(new URL("../../dist/tools/cli/main.js", import.meta.url));
@@ -16,11 +19,15 @@ const WRITES = 40_000;
 const BATCH = 200;
 const valueOf = (i: number): string => String(i).padEnd(800, "x");
 
-/** Writes 32 MB to so many keys, and returns the data directory and, if the store takes snapshots, a backup. */
-async function written(keys: number, maxRaftState: number): Promise<{ dataDir: string; backup: string }> {
+function newPaths(): { dataDir: string; backup: string } {
   const root = mkdtempSync(join(tmpdir(), "kvraft-heap-"));
   onTestFinished(() => rmSync(root, { recursive: true }));
-  const paths = { dataDir: join(root, "data"), backup: join(root, "backup") };
+  return { dataDir: join(root, "data"), backup: join(root, "backup") };
+}
+
+/** Writes 32 MB to so many keys, and returns the data directory and, if the store takes snapshots, a backup. */
+async function written(keys: number, maxRaftState: number): Promise<{ dataDir: string; backup: string }> {
+  const paths = newPaths();
   const store = await openStore({ dataDir: paths.dataDir, maxRaftState, maxHistoryBytes: 0 });
   for (let first = 0; first < WRITES; first += BATCH)
     await Promise.all(Array.from({ length: BATCH }, (_, i) => store.put(`k${(first + i) % keys}`, valueOf(first + i))));
@@ -65,4 +72,23 @@ test("a log that cannot fit fails the calls of openStore, and loses nothing", as
 test("garbage does not count", async () => {
   const { dataDir } = await written(4000, -1);
   expect(readInSmallHeap(dataDir)).toBe("800");
+});
+
+test("a file of etcd whose keys cannot fit ends the restore with the setting's name", async () => {
+  const { dataDir, backup } = newPaths();
+  const store = new KvStore();
+  for (let i = 0; i < WRITES; i++) store.apply([OpKind.put, valueOf(i), ""], { rules: 3, limits: NO_LIMITS });
+  await writeFile(backup, new SnapshotWriter(store, 0).chunks());
+  const restore = ["restore", backup, "--nodes", "1=127.0.0.1:7001", "--data-dir", dataDir];
+  expect(inSmallHeap(MAIN, ...restore)).toMatchObject(REFUSAL);
+});
+
+test("a heap size that a program puts into NODE_OPTIONS for its children refuses no load", () => {
+  const program = `
+    process.env.NODE_OPTIONS = "--max-old-space-size=32";
+    globalThis.held = Array.from({ length: 6000 }, () => new Array(1000).fill(0));
+    const { guardHeap } = await import(${JSON.stringify(new URL("../runtime/index.js", SERVER).href)});
+    guardHeap()();`;
+  const { status, stderr } = spawnSync(process.execPath, ["--input-type=module", "--eval", program]);
+  expect(status, String(stderr)).toBe(0);
 });
