@@ -91,6 +91,28 @@ describe.each([RAFT, PAXOS])("$name", (subject) => {
   );
 
   test(
+    "each of several suspends counts once, also for a replica that was absent",
+    story(
+      async ({ clerk, clock, cluster, suspend }) => {
+        const absent = ((await cluster.leader()) + 1) % 3;
+        cluster.shutdown(absent);
+        for (const key of ["a", "b", "c", "d"]) {
+          await clerk.put(key, "", { ttlMs: 100_000 });
+          suspend(30_000);
+        }
+        const { entries } = await clerk.list("", { withTtl: true });
+        expect(entries.map(({ remainingMs }) => remainingMs)).toEqual([10_000, 40_000, 70_000].map(about));
+        cluster.start(absent);
+        cluster.heal();
+        await clock.sleep(2000);
+        await cluster.nodes[await cluster.leader()]!.raft.transferLeadership(absent);
+        expect(await leftOf(clerk, "c")).toEqual(about(38_000));
+      },
+      { engine, maxRaftState: 300 },
+    ),
+  );
+
+  test(
     "the first write after an outage finds no overdue key",
     story(
       async ({ clerk, outage }) => {
