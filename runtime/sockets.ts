@@ -5,13 +5,8 @@ import type * as Internal from "./internal-keys.js";
  * runs over real and simulated sockets. A socket of `node:net` or `node:tls` fits without an adapter.
  */
 export interface Sockets {
-  /** Connects in the background: "connect" or "error" follows. */
-  connect(to: {
-    readonly host: string;
-    readonly port: number;
-    /** @internal The addresses of `host`, if the transport has resolved it. */
-    readonly addresses?: readonly string[];
-  }): Socket;
+  /** Connects in the background: "connect" or "error" follows. Only kvraft's own sockets get the host's resolved `addresses`. */
+  connect(to: { readonly host: string; readonly port: number }, addresses?: readonly string[]): Socket;
   makeListener(): Listener;
   /** @internal The resolver of simulated sockets. Without one, `connect` gets only the name. */
   readonly [Internal.resolver]?: Resolver | undefined;

@@ -100,7 +100,7 @@ export class Dial implements ChannelOwner {
       limits.handshakeMs,
     );
     if (tls === undefined) {
-      this.#socket = sockets.connect({ host, port, ...(addresses && { addresses }) });
+      this.#socket = addresses ? sockets.connect({ host, port }, addresses) : sockets.connect({ host, port });
       this.#socket.once("connect", () => this.#onConnect());
     } else {
       const socket = connectTls({ host, port, ...resolvedTo(addresses), ...clientTls(tls, target.expectNodeId) });

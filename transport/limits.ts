@@ -46,7 +46,7 @@ export const transportLimits = {
   maxInFlight: limit(4096),
   /** Maximum long polls of a client at one server, cancelled ones included. The client queues more; a server refuses them. */
   maxLongPolls: limit(8192),
-  /** The timeout for TCP connect, TLS and handshake together. */
+  /** The timeout for TCP connect, TLS and handshake together, without the DNS lookup. */
   handshakeMs: duration(3000),
   /** How long a call waits for a connection attempt in progress before it resolves with null. */
   connectWaitMs: duration(100),

@@ -25,7 +25,7 @@ export function resolvedTo(addresses: readonly string[] = []): { lookup?: Lookup
 
 /** Real TCP sockets. */
 export const nodeSockets: Sockets = {
-  connect: ({ host, port, addresses }) => {
+  connect: ({ host, port }, addresses) => {
     const callback = (bytes: number): boolean => socket.emit("data", buffer.subarray(0, bytes));
     const socket: Socket = connect({
       host,

@@ -48,11 +48,15 @@ export class MachineClock {
     const now = this.now();
     const linear = this.#linear();
     // A smaller difference is a rounding error.
-    return (now - linear < 1 ? now : linear) + this.suspendedMs();
+    return (now - linear < 1 ? now : linear) + this.#totalSuspendedMs();
   }
 
   /** @internal Returns the total time for which the machine has been suspended. */
   suspendedMs(): number {
+    return this.#totalSuspendedMs();
+  }
+
+  #totalSuspendedMs(): number {
     return this.#suspendedMs + (this.#suspendedAt === null ? 0 : this.#simClock.now() - this.#suspendedAt);
   }
 
@@ -60,7 +64,7 @@ export class MachineClock {
   setSuspended(isSuspended: boolean): void {
     if (isSuspended === (this.#suspendedAt !== null)) return;
     const base = this.#linear();
-    this.#suspendedMs = this.suspendedMs();
+    this.#suspendedMs = this.#totalSuspendedMs();
     this.#suspendedAt = isSuspended ? this.#simClock.now() : null;
     this.#continueFrom(base, this.#rate);
   }

@@ -38,7 +38,7 @@ class TcpStack implements Sockets, Stack {
     return server && (this.#resolver ??= new SimResolver(this.host, server, (act) => this.tell(act)));
   }
 
-  connect({ host, port, addresses }: Parameters<Sockets["connect"]>[0]): Socket {
+  connect({ host, port }: { readonly host: string; readonly port: number }, addresses?: readonly string[]): Socket {
     const { network } = this.host;
     const owner = addresses === undefined ? host : nameServerOf(network)?.ownerOf(addresses);
     const socket = new TcpSocket(this, network.host(owner ?? host), port);

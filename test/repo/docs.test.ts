@@ -83,6 +83,7 @@ describe("the pages on testing, and docs/reference/sweep.md", () => {
       "harness/core/schedule.ts",
       "storage/power-loss.shared.ts",
       "harness/runner/selection.ts",
+      "../.ci/run",
     ]
       .concat("harness/process/crash-story.ts", "harness/runner/settings.ts", "raft/transcripts/transcripts.test.ts")
       .map((file) => readText(`test/${file}`))

@@ -24,6 +24,8 @@ const MADE_BY_KVRAFT = [
   "Claim",
   // A node opens its own storage. A user's persister is read as a `Storage`, whatever else it implements.
   "DurableStorage",
+  // Only `connectTo` makes these, and no call takes one.
+  "NodeEnd",
   // Only Raft and Paxos implement these. The option `engine` returns a `ReplicatedLog`.
   "Engine",
   "ReplicaCore",

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { pathToFileURL } from "node:url";
 
 import { expect, onTestFinished, test } from "vitest";
 
@@ -12,9 +12,10 @@ import { KvStore, OpKind } from "../../kvraft/index.js";
 import { openStore } from "../../server/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { Exit } from "../../tools/cli/outside.js";
+import { ROOT } from "../harness/documents.js";
 
-const MAIN = fileURLToPath(new URL("../../dist/tools/cli/main.js", import.meta.url));
-const SERVER = new URL("../../dist/server/index.js", import.meta.url).href;
+const MAIN = `${ROOT}dist/tools/cli/main.js`;
+const SERVER = pathToFileURL(`${ROOT}dist/server/index.js`).href;
 const WRITES = 40_000;
 const BATCH = 200;
 const valueOf = (i: number): string => String(i).padEnd(800, "x");

@@ -2,9 +2,14 @@ import ts from "@typescript/typescript6";
 
 import { lineOf, walk, type Tree } from "./tree.js";
 
-/** Modules whose runs must be functions of a seed. `REAL_RUNTIME` is the only access to the real clock and real randomness. */
+/** Modules whose runs must be functions of a seed. `REAL_RUNTIME` is the only access to the real clock, randomness and heap. */
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
-const REAL_RUNTIME = ["runtime/real.ts", "runtime/fake-timers.ts", "runtime/following-clock.ts"];
+const REAL_RUNTIME = [
+  "runtime/real.ts",
+  "runtime/fake-timers.ts",
+  "runtime/following-clock.ts",
+  "runtime/heap-guard.ts",
+];
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 
 const IMPURE_GLOBALS = new Set([
