@@ -52,6 +52,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "the CPU time that idle clients cost the nodes",
     programs: [new URL("./idle.js", import.meta.url)],
   },
+  connections: {
+    about: "memory and CPU time of 10,000 idle connections to one node, beside etcd",
+    programs: [new URL("./connections.js", import.meta.url)],
+  },
   engines: {
     about: "messages and latency of Raft and Paxos, in virtual time",
     programs: [new URL("./engines.js", import.meta.url)],

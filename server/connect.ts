@@ -22,6 +22,7 @@ import { onlineBackup, type BackupRoute } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
 import { callAdmin, CONNECT_MS, wasReached } from "./client/admin-call.js";
 import { ClusterUsers, timeoutOf } from "./client/cluster-users.js";
+import { connectDeadline, DEFAULT_CONNECT_MS, reachAny } from "./client/connect-deadline.js";
 import { defaultTimeoutOf } from "./client/default-timeout.js";
 import { Discovery } from "./client/discovery.js";
 import { CLIENT_OPTIONS, optionsForGroup, runningJobsIn, withFoundCluster } from "./client/options.js";
@@ -55,7 +56,7 @@ const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
 const OWN_SETTINGS = {
-  connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>"),
+  connectTimeoutMs: setting(number(0, Infinity), DEFAULT_CONNECT_MS, "<ms>"),
   useReserve: setting(boolean, false),
 };
 const RETRY_MS = 50;
@@ -78,8 +79,9 @@ export class KvClient implements AsyncDisposable {
   readonly #timeoutMs: number;
   readonly #runtime: Runtime;
   readonly #onWaiting: (waiting: Waiting) => void;
-  /** The time at which the cluster counts as unreachable. It is Infinity once any node has been reached. */
-  #unreachableAt: number;
+  /** Returns the time until the cluster counts as unreachable, unless a node has been reached. */
+  readonly #connectLeftMs: () => number;
+  #wasReached = false;
   #isClosed = false;
 
   /** Use `connect`. */
@@ -97,13 +99,14 @@ export class KvClient implements AsyncDisposable {
     this.#timeoutMs = defaultTimeoutOf({ timeoutMs: callTimeoutMs });
     this.#runtime = runtime;
     const own = resolveSettings(OWN_SETTINGS, { connectTimeoutMs, useReserve });
-    this.#unreachableAt = runtime.clock.now() + own.connectTimeoutMs;
     this.#onWaiting = (waiting) => {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
     const link = { runtime, sockets, clusterId, keyring, logger, limits, useReserve };
     this.#discovery = new Discovery(seeds, link, identity);
+    const givenMs = connectTimeoutMs === undefined ? undefined : own.connectTimeoutMs;
+    this.#connectLeftMs = connectDeadline(runtime.clock, this.#discovery.seeds, givenMs);
     this.#router = new Router(this.#discovery, runtime.clock);
     const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
     const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
@@ -157,19 +160,13 @@ export class KvClient implements AsyncDisposable {
    */
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
     const timeoutMs = timeoutOf("ready", options);
-    const refused = new AbortController();
-    const attempts = this.#discovery.trustedEnds.map((end) =>
-      end.ready({ timeoutMs, signal: refused.signal }).catch((error: unknown) => {
-        if (this.#discovery.refusal() !== null) refused.abort();
-        throw error;
-      }),
-    );
     const { clock } = this.#runtime;
+    const leftMs = connectDeadline(clock, this.#discovery.seeds, options.timeoutMs);
     const report = (): void =>
       this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
     const timer = clock.setTimeout(report, WAITING_MS);
     try {
-      await Promise.any(attempts);
+      await reachAny(this.#discovery, timeoutMs, leftMs);
     } catch {
       throw this.#discovery.refusal() ?? this.#unreachable();
     } finally {
@@ -193,13 +190,11 @@ export class KvClient implements AsyncDisposable {
   /** Returns the error with which calls should fail instead of retrying, or null. See `connectTimeoutMs`. */
   readonly #fatalError = (): Error | null => {
     if (this.#isClosed) return new StoppedError("the client was closed before this call completed");
-    if (this.#unreachableAt !== Infinity && this.#discovery.trustedEnds.some(wasReached)) {
-      this.#unreachableAt = Infinity;
-    }
+    this.#wasReached ||= this.#discovery.trustedEnds.some(wasReached);
     return (
       this.#discovery.home.refusal() ??
       this.#discovery.refusal() ??
-      (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null)
+      (!this.#wasReached && this.#connectLeftMs() <= 0 ? this.#unreachable() : null)
     );
   };
 

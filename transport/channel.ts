@@ -33,7 +33,7 @@ const UNCOUNTED = new Memory(Infinity);
 export interface ChannelOwner {
   /** Whether the remote side must send its frames at a minimum rate. See slow-frames.ts. */
   readonly hasMinReadRate?: boolean;
-  /** Whether the connection is a client's, and has had no call in flight for a while. */
+  /** Whether the connection is a client's, and has had no call in flight for a while, apart from a background poll. */
   readonly isUnused?: boolean;
   /** Handles any frame but ping and pong. Throwing closes the channel. `body` is valid only during the call. */
   onFrame(kind: number, id: number, body: Buffer): void;
@@ -190,6 +190,7 @@ export class Channel {
     if (this.#isClosed) return;
     this.#clock.clearTimeout(this.#watch as TimerHandle);
     this.#isDormant = true;
+    this.#outbox.shrink();
     this.#watch = this.#clock.setTimeout(() => this.#wake(), ms);
   }
 
@@ -292,6 +293,8 @@ export class Channel {
   }
 
   readonly #onFrame = (kind: number, id: number, body: Buffer): boolean => {
+    // A frame in the same chunk as the grant of dormancy shows that the other side is awake again.
+    if (this.#isDormant) this.#wake();
     // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
     if (this.#frame.bytes > 0) this.#countFrame();
     if (kind === FrameKind.ping) this.#onPing(id);

@@ -75,6 +75,11 @@ export class ConnectionBudget {
     return this.#clients.size;
   }
 
+  /** Whether some of the room for clients is taken neither by them nor by unauthenticated connections. */
+  get hasFreeRoom(): boolean {
+    return this.used + this.#unauthenticated.size < this.limits.clients;
+  }
+
   /** The message for a client that finds no room. */
   get refusal(): string {
     const { clients, setBy } = this.limits;
@@ -100,7 +105,7 @@ export class ConnectionBudget {
   }
 
   /**
-   * Counts a connection that shows its user only with its first call, which may never come. It may use the room that no client
+   * Counts a connection that has not shown its user yet, and may never do so. It may use the room that no client
    * needs. Beyond that, the oldest such connection of the host that has the most is evicted.
    */
   addUnauthenticated(connection: CountedConnection, host: string): void {

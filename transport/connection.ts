@@ -124,8 +124,10 @@ export class Connection implements DialOwner {
   }
 
   get isUnused(): boolean {
-    const { role, limits } = this.#target;
-    return role === "client" && this.inFlight === 0 && this.#clock.now() - this.#usedAtMs >= limits.idleMs;
+    const { role, limits, backgroundMethod } = this.#target;
+    if (role !== "client" || this.#clock.now() - this.#usedAtMs < limits.idleMs) return false;
+    for (const [, call] of this.#calls) if (call.method !== backgroundMethod) return false;
+    return this.#unsent.length === 0;
   }
 
   /** Begins to connect, unless there is a connection, or an attempt is in progress or has just failed. */
@@ -292,7 +294,7 @@ export class Connection implements DialOwner {
         this.#rpcTimer = this.#clock.setTimeout(this.#onRpcTimeout, call.deadlineMs - nowMs);
         return;
       }
-      if (this.#target.isUntimed?.(call.method)) continue;
+      if (call.method === this.#target.backgroundMethod || this.#target.isUntimed?.(call.method)) continue;
       this.#calls.delete(id);
       call.resolve(null);
     }

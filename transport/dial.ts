@@ -43,6 +43,8 @@ export interface DialTarget extends Endpoint {
   readonly advertised?: string | undefined;
   /** See `ConnectOptions.isUntimed`. */
   readonly isUntimed?: ((method: string) => boolean) | undefined;
+  /** See `ConnectOptions.backgroundMethod`. */
+  readonly backgroundMethod?: string | undefined;
 }
 
 /** The server, as its challenge describes it. */

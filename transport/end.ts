@@ -29,6 +29,8 @@ export interface ConnectOptions extends EndpointOptions {
   isBulk?: (method: string) => boolean;
   /** @internal Selects methods that have no RPC timeout, because they may be slow and their caller has a deadline of its own. */
   isUntimed?: (method: string) => boolean;
+  /** @internal A long poll that has no RPC timeout, and during which the connection may become dormant. */
+  backgroundMethod?: string;
   /** @internal Asks for the operators' reserve if the server is at its connection limit. */
   useReserve?: boolean | undefined;
   /** Called when the main connection has become ready, and when it is lost or an attempt has failed. */
@@ -81,7 +83,7 @@ export interface NodeEnd extends TcpEnd {
   /** The identity of the server's cluster in that handshake, or null if it showed none. */
   readonly clusterIdentity: string | null;
   /** @internal What DNS says of the server's host name. It is undefined if the transport does not resolve the host. */
-  readonly dns?: Pick<WatchedName, "addresses" | "trouble"> | undefined;
+  readonly dns?: Pick<WatchedName, "addresses" | "trouble" | "usableForMs"> | undefined;
   /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
   connectFor(caller: ClaimedCaller, useReserve?: boolean): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
@@ -319,7 +321,7 @@ function closed(): DisconnectedError {
  * @throws InvalidArgumentError for invalid options.
  */
 export function connectTo(options: ConnectOptions): NodeEnd {
-  const { host, port, as, expectNodeId = "", isUntimed, useReserve } = options;
+  const { host, port, as, expectNodeId = "", isUntimed, backgroundMethod, useReserve } = options;
   if (as !== "client") checkName("as.nodeId", as.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
@@ -330,6 +332,6 @@ export function connectTo(options: ConnectOptions): NodeEnd {
       ? ({ role: "client", name: "" } as const)
       : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
   const names = nameCacheFor(endpoint, host);
-  const target = { ...endpoint, ...caller, host, port, names, expectNodeId, isUntimed, useReserve };
+  const target = { ...endpoint, ...caller, host, port, names, expectNodeId, isUntimed, backgroundMethod, useReserve };
   return new MultiConnectionEnd(target, options);
 }

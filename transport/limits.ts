@@ -34,7 +34,7 @@ export const transportLimits = {
   maxConnections: limit(1024),
   /**
    * Maximum connections that have not finished their handshake. At this limit, or at `maxConnections`, the server closes the
-   * oldest such connection from the host that has the most.
+   * oldest such connection from the host that has the most. By default, a node first uses the room that no client needs.
    */
   maxHandshakes: limit(128),
   /**
@@ -97,6 +97,8 @@ export function memoryFor(given: Partial<TransportLimits> | undefined, heapBytes
 
 export interface PortLimits extends Pick<TransportLimits, "maxConnections" | "maxHandshakes"> {
   readonly budget: ConnectionBudget;
+  /** The budget whose free room takes the handshakes beyond `maxHandshakes`, unless the program has set that limit. */
+  readonly handshakeOverflow?: ConnectionBudget | undefined;
 }
 
 /** Returns the connection limits of a server. It has a budget of its own if none is `shared`, or if `given` sets such a limit. */
@@ -106,7 +108,12 @@ export function portLimitsOf(given: Partial<TransportLimits> | undefined, shared
   if (shared !== undefined && (given?.maxConnections ?? given?.maxClientConnections) === undefined) {
     const { clients, reserve } = shared.limits;
     const handshakes = given?.maxHandshakes ?? shared.limits.handshakes;
-    return { budget: shared, maxConnections: clients + reserve + handshakes + forNodes, maxHandshakes: handshakes };
+    return {
+      budget: shared,
+      maxConnections: clients + reserve + handshakes + forNodes,
+      maxHandshakes: handshakes,
+      handshakeOverflow: given?.maxHandshakes === undefined ? shared : undefined,
+    };
   }
   const budget = new ConnectionBudget({
     clients: maxClientConnections,

@@ -23,6 +23,8 @@ export interface WatchedName {
   error(): LookupError | null;
   /** Says that the name's lookups fail or are slow, or returns null. */
   trouble(): string | null;
+  /** The time since a slow first lookup succeeded. It is 0 until the first answer, and Infinity if that was quick or a failure. */
+  usableForMs(): number;
   /** Requests a lookup, unless one is pending or the name is backing off. */
   refresh(): void;
   close(): void;
@@ -36,6 +38,8 @@ class Entry {
   /** When the lookup that is queued or in flight was requested, or null if there is none. */
   requestedAtMs: number | null = null;
   wasSlow = false;
+  /** See `WatchedName.usableForMs`. It is null until the first answer. */
+  usableAtMs: number | null = null;
   backoffMs = 0;
   retryAtMs = -Infinity;
 
@@ -71,6 +75,7 @@ export class NameCache {
       addresses: () => entry.addresses,
       error: () => entry.error,
       trouble: () => this.#troubleOf(entry),
+      usableForMs: () => (entry.usableAtMs === null ? 0 : this.#resolver.now() - entry.usableAtMs),
       refresh: () => this.#request(entry),
       close: () => this.#unwatch(entry, watcher),
     };
@@ -102,6 +107,7 @@ export class NameCache {
     entry.addresses = addresses;
     entry.error = error;
     entry.wasSlow = this.#isOverdue(entry);
+    entry.usableAtMs ??= entry.wasSlow && error === null ? nowMs : -Infinity;
     entry.requestedAtMs = null;
     entry.backoffMs = error === null ? 0 : Math.min(Math.max(2 * entry.backoffMs, MIN_BACKOFF_MS), MAX_BACKOFF_MS);
     entry.retryAtMs = nowMs + entry.backoffMs;

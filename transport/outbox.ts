@@ -1,7 +1,8 @@
 import type { Socket } from "../runtime/index.js";
 import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
 
-/** Frames are copied into slabs of this size. A payload above a quarter of a slab is written without copying. */
+/** Frames are copied into slabs, which double up to the second size. A payload above a quarter of that is not copied. */
+const FIRST_SLAB_BYTES = 512;
 const SLAB_BYTES = 32 << 10;
 const LARGE_BYTES = SLAB_BYTES / 4;
 /** The bytes written to the socket per flush, after which it must drain. Large payloads are split into chunks of this size. */
@@ -65,11 +66,18 @@ export class Outbox {
     this.#schedule();
   }
 
+  /** Gives up the current slab, so that an idle connection holds none. Queued frames are still sent. */
+  shrink(): void {
+    this.#finishChunk();
+    this.#slab = null;
+  }
+
   #reserve(bytes: number): Buffer {
     if (this.#slab === null || this.#slabEnd + bytes > this.#slab.length) {
       this.#finishChunk();
+      const size = this.#slab === null ? FIRST_SLAB_BYTES : Math.min(2 * this.#slab.length, SLAB_BYTES);
       // A slab is never reused, because the socket may still reference any part of it.
-      this.#slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, bytes));
+      this.#slab = Buffer.allocUnsafeSlow(Math.max(size, bytes));
       this.#slabStart = this.#slabEnd = 0;
     }
     return this.#slab;

@@ -129,6 +129,8 @@ class TcpServer implements TransportServer, SessionHost {
   #tlsServer: TlsServer | undefined;
   readonly #unfollowKeyring: () => void;
   #closed: Promise<void> | undefined;
+  /** During a shutdown, the sessions that may still have requests. Each is dropped once, so the shutdown takes linear time. */
+  #draining: Session[] = [];
   #onIdle: (() => void) | undefined;
 
   constructor(options: ListenOptions) {
@@ -141,7 +143,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.fairQueue = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
     this.connectionBudget = options.connectionBudget;
     this.#limits = portLimitsOf(options.limits, options.connectionBudget);
-    this.#handshakes = new HandshakeLimiter(this.#limits.maxHandshakes);
+    this.#handshakes = new HandshakeLimiter(this.#limits.maxHandshakes, this.#limits.handshakeOverflow);
     this.#logger = new RateLimitedLogger(logger, runtime.clock);
     this.#options = options;
     this.nodeId = nodeId;
@@ -213,6 +215,7 @@ class TcpServer implements TransportServer, SessionHost {
 
   async #close(timeoutMs: number): Promise<void> {
     this.isClosing = true;
+    this.#draining = [...this.#sessions];
     this.#unfollowKeyring();
     const listenerClosed = new Promise<void>((resolve) => this.#listener.close(() => resolve()));
     const timer = this.endpoint.runtime.clock.setTimeout(() => this.#destroySockets(), timeoutMs);
@@ -229,7 +232,11 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   #hasRequests(): boolean {
-    for (const session of this.#sessions) if (session.running > 0) return true;
+    while (this.#draining.length > 0) {
+      const session = this.#draining.at(-1) as Session;
+      if (session.running > 0 && this.#sessions.has(session)) return true;
+      this.#draining.pop();
+    }
     return false;
   }
 

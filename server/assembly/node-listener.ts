@@ -41,7 +41,12 @@ export function listenFor(parts: ListenerParts, actions: NodeActions, joining: J
   const { service: announcements, followers: observer } = parts.system.announcements;
   for (const server of [node.peer, node.client]) server.addService(announcements);
   node.client.addService(
-    makeMembersService(parts.peers, { clock: parts.runtime.clock, signal: parts.shutdown, observer }),
+    makeMembersService(parts.peers, {
+      clock: parts.runtime.clock,
+      signal: parts.shutdown,
+      observer,
+      clients: () => parts.connectionBudget.used,
+    }),
   );
   const groups = {
     get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),

@@ -10,7 +10,7 @@ import {
 } from "../../transport/index.js";
 import type { SeedAddress } from "../config/seeds.js";
 import { groupEnd } from "../protocol/group-routes.js";
-import type { Membership } from "../protocol/members.js";
+import { MEMBERS_POLL, type Membership } from "../protocol/members.js";
 import { isSlowAdminCall } from "../protocol/admin.js";
 
 export type LinkOptions = Omit<ConnectOptions, "host" | "port" | "as" | "expectNodeId" | "onChange">;
@@ -63,6 +63,7 @@ export class Link {
       as: "client",
       expectNodeId: String(id ?? ""),
       isUntimed: isSlowAdminCall,
+      backgroundMethod: MEMBERS_POLL,
       onChange: changed,
     });
   }

@@ -1,10 +1,8 @@
 import { RemoteError, type LongPoll } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { NODE_GROUP } from "../config/settings.js";
-import { digestOf, MEMBERS_SERVICE, type Membership } from "../protocol/members.js";
+import { digestOf, MEMBERS_POLL, POLL_MS, type Membership } from "../protocol/members.js";
 import type { Link } from "./link.js";
 
-const POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
 const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
 /** The least time between two polls that bring no news. A node that is closing answers at once. */
 const MIN_INTERVAL_MS = 250;
@@ -27,6 +25,8 @@ export class MemberPolls {
   /** The link that was polled last outside a change. */
   #polled: Link | undefined;
   #changingUntilMs = -Infinity;
+  /** Whether a node has prolonged a poll. Only then does the client offer to wait longer still, so a short-lived one never does. */
+  #wasProlonged = false;
   #isClosed = false;
 
   constructor(clock: Clock, onReply: (link: Link, reply: Membership | null) => void) {
@@ -75,13 +75,15 @@ export class MemberPolls {
     };
     const onReply = (reply: Membership | null): void => {
       if (this.#isClosed) return;
+      this.#wasProlonged ||= reply !== null && this.#clock.now() - sentAtMs > 2 * POLL_MS;
       const isNews = reply !== null && known.length > 0 && !known.includes(digestOf(reply));
       const pauseMs = isNews ? 0 : Math.max(0, sentAtMs + MIN_INTERVAL_MS - this.#clock.now());
       this.#busy.set(link, this.#clock.setTimeout(next, pauseMs));
       this.#onReply(link, reply);
     };
     this.#busy.set(link, undefined);
-    link.end.call<Membership>(POLL, known, LONG_POLL).then(onReply, (error: unknown) => {
+    const args = this.#wasProlonged && known.length > 0 ? [...known, true] : known;
+    link.end.call<Membership>(MEMBERS_POLL, args, LONG_POLL).then(onReply, (error: unknown) => {
       if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
       onReply(null);
     });

@@ -163,13 +163,12 @@ export class Announcements {
 
   #unaware(addresses: readonly string[]): Unaware {
     const { members } = this.#parts.peers.membership();
-    const clientsLack = (address: string): boolean =>
-      this.followers.someLack(members.find((each) => addressText(each) === address));
+    const named = new Set(addresses.map((address) => members.find((each) => addressText(each) === address)));
     return {
       map: addresses.some((address) => this.#mapLacks(address)),
       idleMap: addresses.some((address) => this.#mapLacks(address, false)),
       isCurrent: this.#system?.service.isCurrent === true,
-      clients: addresses.some(clientsLack),
+      clients: [...named].some((member) => this.followers.someLack(member)),
       reconnecting: this.followers.mayReconnect,
     };
   }
@@ -206,7 +205,7 @@ function isReceipt(value: unknown): value is MapReceipt {
   );
 }
 
-/** Reads the addresses of an inquiry. Each costs a pass over the node's connections, and any client may ask. */
+/** Reads the addresses of an inquiry. Each member among them costs a pass over the node's connections, and any client may ask. */
 function addressesIn(args: unknown): string[] {
   const addresses = [args].flat();
   if (addresses.length <= MAX_ADDRESSES && addresses.every((each) => typeof each === "string")) return addresses;

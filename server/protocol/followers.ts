@@ -8,7 +8,8 @@ const IDLE_MS = 15_000;
 const RECONNECT_MS = 1500;
 
 interface Follower {
-  readonly polledAtMs: number;
+  /** When the client stops counting, unless it polls again. */
+  readonly expiresAtMs: number;
   /** The members that the client is known to have received. */
   readonly known: readonly Member[];
   /** The members in the last reply. */
@@ -45,13 +46,13 @@ export class Followers implements PollObserver {
    * Notes a poll. `proven` has the members if the poll shows that the client has the current list. Otherwise the poll acknowledges
    * the last reply, because a client has one poll in flight at a node. Returns what the client is known to have.
    */
-  onPoll(address: string, proven: readonly Member[] | undefined): readonly Member[] | undefined {
+  onPoll(address: string, proven: readonly Member[] | undefined, extraMs = 0): readonly Member[] | undefined {
     const polledAtMs = this.#clock.now();
     const known = proven ?? this.#followers.get(address)?.sent;
     this.#followers.delete(address);
-    this.#followers.set(address, { polledAtMs, known: known ?? [], sent: undefined });
+    this.#followers.set(address, { expiresAtMs: polledAtMs + IDLE_MS + extraMs, known: known ?? [], sent: undefined });
     for (const [each, follower] of this.#followers) {
-      if (polledAtMs - follower.polledAtMs < IDLE_MS) break;
+      if (polledAtMs < follower.expiresAtMs) break;
       this.#followers.delete(each);
     }
     return known;
@@ -69,7 +70,7 @@ export class Followers implements PollObserver {
       member !== undefined && addressText(each) === addressText(member) && each.bootId === member.bootId;
     return this.#connected().some((address) => {
       const follower = this.#followers.get(address);
-      return follower !== undefined && nowMs - follower.polledAtMs < IDLE_MS && !follower.known.some(isMember);
+      return follower !== undefined && nowMs < follower.expiresAtMs && !follower.known.some(isMember);
     });
   }
 }

@@ -3,12 +3,14 @@
 import { crc32 } from "node:zlib";
 
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { onAbort, type Clock } from "../../runtime/index.js";
+import type { Clock } from "../../runtime/index.js";
 import type { InstanceId } from "../../transport/index.js";
-import type { NodeAddress } from "../config/settings.js";
+import { NODE_GROUP, type NodeAddress } from "../config/settings.js";
+import { ParkedPolls } from "./parked-polls.js";
 
 /** The service's name in the reserved group "node". */
 export const MEMBERS_SERVICE = "Members";
+export const MEMBERS_POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
 
 /** The service with which nodes and a shard map's leader say who knows the members; see membership/announcements.ts. */
 export const ANNOUNCEMENTS_SERVICE = "Announcements";
@@ -59,29 +61,50 @@ export interface MembershipSource {
 
 /** Sees the polls of each client, which it knows by the remote address of the connection. */
 export interface PollObserver {
-  onPoll(address: string, proven: readonly Member[] | undefined): readonly Member[] | undefined;
+  /** `extraMs` is how much longer than usual the node may hold this poll. */
+  onPoll(address: string, proven: readonly Member[] | undefined, extraMs?: number): readonly Member[] | undefined;
   onReply(address: string, members: readonly Member[]): void;
 }
 
-/** A node holds a `Poll` this long. */
-const POLL_MS = 2000;
+/** A node with few clients holds a `Poll` this long. */
+export const POLL_MS = 2000;
+/** With more clients, the time grows in proportion, so that the rate of polls stays level. */
+const POLL_MS_PER_CLIENT = 6;
+/** The longest time for a poll that may have an RPC timeout, and for one that says it has none. */
+const MAX_TIMED_POLL_MS = 12_000;
+const MAX_UNTIMED_POLL_MS = 60_000;
+
+interface PolledNode {
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+  readonly observer?: PollObserver;
+  /** Returns the number of client connections. */
+  readonly clients?: () => number;
+}
+
+function holdMsFor(clients: number, isUntimed: boolean): number {
+  return Math.min(Math.max(POLL_MS, clients * POLL_MS_PER_CLIENT), isUntimed ? MAX_UNTIMED_POLL_MS : MAX_TIMED_POLL_MS);
+}
 
 /**
  * `List` answers at once. `Poll` is a long poll, which answers as soon as the list differs from the digest that the client has sent,
  * and when `signal` says that the node is closing. So even an idle client learns of a new member before the old one is gone.
  */
-export function makeMembersService(
-  source: MembershipSource,
-  node?: { readonly clock: Clock; readonly signal: AbortSignal; readonly observer?: PollObserver },
-): Service {
+export function makeMembersService(source: MembershipSource, node?: PolledNode): Service {
   const List = (): Membership => source.membership();
   if (node === undefined) return makeService(MEMBERS_SERVICE, { List });
-  const { clock, signal, observer } = node;
+  const { clock, signal, observer, clients } = node;
+  const parked = new ParkedPolls(clock, signal, {
+    digest: () => digestOf(List()),
+    onChange: (listener) => source.onMembership?.(listener),
+  });
   const Poll = (args: unknown, caller?: Caller): Membership | Promise<Membership> => {
     const current = List();
     const { address = "" } = caller ?? {};
-    const [sent] = Array.isArray(args) ? (args as unknown[]) : [];
-    const acknowledged = observer?.onPoll(address, sent === digestOf(current) ? current.members : undefined);
+    const [sent, isUntimed] = Array.isArray(args) ? (args as unknown[]) : [];
+    const digest = digestOf(current);
+    const holdMs = holdMsFor(clients?.() ?? 0, isUntimed === true);
+    const acknowledged = observer?.onPoll(address, sent === digest ? current.members : undefined, holdMs - POLL_MS);
     // A client of 0.2.0 sends no digest. It has this node's last reply, or else has just asked for the list.
     const known = sent ?? digestOf({ ...current, members: acknowledged ?? current.members });
     const reply = (): Membership => {
@@ -89,22 +112,9 @@ export function makeMembersService(
       observer?.onReply(address, list.members);
       return list;
     };
-    const hasChanged = (): boolean => digestOf(List()) !== known;
-    if (hasChanged() || signal.aborted || caller?.canLongPoll?.() === false) return reply();
+    if (digest !== known || signal.aborted || caller?.canLongPoll?.() === false) return reply();
     caller?.onParked?.();
-    return new Promise((resolve) => {
-      const answer = (): void => {
-        clock.clearTimeout(timer);
-        removeListener();
-        unsubscribe?.();
-        resolve(reply());
-      };
-      const timer = clock.setTimeout(answer, POLL_MS);
-      const removeListener = onAbort(signal, answer);
-      const unsubscribe = source.onMembership?.(() => {
-        if (hasChanged()) answer();
-      });
-    });
+    return new Promise((resolve) => parked.add(digest, holdMs, () => resolve(reply())));
   };
   return makeService(MEMBERS_SERVICE, { List, Poll });
 }

@@ -50,6 +50,28 @@ test("nodes and clients connect although each lookup outlasts the handshake's ti
     expect(findings(nodes)).not.toContain("DNS");
   }));
 
+test("a slow first lookup does not count towards the default time to connect, but towards a given one", () =>
+  withNames(1, async (nodes, dns) => {
+    await nodes.startAll();
+    dns.outcomeOf = () => ({ delayMs: 7000 });
+    await Promise.all([
+      nodes.connect().clerk.put("key", "value"),
+      nodes.connect().ready(),
+      expect(nodes.connect({ connectTimeoutMs: 5000 }).clerk.get("key")).rejects.toThrow("DNS lookup of s0"),
+    ]);
+  }));
+
+test.each([
+  { outcome: DEAD, afterMs: 10_000 },
+  { outcome: { delayMs: 100_000 }, afterMs: 30_000 },
+])("a client gives up on a name that does not resolve after $afterMs ms", ({ outcome, afterMs }) =>
+  withNames(1, async (nodes, dns) => {
+    dns.outcomeOf = () => outcome;
+    await expect(nodes.connect().ready()).rejects.toThrow("DNS lookup of s0");
+    expect(nodes.runtime.clock.now()).toBe(afterMs);
+  }),
+);
+
 test("two dead names of five delay no node that has a new address, and are found when they return", () =>
   withNames(5, async (nodes, dns, log) => {
     dns.changesAddresses = true;

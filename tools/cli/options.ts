@@ -90,7 +90,7 @@ export async function withClient(
   };
   const client = connect({ ...cluster, group, onWaiting, useReserve, ...(runtime && { runtime }) });
   try {
-    await client.ready({ timeoutMs }).catch((error: KvraftError) => {
+    await client.ready(typed === "" ? {} : { timeoutMs }).catch((error: KvraftError) => {
       if (unreachableAdvice !== undefined && error.code === "UNAVAILABLE") error.message += `; ${unreachableAdvice}`;
       throw error;
     });

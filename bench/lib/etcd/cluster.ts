@@ -140,7 +140,7 @@ export class EtcdCluster {
 }
 
 /** Starts a member of etcd with the address and the data directory of the cluster's node `id`. */
-function startEtcd(cluster: LocalCluster, id: number, clientUrl: string, tls?: TlsFiles): Child {
+export function startEtcd(cluster: LocalCluster, id: number, clientUrl: string, tls?: TlsFiles): Child {
   const peerUrlOf = (member: number): string => `${tls ? "https" : "http"}://${cluster.addressOf(member)}`;
   return new Child("etcd", [
     `--name=n${id}`,

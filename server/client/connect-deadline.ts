@@ -1,0 +1,41 @@
+import { TimeoutError, type Clock } from "../../runtime/index.js";
+import type { Discovery } from "./discovery.js";
+import type { Link } from "./link.js";
+
+export const DEFAULT_CONNECT_MS = 5000;
+/** A resolver that never answers must not make a client wait forever. */
+const MAX_CONNECT_MS = 30_000;
+
+/**
+ * Starts the timeout for reaching a first node, and returns a function that gives the milliseconds left. A given timeout is exact.
+ * The default one starts again when a slow first DNS lookup of a seed succeeds.
+ */
+export function connectDeadline(clock: Clock, seeds: readonly Link[], givenMs: number | undefined): () => number {
+  const beganAtMs = clock.now();
+  return () => {
+    const waitedMs = clock.now() - beganAtMs;
+    if (givenMs !== undefined) return givenMs - waitedMs;
+    const countedMs = Math.min(waitedMs, ...seeds.map(({ end }) => end.dns?.usableForMs() ?? Infinity));
+    return Math.min(DEFAULT_CONNECT_MS - countedMs, MAX_CONNECT_MS - waitedMs);
+  };
+}
+
+/** Waits for a connection to any node: for `timeoutMs`, and then while time is left. Rejects early if the cluster refuses. */
+export async function reachAny(discovery: Discovery, timeoutMs: number, leftMs: () => number): Promise<void> {
+  const refused = new AbortController();
+  let hasTimedOut = false;
+  const attempts = discovery.trustedEnds.map((end) =>
+    end.ready({ timeoutMs, signal: refused.signal }).catch((error: unknown) => {
+      hasTimedOut ||= error instanceof TimeoutError;
+      if (discovery.refusal() !== null) refused.abort();
+      throw error;
+    }),
+  );
+  try {
+    await Promise.any(attempts);
+  } catch (error) {
+    const moreMs = Math.floor(leftMs());
+    if (!hasTimedOut || refused.signal.aborted || moreMs <= 0) throw error;
+    await reachAny(discovery, moreMs, leftMs);
+  }
+}
