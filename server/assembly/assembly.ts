@@ -318,6 +318,7 @@ export class Assembly implements NodeParts {
       },
       groups: [...this.groups.keys()],
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
+      reachedVersion: () => this.#clusterView.reachedVersion(),
       desired: () => this.system.desired(),
       hear: (desired) => this.system.hear(desired),
       probe: (node) => this.system.relay(node),

@@ -52,7 +52,8 @@ export class Staying {
       if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
       const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
       // One group may drop this node while it still leads or follows another.
-      const isLeftOut = supports(version, "memberChanges") && cluster.logs.some((log) => log.leaderHint() === null);
+      const mayChange = supports(cluster.reachedVersion(), "memberChanges");
+      const isLeftOut = mayChange && cluster.logs.some((log) => log.leaderHint() === null);
       const unmet = this.#unmet();
       await this.#checkStrangers();
       await this.#moves.followSelf(cluster.desired(), config.address, identity.incarnation);

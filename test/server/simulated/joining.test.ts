@@ -187,6 +187,22 @@ test(
   }),
 );
 
+test(
+  "a dropped node gives up its group, although its system group has applied nothing since a restart",
+  story(async (cluster, members) => {
+    await (await cluster.leader("kv")).transferLeadership("kv", 3);
+    await (await cluster.leader("users")).transferLeadership("users", 2);
+    cluster.crash(1);
+    cluster.cluster.cut([[1, 0]]);
+    const node = await cluster.start(1);
+    await (await cluster.leader("kv")).transferLeadership("kv", 1);
+    await members.remove(1, { wait: false });
+    expect(node.status().groups).toMatchObject({ kv: { role: "leader" }, users: { appliedIndex: 0 } });
+    await cluster.runtime.clock.sleep(30_000);
+    expect(node.status().isRemoved).toBe(true);
+  }),
+);
+
 test("a founder that first starts after the members have changed takes its place", () =>
   withNodes(
     async (cluster) => {
