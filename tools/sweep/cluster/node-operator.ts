@@ -62,6 +62,8 @@ export class NodeOperator implements Operator {
   readonly #commands: MemberCommands;
   /** Resolves when the last requested change has been accepted or given up. */
   #queue: Promise<void> = Promise.resolve();
+  /** The incarnations whose removal the cluster has accepted, and whose disks are intact. */
+  readonly #removed = new Set<string>();
   #incarnations: number;
   #isOver = false;
   /** The condition that the operator waits for. A violation quotes it. */
@@ -99,12 +101,13 @@ export class NodeOperator implements Operator {
     const commands = this.#commands;
     const machine = change.server === null ? this.#sim.leader() : cluster.machine(change.server);
     if (machine === null || this.#isOver) return;
-    const { number: server } = machine;
+    const { number: server, incarnation } = machine;
     let isMade: boolean;
     if (change.type === "add") {
       isMade = await this.#call(() => commands.add(server, change.isVoter), { joiner: machine });
     } else if (change.type === "remove") {
       isMade = await this.#call(() => commands.remove(server), { final: ["NO_MAJORITY"] });
+      if (isMade) this.#removed.add(incarnation);
     } else {
       const by = change.type === "replace" ? change.by : server;
       const isLost = (change.type === "wipe" || change.isDead) && (await this.#destroy(machine, by));
@@ -112,6 +115,7 @@ export class NodeOperator implements Operator {
       if (change.type === "wipe") await this.#sim.clock.sleep(change.forMs);
       isMade = await this.#call(() => commands.replace(server, by), { joiner: cluster.machine(by), isNeeded: isLost });
       if (isLost) await this.#rest(true);
+      else if (isMade && by !== server) this.#removed.add(incarnation);
     }
     if (isMade) hub.emit("changeRequested", { change: { ...change, server } });
   }
@@ -119,6 +123,16 @@ export class NodeOperator implements Operator {
   /** Gives a machine whose node has died or left a new disk. */
   #renew(machine: KvMachine): void {
     if (machine.isRetired && this.#incarnations++ < MOST_INCARNATIONS) machine.wipe();
+  }
+
+  /** Starts the members that exited just as their removal was undone, as docs/operate/members.md advises. */
+  #restartReadded(members: MembersReport["members"]): void {
+    for (const { id, incarnation } of members) {
+      const machine = this.#sim.cluster.machine(id);
+      if (!machine.isRetired || machine.incarnation !== incarnation || !this.#removed.has(incarnation)) continue;
+      machine.isRetired = false;
+      machine.start();
+    }
   }
 
   /** Ends a member's machine for good once no change is in flight. Returns false if the cluster could not replace it. */
@@ -132,6 +146,7 @@ export class NodeOperator implements Operator {
       return false;
     machine.crash(true, "lost disk");
     machine.isRetired = true;
+    this.#removed.delete(machine.incarnation);
     return true;
   }
 
@@ -167,6 +182,7 @@ export class NodeOperator implements Operator {
       const { members, unfinished } = this.#commands.report();
       if (unfinished === null) return members;
       this.#state = unfinished;
+      this.#restartReadded(members);
       await this.#sim.clock.sleep(LOOK_MS);
     }
     return [];
