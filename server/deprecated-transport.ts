@@ -21,6 +21,7 @@ const CONNECT_OPTIONS = [
   "expectNodeId",
   "isBulk",
   "isUntimed",
+  "backgroundMethod",
   "useReserve",
   "onChange",
   "group",

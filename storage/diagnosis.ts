@@ -5,8 +5,10 @@ import { dirname } from "node:path";
 
 import { NO_INODES, noteDiagnosis } from "./errors.js";
 
+type SystemError = Error & { readonly code?: string | undefined; readonly path?: string | undefined };
+
 /** Examines the file system after an operation on `path` has failed, so that `diagnosisOf(error)` can name the cause. */
-export async function diagnose(error: NodeJS.ErrnoException, path = error.path): Promise<void> {
+export async function diagnose(error: SystemError, path = error.path): Promise<void> {
   if (path === undefined) return;
   if (error.code === "ENOSPC" && (await isOutOfInodes(dirname(path)))) noteDiagnosis(error, NO_INODES);
   if (error.code !== "EACCES") return;

@@ -11,7 +11,8 @@ type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 /** Promisifies a callback call. The file handles of fs/promises take twice as long for a small write. */
 function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
-    start((error, value) => (error ? void diagnose(error).then(() => reject(error)) : resolve(value as T)));
+    const fail = (cause: Error): void => void diagnose(cause).then(() => reject(cause));
+    start((error, value) => (error ? fail(error) : resolve(value as T)));
   });
 }
 

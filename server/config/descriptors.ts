@@ -20,7 +20,7 @@ function fromProc(): string | undefined {
 /** Asks Node's diagnostic report, which is slower, but works on macOS too. */
 function fromReport(): number | string | undefined {
   const report = process.report as typeof process.report & { excludeNetwork: boolean };
-  const { excludeNetwork = false } = report;
+  const { excludeNetwork } = report;
   // Otherwise the report blocks on a reverse look-up for each open socket.
   report.excludeNetwork = true;
   try {

@@ -81,7 +81,7 @@ class Node {
   }
 
   /** Resolves with the exit code. */
-  stop(signal = "SIGTERM") {
+  async stop(signal = "SIGTERM") {
     this.signal(signal);
     return this.exited;
   }
