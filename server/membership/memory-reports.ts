@@ -37,16 +37,28 @@ export class MemoryReports {
   }
 
   poll(): void {
+    this.#askPeers();
+    // A sole voter may get no report, although the default limits in its log come from other nodes or from another heap.
+    for (const server of this.#led.keys())
+      if (server.raft.status().members.length === 1 && server.limits.heapBytes !== undefined) this.#update(server);
+  }
+
+  #askPeers(): void {
     if (this.#led.size === 0) return;
     const { peers } = this.#parts;
     for (const id of peers.ids) if (peers.isConnected(id)) this.#inBackground(id, () => this.#ask(id));
+  }
+
+  #update(server: NodeShardServer): void {
+    if (supports(server.versions.cluster, "sharedLimits"))
+      this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
   }
 
   #onStateChange(server: NodeShardServer): void {
     if (!server.raft.getState().isLeader) this.#led.delete(server);
     else if (!this.#led.has(server)) {
       this.#led.set(server, new Map());
-      this.poll();
+      this.#askPeers();
     }
   }
 
@@ -55,8 +67,7 @@ export class MemoryReports {
     if (standing?.memory === undefined || !standing.isAdmitted) return;
     for (const [server, heard] of this.#led) {
       heard.set(id, { id, incarnation: standing.incarnation, ...standing.memory });
-      if (supports(server.versions.cluster, "sharedLimits"))
-        this.#inBackground(server, () => server[HANDLERS].proposer.updateLimits());
+      this.#update(server);
     }
   }
 

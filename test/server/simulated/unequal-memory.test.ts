@@ -86,6 +86,20 @@ test("one majority must hold both limits, and maxStateBytes replaces them", () =
     { settings },
   ));
 
+test("a sole voter adapts the limits without a write", () =>
+  withNodes(
+    async (cluster) => {
+      await restart(cluster, [LARGE]);
+      await fill(cluster, 1);
+      cluster.crash(1);
+      cluster.machine(1).heapBytes = SMALL * HEAP_PER_BYTE;
+      await cluster.start(1);
+      await cluster.runtime.clock.sleep(SETTLE_MS);
+      expect(cluster.node(1).groupOf("kv").service.limits.heapBytes).toBe(SMALL);
+    },
+    { settings, nodes: 1 },
+  ));
+
 test("neither a learner nor a removed node counts", () =>
   withNodes(
     async (cluster) => {
