@@ -341,13 +341,22 @@ export class Discovery {
     );
   }
 
+  /**
+   * Whether a member's name has led to another node that is of no use. While DNS fails, the name's last good address may belong to
+   * that node, and only a new connection looks the name up again.
+   */
+  #isMisdirected(link: Link): boolean {
+    if (!link.isReady || link.objection === null || link.end.dns === undefined) return false;
+    return this.#listed?.members.some((member) => link.isAt(member) && member.id !== link.nodeId) === true;
+  }
+
   /** Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been starting. */
   #recheckLater(): void {
     const isUndecided = ({ objection, identity }: Link): boolean =>
       this.home.hasSuccessor || (objection !== null && (identity === null || this.home.identity === null));
     const isOpen = (link: Link): boolean =>
       link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null || isUndecided(link));
-    if (!this.links.some(isOpen)) {
+    if (!this.links.some((link) => isOpen(link) || this.#isMisdirected(link))) {
       if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
       this.#recheckTimer = undefined;
       this.#recheckMs = REFRESH_MS;
@@ -356,7 +365,10 @@ export class Discovery {
     this.#recheckTimer ??= this.#clock.setTimeout(() => {
       this.#recheckTimer = undefined;
       this.#recheckMs = Math.min(2 * this.#recheckMs, this.home.hasSuccessor ? 4 * REFRESH_MS : MAX_RECHECK_MS);
-      for (const link of this.links) this.#ask(link);
+      for (const link of this.links) {
+        if (this.#isMisdirected(link)) link.end.reconnect();
+        else this.#ask(link);
+      }
     }, this.#recheckMs);
   }
 }
