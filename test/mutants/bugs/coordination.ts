@@ -169,11 +169,17 @@ const lockMutants: readonly Mutant[] = [
     "if (before.length < this.#permits) return",
     "if (before.length <= this.#permits) return",
   ]),
-  seen("lock-lost-in-silence", "a partitioned holder is not notified that its lock is lost", 1500, [
-    LEASE,
-    "    this.#isConfirmed = true;\n    this.#armExpiryTimer();\n",
-    "    this.#isConfirmed = true;\n",
-  ]),
+  seen(
+    "lock-lost-in-silence",
+    "a partitioned holder is not notified that its lock is lost",
+    1500,
+    [LEASE, "    this.#isConfirmed = true;\n    this.#armExpiryTimer();\n", "    this.#isConfirmed = true;\n"],
+    [
+      LEASE,
+      "    if (this.#isConfirmed && !this.#isReleased && !this.#isLost && this.#mayHaveExpired) this.#lose();\n",
+      "",
+    ],
+  ),
   seen("lease-lost-in-silence", "a lease's owner is not notified that it has expired", 400, [
     LEASE,
     "    this.#isLost = true;\n    this.#lost.abort(this.#options.lostError());\n",
