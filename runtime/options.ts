@@ -84,7 +84,9 @@ const MEANINGS = new Map<string, readonly string[]>([
 ]);
 
 /** The members of a simulated process. Programs spread one into a server's options, to pass its `me` and `servers`. */
-const OF_A_PROCESS = words("clock atTurnEnd random me boot life disk sockets servers serve describeWaiting timeOfDay");
+const OF_A_PROCESS = words(
+  "clock atTurnEnd random me boot life disk sockets servers serve describeWaiting timeOfDay suspendedMs",
+);
 
 /** Bounds the memory and the output if a program passes objects with ever new keys. */
 const MAX_WARNINGS = 100;
