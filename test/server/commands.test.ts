@@ -157,10 +157,13 @@ describe("errors", () => {
     });
     await (await startNode({ nodes, myid: 1, dataDir })).close({ timeoutMs: 0 });
     const serve = ["serve", "--config", join(dataDir, "node-1.json"), "--data-dir", dataDir];
+    const listeners = () => ["SIGINT", "SIGTERM", "disconnect"].map((event) => process.listenerCount(event));
+    const before = listeners();
     expect(await kvraft(serve)).toMatchObject({
       code: 5,
       err: expect.stringMatching(/belongs to engine "raft", but the configuration says "paxos"/) as string,
     });
+    expect(listeners()).toEqual(before);
   });
 
   test("a configuration file with an unknown setting", async () => {

@@ -8,23 +8,28 @@ const TERMINAL_POLL_MS = 200;
 
 /**
  * Calls `begin` on the first SIGINT or SIGTERM, and exits immediately on a second one. It also calls `begin` if the IPC channel
- * to a parent such as `kvraft cluster` closes.
+ * to a parent such as `kvraft cluster` closes, once `starting` has resolved. If that rejects, it leaves no listener behind.
  */
-export function onStop(begin: (why: string) => void): void {
+export function onStop(begin: (why: string) => void, starting: Promise<unknown> = Promise.resolve()): void {
   let begunAt: number | undefined;
   const stop = (why: string): void => {
     if (begunAt !== undefined) return;
     begunAt = performance.now();
     begin(why);
   };
-  for (const signal of SIGNALS) {
-    process.on(signal, () => {
-      const isEcho = begunAt !== undefined && signal === "SIGINT" && performance.now() - begunAt < ECHO_MS;
-      if (begunAt === undefined) stop(signal);
-      else if (!isEcho) process.exit(signal === "SIGINT" ? 130 : 143);
-    });
-  }
-  const onDisconnect = (): void => stop("the parent process has disconnected");
+  const onSignal = (signal: string): void => {
+    const isEcho = begunAt !== undefined && signal === "SIGINT" && performance.now() - begunAt < ECHO_MS;
+    if (begunAt === undefined) stop(signal);
+    else if (!isEcho) process.exit(signal === "SIGINT" ? 130 : 143);
+  };
+  for (const signal of SIGNALS) process.on(signal, onSignal);
+  starting.then(
+    () => onParentGone(() => stop("the parent process has disconnected")),
+    () => SIGNALS.forEach((signal) => process.off(signal, onSignal)),
+  );
+}
+
+function onParentGone(onDisconnect: () => void): void {
   process.on("disconnect", onDisconnect);
   // The channel may have closed while this process was starting.
   if (process.send !== undefined && !process.connected) queueMicrotask(onDisconnect);

@@ -69,9 +69,9 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const [config, { myid, logLevel, closeTimeout }] = configure();
   const logger = jsonLogger(logLevel, { node: myid }, outside.err);
   for (const { variable, message } of unknown) logger.warn({ variable }, message);
-  const stopRequest = untilStopRequest(logger);
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const starting = startNode({ ...(config as NodeConfig), logger });
+  const stopRequest = untilStopRequest(starting, logger);
   // A failed start is reported below.
   onHangUp(
     () =>
@@ -104,12 +104,12 @@ function announce(node: KvNode, json: boolean, outside: Outside): void {
   if (process.connected) process.send?.(message);
 }
 
-function untilStopRequest(logger: Logger): Promise<void> {
+function untilStopRequest(starting: Promise<KvNode>, logger: Logger): Promise<void> {
   return new Promise((resolve) => {
     onStop((why) => {
       logger.info({ why }, "stopping; a second signal exits immediately");
       resolve();
-    });
+    }, starting);
   });
 }
 
