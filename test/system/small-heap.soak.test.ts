@@ -26,11 +26,11 @@ function newPaths(): { dataDir: string; backup: string } {
   return { dataDir: join(root, "data"), backup: join(root, "backup") };
 }
 
-/** Writes 32 MB to so many keys, and returns the data directory and, if the store takes snapshots, a backup. */
+/** Writes at least 32 MB to so many keys, and returns the data directory and, if the store takes snapshots, a backup. */
 async function written(keys: number, maxRaftState: number): Promise<{ dataDir: string; backup: string }> {
   const paths = newPaths();
   const store = await openStore({ dataDir: paths.dataDir, maxRaftState, maxHistoryBytes: 0 });
-  for (let first = 0; first < WRITES; first += BATCH)
+  for (let first = 0; first < Math.max(keys, WRITES); first += BATCH)
     await Promise.all(Array.from({ length: BATCH }, (_, i) => store.put(`k${(first + i) % keys}`, valueOf(first + i))));
   if (maxRaftState > 0) await writeFile(paths.backup, store.backup());
   await store.close();
@@ -56,7 +56,8 @@ function readInSmallHeap(dataDir: string): string {
 const REFUSAL = { status: Exit.heap, stderr: expect.stringContaining("--max-old-space-size") };
 
 test("a snapshot or a backup that cannot fit ends the command with the setting's name", async () => {
-  const { dataDir, backup } = await written(WRITES, 1 << 20);
+  // The last snapshot may hold only half of the keys, and must be too large by itself.
+  const { dataDir, backup } = await written(3 * WRITES, 1 << 20);
   const serve = ["serve", "--nodes", "1=127.0.0.1:0", "--myid", "1", "--data-dir", dataDir];
   expect(inSmallHeap(MAIN, ...serve)).toMatchObject(REFUSAL);
   const restore = ["restore", backup, "--nodes", "1=127.0.0.1:7001", "--data-dir", `${dataDir}-restored`];
