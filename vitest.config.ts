@@ -57,7 +57,14 @@ const TIERS: Readonly<Record<string, TestUserConfig>> = {
   slow: { ...simulated, include: SLOW_FILES, exclude: NOT_STANDARD, globalSetup: compile },
   soak,
   // CI runs the soak tier in these three parts, the first at a low priority beside the others.
-  "soak-simulated": { ...soak, include: VIRTUAL_SOAK, testTimeout: 600_000, hookTimeout: 600_000 },
+  "soak-simulated": {
+    ...soak,
+    include: VIRTUAL_SOAK,
+    runner: fileURLToPath(new URL("./test/harness/runner/low-priority.ts", import.meta.url)),
+    env: { ...env, TEST_LIMIT_MS: "600000" },
+    testTimeout: 0,
+    hookTimeout: 600_000,
+  },
   "soak-tools": { ...soak, include: TOOLS_SOAK },
   "soak-real": { ...soak, exclude: [...configDefaults.exclude, ...VIRTUAL_SOAK, ...TOOLS_SOAK] },
   // These need Chromium, which paints on all cores.

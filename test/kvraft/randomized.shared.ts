@@ -6,6 +6,7 @@ import { TimeoutError } from "../../runtime/index.js";
 import type { Random, Runtime } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { longTimeout } from "../harness/runner/run-limit.js";
 import type { Size } from "../harness/runner/size.js";
 import { forSeeds } from "../harness/sim/seeds.js";
 
@@ -156,30 +157,33 @@ const markers = (value: string): string[] => value.match(/\[\d+ \d+\]/g) ?? [];
 
 export function sizedTests(size: Size): void {
   describe("kv under random faults", () => {
-    test("under every fault each write happens once, reads are fresh, replicas end equal", { timeout: 600_000 }, () =>
-      forSeeds(size.seeds(40), async (runtime) => {
-        const { cluster, maxRaftState } = generateCluster(runtime);
-        const acknowledged: string[] = [];
-        const clients = Array.from({ length: CLIENTS }, (_, who) => new Client(who, cluster, runtime, acknowledged));
-        const faults = { over: false };
-        const working = clients.map((client) => client.work(faults));
-        await disturb(cluster, runtime);
-        faults.over = true;
-        await Promise.all(working);
+    test(
+      "under every fault each write happens once, reads are fresh, replicas end equal",
+      { timeout: longTimeout(600_000) },
+      () =>
+        forSeeds(size.seeds(40), async (runtime) => {
+          const { cluster, maxRaftState } = generateCluster(runtime);
+          const acknowledged: string[] = [];
+          const clients = Array.from({ length: CLIENTS }, (_, who) => new Client(who, cluster, runtime, acknowledged));
+          const faults = { over: false };
+          const working = clients.map((client) => client.work(faults));
+          await disturb(cluster, runtime);
+          faults.over = true;
+          await Promise.all(working);
 
-        const reader = clients[0]!.clerk;
-        const shared = markers(await reader.get("shared"));
-        for (const [who, client] of clients.entries()) {
-          expect(shared.filter((marker) => marker.startsWith(`[${who} `))).toEqual(client.shared);
-        }
-        const limited = markers(await reader.get("limited"));
-        expect(new Set(limited).size).toBe(limited.length);
+          const reader = clients[0]!.clerk;
+          const shared = markers(await reader.get("shared"));
+          for (const [who, client] of clients.entries()) {
+            expect(shared.filter((marker) => marker.startsWith(`[${who} `))).toEqual(client.shared);
+          }
+          const limited = markers(await reader.get("limited"));
+          expect(new Set(limited).size).toBe(limited.length);
 
-        await runtime.clock.sleep(3000);
-        const [first, ...rest] = cluster.nodes.map((node) => node!.status());
-        for (const status of rest) expect(status).toEqual(first);
-        expect(cluster.logSize()).toBeLessThanOrEqual(maxRaftState > 0 ? 8 * maxRaftState : Infinity);
-      }),
+          await runtime.clock.sleep(3000);
+          const [first, ...rest] = cluster.nodes.map((node) => node!.status());
+          for (const status of rest) expect(status).toEqual(first);
+          expect(cluster.logSize()).toBeLessThanOrEqual(maxRaftState > 0 ? 8 * maxRaftState : Infinity);
+        }),
     );
   });
 }

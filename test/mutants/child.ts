@@ -1,6 +1,7 @@
 import { fork } from "node:child_process";
 import { basename, join } from "node:path";
 
+import { setRunTimeout } from "../../tools/timeout/index.js";
 import type { Job, Told, Verdict } from "./job.js";
 
 export interface Answer extends Verdict {
@@ -12,7 +13,7 @@ export interface Answer extends Verdict {
 
 const WORKER = new URL("./worker.js", import.meta.url);
 
-/** A run that takes this long counts as hung. */
+/** A run that takes this long, apart from waits for a core, counts as hung. */
 const STUCK_MS = 120_000;
 
 /** Runs a job in a child process, with the modules of `copy`. */
@@ -45,18 +46,18 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
       };
       killAll();
     };
-    let watchdog = setTimeout(kill, STUCK_MS);
+    let cancelTimeout = setRunTimeout(kill, STUCK_MS, child.pid);
     child.stderr?.on("data", (bytes: Buffer) => {
       errors = (errors + bytes.toString()).slice(-4000);
     });
     child.on("message", (told: Told) => {
-      clearTimeout(watchdog);
-      watchdog = setTimeout(kill, STUCK_MS);
+      cancelTimeout();
+      cancelTimeout = setRunTimeout(kill, STUCK_MS, child.pid);
       if ("run" in told) last = told;
       else answer = told;
     });
     child.on("close", () => {
-      clearTimeout(watchdog);
+      cancelTimeout();
       process.off("exit", killAll);
       killAll();
       // No reply means that the bug crashed the process. A crash before the first run proves nothing about the bug.

@@ -1,3 +1,5 @@
+import { join } from "node:path";
+
 import type { Plugin } from "vitest/config";
 import { BaseSequencer, startVitest, type TestCase, type TestSpecification, type Vitest } from "vitest/node";
 
@@ -26,11 +28,14 @@ export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told>
       watch: false,
       pool: "forks",
       maxWorkers: 1,
-      testTimeout: 60_000,
+      runner: join(job.root, "test/harness/runner/low-priority.ts"),
+      testTimeout: 0,
+      // The parent process ends a hook that hangs.
+      hookTimeout: 0,
       sequence: { sequencer: SoakLast },
       ...(job.only !== undefined && { testNamePattern: patternOf(job.only) }),
       bail: 1,
-      env: { NODE_EXTRA_CA_CERTS: "" },
+      env: { NODE_EXTRA_CA_CERTS: "", TEST_LIMIT_MS: "60000" },
       expect: { poll: { timeout: 20_000 } },
       // Transforming the modules takes longer than most tests.
       experimental: { fsModuleCache: true, fsModuleCachePath: job.cache },

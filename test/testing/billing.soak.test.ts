@@ -1,23 +1,29 @@
-import { spawnSync, type SpawnSyncReturns } from "node:child_process";
+import { execFile } from "node:child_process";
 
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { ROOT } from "../harness/documents.js";
+import { longTimeout } from "../harness/runner/run-limit.js";
 import { temporaryDirectory } from "./helpers.js";
 
-function check(...flags: string[]): SpawnSyncReturns<string> {
+function check(...flags: string[]): Promise<{ status: number | null; stdout: string; stderr: string }> {
   const args = [`${ROOT}examples/billing/check.mjs`, "--seeds", "100", ...flags];
-  return spawnSync(process.execPath, args, { cwd: temporaryDirectory(), encoding: "utf8", timeout: 600_000 });
+  return new Promise((resolve) => {
+    const child = execFile(process.execPath, args, { cwd: temporaryDirectory() }, (_, stdout, stderr) =>
+      resolve({ status: child.exitCode, stdout, stderr }),
+    );
+    onTestFinished(() => void child.kill());
+  });
 }
 
-test("the correct billing worker passes 100 seeds", { timeout: 600_000 }, () => {
-  expect(check()).toMatchObject({ status: 0, stdout: "all seeds passed\n", stderr: "" });
+test("the correct billing worker passes 100 seeds", { timeout: longTimeout(600_000) }, async () => {
+  expect(await check()).toMatchObject({ status: 0, stdout: "all seeds passed\n", stderr: "" });
 });
 
-test("it passes the seed in which a stale holder reads after its successor, and writes before it", () => {
+test("it passes the seed in which a stale holder reads after its successor, and writes before it", async () => {
   vi.stubEnv("KVRAFT_SEED", "200");
   onTestFinished(() => void vi.unstubAllEnvs());
-  expect(check().status).toBe(0);
+  expect((await check()).status).toBe(0);
 });
 
 test.each([
@@ -26,8 +32,8 @@ test.each([
   ["no-transaction", /the orders add up to|the ledger went back/],
   ["watch-gap", /was never billed/],
   ["side-effect", /was sent twice/],
-])("100 seeds find the mistake %s", (mistake, symptom) => {
-  const { status, stderr } = check("--mistake", mistake);
+])("100 seeds find the mistake %s", async (mistake, symptom) => {
+  const { status, stderr } = await check("--mistake", mistake);
   expect(stderr).toMatch(symptom);
   expect(stderr).toContain("KVRAFT_SEED=");
   expect(status).toBe(1);

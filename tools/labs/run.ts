@@ -1,17 +1,18 @@
 import { realRuntime, type Runtime } from "../../runtime/index.js";
 import { simulate, type Pace } from "../../sim/internal.js";
+import { setRunTimeout } from "../timeout/index.js";
 import { type Figures, Lab, LabError, LIMIT_MS } from "./lab.js";
 import type { Subject } from "./subjects.js";
 import type { LabTest } from "./test.js";
-
-// Within a simulation the globals throw; this is the real one.
-const realSetTimeout = setTimeout;
 
 export interface RunOptions {
   readonly seed: number;
   /** `virtual`: in a simulation, minutes in seconds. `real`: on the wall clock. */
   readonly time: "virtual" | "real";
-  /** Real time that the run may take. A student's run has no such limit, because its verdict must not depend on the machine. */
+  /**
+   * Real time that the run may take, not counting waits for a core. A student's run has no such limit, because its verdict must
+   * not depend on the machine.
+   */
   readonly realLimitMs?: number;
   /** Called with the lab before the test begins; its journal will tell what happened. */
   readonly onLab?: (lab: Lab) => void;
@@ -37,7 +38,7 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
   let lab: Lab | undefined;
   const expire = (ms: number): void =>
     lab?.fail(new LabError(`ran for more than ${ms / 1000} s of real time; look for an infinite loop`));
-  const guard = realLimitMs === undefined ? undefined : realSetTimeout(expire, realLimitMs, realLimitMs);
+  const cancelTimeout = realLimitMs === undefined ? undefined : setRunTimeout(() => expire(realLimitMs), realLimitMs);
   const main = (runtime: Runtime): Promise<void> => {
     lab = new Lab(runtime, test.title, subject, onLab !== undefined);
     onLab?.(lab);
@@ -50,7 +51,7 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
     if (error instanceof LabError) for (const describe of lab!.describers) error.details.push(...describe(error));
     throw error;
   } finally {
-    clearTimeout(guard);
+    cancelTimeout?.();
   }
   const { skipped } = lab!;
   if (skipped !== null) return { lines: [`Test: ${test.title} ... skipped`], figures: [], skipped };

@@ -8,12 +8,13 @@ import { columnHeading, type Outcome, runTest, summary } from "../../../tools/la
 import { ENGINES, LAB_SIZES, RAFT, titleFor, type Subject } from "../../../tools/labs/subjects.js";
 import { concerns, type LabTest, type Suite } from "../../../tools/labs/test.js";
 import { makeRaft } from "../../tools/labs/student-raft.js";
+import { withinRunLimit } from "./run-limit.js";
 import { parseLabSettings } from "./settings.js";
 import { unwatch, watch } from "./watchdog.js";
 
 const settings = parseLabSettings(process.env);
 
-/** The wall-clock limit of one run. A simulated run takes a second or two, unless it is a runaway. */
+/** The real time for one run, not counting waits for a core. A simulated run takes a few seconds, unless it is a runaway. */
 const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
 /** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
 const WATCHDOG_GRACE_MS = 10_000;
@@ -45,7 +46,9 @@ async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promi
     const replay = replayCommand(file, name, seed, time);
     watch(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, `"${name}" hangs with seed ${seed}; the process ends. Again: ${replay}`);
     try {
-      const outcome = await runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS });
+      const outcome = await withinRunLimit(REAL_LIMIT_MS + WATCHDOG_GRACE_MS, () =>
+        runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS }),
+      );
       if (outcome.skipped !== undefined) throw new LabError(`the test was skipped: ${outcome.skipped}`);
       outcomes.push(outcome);
     } catch (error) {
@@ -84,7 +87,8 @@ function messageOf(error: unknown): string {
  * after 60 s of real time where time is virtual.
  */
 export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[] = ENGINES): void {
-  const timeout = (REAL_LIMIT_MS + 2 * WATCHDOG_GRACE_MS) * settings.seeds.length;
+  // Each seed has its own limit, and vitest's would count waits for a core.
+  const timeout = Infinity;
   for (const engine of [REFERENCE, ...engines]) {
     const tests = suite.tests.filter((each) =>
       engine === REFERENCE ? RAFT_RULES.has(each) : !RAFT_RULES.has(each) && concerns(each, engine),

@@ -13,16 +13,21 @@ const WATCH = `
   };
   let timer;
   parentPort.on("message", (run) => {
-    clearTimeout(timer);
-    if (run !== null) timer = setTimeout(end, run.limitMs, run.complaint);
+    clearInterval(timer);
+    if (run === null) return;
+    const [begun, usage] = [performance.now(), process.cpuUsage()];
+    timer = setInterval(() => {
+      const { user, system } = process.cpuUsage(usage);
+      if (Math.min(performance.now() - begun, (user + system) / 1000) >= run.limitMs) end(run.complaint);
+    }, 1000);
   });
 `;
 
 let worker: Worker | undefined;
 
 /**
- * Ends the whole process with `complaint` on stderr unless `unwatch`, or another `watch`, is called within `limitMs` of
- * real time.
+ * Ends the whole process with `complaint` on stderr unless `unwatch`, or another `watch`, is called before `limitMs` of both
+ * real time and CPU time have passed.
  */
 export function watch(limitMs: number, complaint: string): void {
   if (!worker) {

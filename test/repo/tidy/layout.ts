@@ -40,7 +40,9 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "tools/sweep"],
   testing: ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim", "tools/inspector"],
+  "tools/timeout": [],
   "tools/labs": [
+    "tools/timeout",
     "runtime",
     "labrpc",
     "storage",
@@ -54,7 +56,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/sweep",
     "tools/inspector",
   ],
-  "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes", "tools/sweep/fleet"],
+  "tools/sweep/runner": ["tools/timeout", "tools/sweep", "tools/sweep/nodes", "tools/sweep/fleet"],
   etcd: ["runtime", "labrpc", "transport", "consensus", "service", "kvraft"],
   server: [
     "etcd",

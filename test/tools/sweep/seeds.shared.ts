@@ -2,13 +2,14 @@ import { describe, expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { generatePlan, ENGINE_NAMES, ENGINES, FAULT_KINDS, runPlan } from "../../../tools/sweep/index.js";
+import { longTimeout } from "../../harness/runner/run-limit.js";
 import type { Size } from "../../harness/runner/size.js";
 
 export function sizedTests(size: Size): void {
   describe("sweep seeds", () => {
     test.each(ENGINE_NAMES)(
       "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
-      { timeout: 600_000 },
+      { timeout: longTimeout(600_000) },
       async (engine) => {
         const reached = new Set<string>();
         for (const seed of size.seeds(120)) {

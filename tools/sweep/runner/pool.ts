@@ -1,5 +1,6 @@
 import { Worker } from "node:worker_threads";
 
+import { setRunTimeout } from "../../timeout/index.js";
 import { INVARIANTS, type Outcome } from "../index.js";
 import type { RunCode } from "./code-watch.js";
 import { checkSeed, type Assignment, type CheckOptions } from "./judge.js";
@@ -7,7 +8,7 @@ import { checkSeed, type Assignment, type CheckOptions } from "./judge.js";
 export interface PoolOptions extends CheckOptions {
   /** The number of worker threads. With 1, the seeds run in the calling thread. */
   readonly workers: number;
-  /** A run that takes longer on the wall clock than this is stuck: it is reported as such, and its thread is ended. */
+  /** A run that takes longer than this, not counting waits for a core, is reported as stuck, and its thread is ended. */
   readonly stuckMs: number;
   readonly signal: AbortSignal;
   readonly onOutcome: (outcome: Outcome) => void;
@@ -42,7 +43,7 @@ class PoolWorker {
   #worker: Worker | null = null;
   /** The seeds whose outcomes the thread has not reported yet, in the order in which it runs them. */
   #assigned: number[] = [];
-  #stuck: NodeJS.Timeout | undefined;
+  #cancelTimeout: () => void = () => {};
   /** Once this is set, the pool does not wait for further messages from the thread. */
   #isOver = false;
   #finish: () => void = () => {};
@@ -66,7 +67,7 @@ class PoolWorker {
     } finally {
       this.#isOver = true;
       signal.removeEventListener("abort", onAbort);
-      clearTimeout(this.#stuck);
+      this.#cancelTimeout();
       if (this.#worker !== null) await this.#tellCode(this.#worker);
       await this.#worker?.terminate();
     }
@@ -117,8 +118,8 @@ class PoolWorker {
 
   #watch(): void {
     const { stuckMs } = this.#options;
-    clearTimeout(this.#stuck);
-    this.#stuck = setTimeout(() => {
+    this.#cancelTimeout();
+    this.#cancelTimeout = setRunTimeout(() => {
       void this.#giveUp(STUCK, `it has not ended within ${stuckMs / 1000} s of wall time`);
     }, stuckMs);
   }
@@ -128,7 +129,7 @@ class PoolWorker {
     const worker = this.#worker;
     if (this.#isOver || worker === null) return;
     this.#worker = null;
-    clearTimeout(this.#stuck);
+    this.#cancelTimeout();
     try {
       await worker.terminate();
       const seed = this.#assigned.shift() as number;

@@ -10,7 +10,7 @@ export interface SweepOptions extends CheckOptions {
   readonly count: number;
   /** The number of worker threads. With 1, the seeds run in the calling thread. */
   readonly workers: number;
-  /** A run that takes longer on the wall clock than this is stuck, and counts as a failure. */
+  /** A run that takes longer than this, not counting waits for a core, is stuck and fails. */
   readonly stuckMs: number;
   /** The sweep starts no more seeds after this many seconds. */
   readonly seconds: number;
