@@ -1,5 +1,5 @@
 /** Fills nodes with gigabytes of values, and measures memory, CPU time, pauses and restarts, beside etcd. See --help. */
-import { loadavg, totalmem } from "node:os";
+import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
 
 import { measureEtcd, measureKvraft, type Capacity } from "./lib/capacity/one-node.js";
@@ -66,7 +66,6 @@ const ROWS: Readonly<Record<string, (run: Run) => string>> = {
   "slowest put": ({ fill, overwrite }) => inMs(Math.max(fill.slowestMs, overwrite.slowestMs)),
   "longest pause": ({ pause }) => inMs(pause?.ownMs),
   "  with waits for a core": ({ pause }) => inMs(pause?.ms),
-  "  without garbage collection": ({ pause }) => inMs(pause?.withoutGcMs),
   "  during the restart": ({ restartPause }) => inMs(restartPause?.ownMs),
   restart: ({ restartMs }) => `${(restartMs / 1000).toFixed(1)} s`,
 };
@@ -106,7 +105,7 @@ async function main(): Promise<void> {
     const findings = await measureCluster(options.dir, dataOf(Number(options["cluster-gigabytes"])));
     console.log(`${findingsTable(findings)}\n`);
   }
-  console.log(`${describeHost()}; load ${(loadavg()[0] as number).toFixed(1)}; ${inGb(totalmem())} of memory`);
+  console.log(`${describeHost()}; load ${(loadavg()[0] as number).toFixed(1)}`);
 }
 
 async function problemWithOptions(): Promise<string | null> {

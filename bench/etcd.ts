@@ -37,7 +37,8 @@ const HELP = `npm run bench -- etcd [options]
   --tls                  mutual TLS on all connections, as with Kubernetes; only for the part port
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
-  --mixes put,get        gets are linearizable; there are also lock and transaction
+  --mixes put,get        gets are linearizable; there are also list (of 100 keys), lock and transaction;
+                         beside another version also watch (a put with its event), and the default is put,get,list,watch
   --seconds 1            of each turn, after a quarter of that to warm up
   --rounds 5             number of rounds per side and load
   --warm-up 10           seconds of load for each side before all that, in which V8 compiles
@@ -53,7 +54,7 @@ const { values: options } = parseArgs({
     tls: { type: "boolean", default: false },
     scale: { type: "string", default: "1" },
     loads: { type: "string", default: "256,256x256,64,1" },
-    mixes: { type: "string", default: "put,get" },
+    mixes: { type: "string" },
     seconds: { type: "string", default: "1" },
     rounds: { type: "string", default: "5" },
     "warm-up": { type: "string", default: "10" },
@@ -63,6 +64,8 @@ const { values: options } = parseArgs({
     help: { type: "boolean", default: false },
   },
 });
+
+const mixes = (options.mixes ?? (options.rival === "etcd" ? "put,get" : "put,get,list,watch")).split(",");
 
 async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Turn[]> {
   const seconds = Number(options.seconds);
@@ -96,7 +99,9 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
       const [clients, connections = 1] = text.split("x").map(Number) as [number, number?];
       const sharing = connections === clients ? "a connection each" : `${connections} connections`;
       const who = clients === 1 ? "1 client" : `${clients} clients, ${connections === 1 ? "one connection" : sharing}`;
-      for (const mix of options.mixes.split(",") as SideLoad["mix"][]) {
+      for (const mix of mixes as SideLoad["mix"][]) {
+        // The watchers always share one connection.
+        if (mix === "watch" && connections > 1) continue;
         yield [who, mix, ...cellsOf(await measure(sides, { mix, clients, connections }))];
       }
     }
@@ -175,6 +180,7 @@ async function main(): Promise<void> {
   if (rival === "etcd" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}, or name another --rival`);
   const delayMs = Number(options.delay);
   if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
+  if (rival === "etcd" && mixes.includes("watch")) throw new Error("the mix watch needs another version as --rival");
   const isPort = options.parts === "port";
   if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
   if (options.tls && !isPort) throw new Error("--tls needs --parts port");

@@ -16,7 +16,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     programs: [new URL("./cluster.js", import.meta.url)],
   },
   etcd: {
-    about: "the same loads on kvraft and on etcd, or on a release: --rival 0.2.0",
+    about: "the same loads on kvraft and on etcd, or on a release: --rival 0.3.0",
     programs: [new URL("./etcd.js", import.meta.url)],
   },
   scale: {
@@ -35,6 +35,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   capacity: {
     about: "memory, CPU time, pauses and restarts with 8 GB, beside etcd",
     programs: [new URL("./capacity.js", import.meta.url)],
+  },
+  "many-keys": {
+    about: "memory, CPU time, pauses and a restart with millions of small keys, beside Redis and etcd",
+    programs: [new URL("./many-keys.js", import.meta.url)],
   },
   integrity: {
     about: "the cost of scrubbing and comparing 1 GB",

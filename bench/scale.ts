@@ -7,7 +7,8 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { ENGINE_NAMES } from "../server/config/settings.js";
-import { grouped, markdownTable } from "./lib/figures.js";
+import { grouped, markdownTable, rateOf } from "./lib/figures.js";
+import { SMALL_VALUE } from "./lib/fill.js";
 import { ask } from "./lib/goals.js";
 import { Meter, type Cost } from "./lib/meter.js";
 import { isLeader, Nodes, serving } from "./lib/nodes.js";
@@ -29,6 +30,7 @@ const HELP = `npm run bench -- scale [options]
   --engine raft       or paxos
   --scale 1           multiplies all sizes
   --seconds 1         measured for each steady load, after a quarter of that to warm up
+  --warm-up 5         seconds of single calls before each part, and at least as long of the part itself
   --timeout 240       seconds after which a part fails
   --dir build/bench   where the data are, on a disk; removed afterwards
 `;
@@ -39,13 +41,14 @@ const { values: options } = parseArgs({
     engine: { type: "string", default: "raft" },
     scale: { type: "string", default: "1" },
     seconds: { type: "string", default: "1" },
+    "warm-up": { type: "string", default: "5" },
     timeout: { type: "string", default: "240" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
 });
 
-function positive(name: "scale" | "seconds" | "timeout"): number {
+function positive(name: "scale" | "seconds" | "warm-up" | "timeout"): number {
   const value = Number(options[name]);
   if (value > 0 && Number.isFinite(value)) return value;
   throw new Error(`--${name} must be a positive number, got "${options[name]}"`);
@@ -77,8 +80,13 @@ async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): 
     await Promise.race([load.run({ nodes, client, clerks, meter, onExpiry }, size), timeout]);
     return meter.costs;
   };
-  // Without this run V8 would compile during the usual size, and the ratios would look better than they are.
-  await run(usual, true);
+  // Without a warm-up V8 would compile during the usual size, and the ratios would look better than they are. It optimizes the code
+  // that runs once for each message only after thousands of them, and a single caller sends the most.
+  const warmUpMs = positive("warm-up") * 1000;
+  await rateOf(1, warmUpMs, () => client.clerk.put("warm-up", SMALL_VALUE).then(() => client.clerk.get("warm-up")));
+  const until = performance.now() + warmUpMs;
+  do await run(usual, true);
+  while (performance.now() < until);
   await Promise.all(nodes.ids.map((id) => ask(nodes, id, "pause")));
   addRows(load.unit, usual, await run(usual), await run(usual * GROWTH));
 }
@@ -109,7 +117,7 @@ async function main(): Promise<void> {
   const names = options.parts.split(",");
   const unknown = names.find((name) => !Object.hasOwn(SCALE_LOADS, name));
   if (unknown !== undefined) throw new Error(`there is no part "${unknown}"; see --help`);
-  for (const name of ["scale", "seconds", "timeout"] as const) positive(name);
+  for (const name of ["scale", "seconds", "warm-up", "timeout"] as const) positive(name);
   const describeHost = watchHost();
   for (const name of names) {
     const begun = performance.now();

@@ -10,7 +10,7 @@ export interface Cost {
   /** The CPU time of one operation on all nodes together. */
   readonly nodeMicros: number;
   readonly clientMicros: number;
-  /** The longest pause of any node since the previous measurement, so setup and warm-up count too. Garbage collection does not. */
+  /** The longest pause of any node since the previous measurement, so setup and warm-up count too. */
   readonly pauseMs: number;
 }
 
@@ -61,7 +61,7 @@ export class Meter {
     this.costs.set(name, {
       nodeMicros: (after.nodes - before.nodes) / operations,
       clientMicros: (after.client - before.client) / operations,
-      pauseMs: Math.max(...pauses.map(({ withoutGcMs }) => withoutGcMs)),
+      pauseMs: Math.max(...pauses.map(({ ownMs }) => ownMs)),
     });
   }
 

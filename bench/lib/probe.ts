@@ -3,26 +3,15 @@
  * CPU time on request. The parent process requests and receives the readings over IPC.
  */
 import { readFileSync } from "node:fs";
-import { PerformanceObserver, type PerformanceEntry } from "node:perf_hooks";
 
 import { ownCpuMicros } from "./figures.js";
 
 export type Measure = "pause" | "memory" | "cpu";
 
-/** The longest pause since the last reading, in milliseconds. */
+/** The longest pause since the last reading, in milliseconds. It includes garbage collection. */
 export interface Pause {
   readonly ms: number;
   /** The longest pause without the time spent waiting for a core, which is the node's longest uninterrupted work. */
-  readonly ownMs: number;
-  /** The longest pause without the wait for a core and without garbage collection. */
-  readonly withoutGcMs: number;
-}
-
-/** An interval in which the timer of the probe was overdue. */
-interface Gap {
-  readonly from: number;
-  readonly to: number;
-  readonly ms: number;
   readonly ownMs: number;
 }
 
@@ -46,11 +35,8 @@ const TICK_MS = 5;
 const COLLECTIONS = 3;
 const REST_MS = 300;
 
-/** Shorter delays are the jitter of the timer. */
-const MIN_GAP_MS = 1;
-
-const gaps: Gap[] = [];
-const collections: PerformanceEntry[] = [];
+const NO_PAUSE: Pause = { ms: 0, ownMs: 0 };
+let longest = NO_PAUSE;
 
 /** Returns how long this thread has waited for a core in total, or 0 on a system without /proc. */
 function waitedMs(): number {
@@ -69,36 +55,22 @@ function watchPauses(): void {
     const waitedNow = waitedMs();
     const ms = Math.max(0, now - last - TICK_MS);
     const ownMs = Math.max(0, ms - (waitedNow - waited));
-    if (ms >= MIN_GAP_MS) gaps.push({ from: last, to: now, ms, ownMs });
+    longest = { ms: Math.max(longest.ms, ms), ownMs: Math.max(longest.ownMs, ownMs) };
     last = now;
     waited = waitedNow;
   }, TICK_MS);
   timer.unref();
-  new PerformanceObserver((list) => collections.push(...list.getEntries())).observe({ entryTypes: ["gc"] });
 }
 
 async function takePause(): Promise<Pause> {
-  // The timer must see a pause that has just ended, and Node reports a collection two iterations of the event loop late.
-  const until = performance.now();
-  for (let i = 0; i < 3; i++) await new Promise((resolve) => setTimeout(resolve, TICK_MS));
-  const pause = { ms: 0, ownMs: 0, withoutGcMs: 0 };
-  for (const { from, to, ms, ownMs } of gaps.splice(0, gaps.findLastIndex((gap) => gap.from < until) + 1)) {
-    let gcMs = 0;
-    while ((collections[0]?.startTime ?? Infinity) < to) {
-      const { startTime, duration } = collections.shift() as PerformanceEntry;
-      if (startTime >= from) gcMs += duration;
-    }
-    pause.ms = Math.max(pause.ms, ms);
-    pause.ownMs = Math.max(pause.ownMs, ownMs);
-    // A collection waits for a core too. Scaling avoids subtracting that time twice.
-    pause.withoutGcMs = Math.max(pause.withoutGcMs, ownMs * (1 - gcMs / ms));
-  }
+  // The timer must see a pause that has just ended.
+  await new Promise((resolve) => setTimeout(resolve, TICK_MS));
+  const pause = longest;
+  longest = NO_PAUSE;
   return pause;
 }
 
 async function measureMemory(): Promise<Memory> {
-  // Drop the probe's own records, so that they do not count as the node's memory.
-  gaps.length = collections.length = 0;
   for (let i = 0; i < COLLECTIONS; i++) {
     (globalThis as { gc?: () => void }).gc?.();
     await new Promise((resolve) => setTimeout(resolve, REST_MS));

@@ -98,20 +98,22 @@ async function lockWaiters({ client, meter }: LoadContext, size: number): Promis
   }
 }
 
-/** Nothing else writes to this cluster, so its revision is the length of its history. A larger size extends it. */
+/** Nothing else writes to this cluster meanwhile, so each revision from the first key on is one change. A larger size extends the history. */
 async function history(context: LoadContext, size: number): Promise<void> {
   const { client, clerks, meter } = context;
   const keyOf = (i: number): string => numberedKey("history/", i);
   const keyOfChange = (i: number): string => keyOf(Math.floor(i / (PAGE * WRITES_PER_KEY)) * PAGE + (i % PAGE));
-  const { revision } = await client.clerk.list("", { limit: 1 });
-  await putAll(clerks, size - revision, (clerk, i) => clerk.put(keyOfChange(revision + i), SMALL_VALUE));
+  const { revision, entries } = await client.clerk.list("history/", { limit: PAGE });
+  const from = Math.min(revision + 1, ...entries.map(({ created }) => created));
+  const written = revision + 1 - from;
+  await putAll(clerks, size - written, (clerk, i) => clerk.put(keyOfChange(written + i), SMALL_VALUE));
   const keyCount = size / WRITES_PER_KEY;
   const catchUp = async (clerk: Clerk, prefix: string, wanted: number): Promise<void> => {
     let seen = 0;
-    for await (const { changes } of clerk.watch(prefix, { from: 1 })) if ((seen += changes.length) >= wanted) return;
+    for await (const { changes } of clerk.watch(prefix, { from })) if ((seen += changes.length) >= wanted) return;
   };
   await repeat(context, `list ${PAGE} keys at an old revision`, (clerk) =>
-    clerk.list("history/", { at: Math.ceil(size / 2), after: keyOf(below(keyCount / 4)), limit: PAGE }),
+    clerk.list("history/", { at: from + Math.ceil(size / 2), after: keyOf(below(keyCount / 4)), limit: PAGE }),
   );
   // Only the last block can be incomplete.
   const completeKeys = Math.floor(keyCount / PAGE) * PAGE;

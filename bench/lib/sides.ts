@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { availableParallelism } from "node:os";
+import { availableParallelism, cpus, totalmem } from "node:os";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { realRuntime } from "../../runtime/index.js";
@@ -8,14 +8,15 @@ import { fillKeys, keyOf, runLoad } from "../../tools/cli/cluster/load.js";
 import { compileGo, EtcdCluster } from "./etcd/cluster.js";
 import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
 import { ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
+import { numberedKey } from "./fill.js";
 import { countElections } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
 import type { Package } from "./package.js";
 import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 
 export interface SideLoad {
-  /** A "range" reads all keys. Only the Go client has it. */
-  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "fan-out" | "lock-queue";
+  /** A "range" reads all keys. Only the Go client has it, and it lacks "watch", in which each client watches the key that it puts. */
+  readonly mix: "put" | "get" | "range" | keyof typeof RECIPES | "watch" | "fan-out" | "lock-queue";
   /** The number of closed-loop callers. For "fan-out" it is the number of watchers, and for "lock-queue" that of waiters. */
   readonly clients: number;
   /** The clients share this many connections to the leader. */
@@ -47,10 +48,14 @@ const PLAN = { keys: 10_000, valueBytes: 256, timeoutMs: 10_000 };
 const WARM_UP = 1 / 4;
 
 const VALUE = "v".repeat(PLAN.valueBytes);
+const LIST_KEYS = 100;
 const anyKey = (): string => keyOf(Math.floor(Math.random() * PLAN.keys));
 
 /** The operations that client i repeats. etcd/load.go has the same ones. */
 const RECIPES = {
+  async list(clerk: Clerk): Promise<void> {
+    await clerk.list("bench", { after: anyKey(), limit: LIST_KEYS });
+  },
   async lock(clerk: Clerk, i: number): Promise<void> {
     await (await clerk.lock(`lock${i}`)).release();
   },
@@ -128,6 +133,11 @@ export async function kvraftSide({ name, script, connect }: Package, folder: str
         await using watchers = await Watchers.open(first.clerk, clients, () => "fan-out");
         return await afterWarmUp((ms) => watchers.putFor(ms, ["fan-out"], 1, VALUE), seconds);
       }
+      if (mix === "watch") {
+        const keys = Array.from({ length: clients }, (_, i) => numberedKey("watched/", i));
+        await using watchers = await Watchers.open(first.clerk, clients, (i) => keys[i] as string);
+        return await afterWarmUp((ms) => watchers.putFor(ms, keys, clients, VALUE), seconds);
+      }
       if (mix === "lock-queue") {
         await using queue = await LockQueue.open(first, clients);
         return await afterWarmUp((ms) => queue.handOverFor(ms), seconds);
@@ -191,6 +201,7 @@ export function watchHost(): () => string {
   return () => {
     const after = processorTime();
     const taken = before && after ? ((after.taken - before.taken) / (after.all - before.all)) * 100 : NaN;
-    return `${availableParallelism()} cores, of whose time the host took ${taken.toFixed(1)} %; node ${process.version}`;
+    const cores = `${availableParallelism()} cores (${cpus()[0]?.model}), of whose time the host took ${taken.toFixed(1)} %`;
+    return `${cores}; ${(totalmem() / 1e9).toFixed(0)} GB of memory; node ${process.version}`;
   };
 }

@@ -3,22 +3,41 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
+import type { Child } from "../../../tools/launcher/index.js";
 import { Nodes, type ArgumentsOf } from "../nodes.js";
 
 const PROGRAM = fileURLToPath(new URL("../../../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("../probe.js", import.meta.url).href;
+const POLL_MS = 20;
 export const REST_MS = 3000;
 export const SLOW_CALL = { timeoutMs: 1_800_000 };
 
-/** Prepares nodes that run the probe, and have Node's default heap. */
-export function prepareNodes(folder: string, count: number, argumentsOf: ArgumentsOf): Promise<Nodes> {
-  return Nodes.prepare(PROGRAM, folder, count, argumentsOf, ["--import", PROBE]);
+/** Prepares nodes that run the probe, and have Node's default heap. `nodeFlags` are further flags for Node.js itself. */
+export function prepareNodes(
+  folder: string,
+  count: number,
+  argumentsOf: ArgumentsOf,
+  nodeFlags: readonly string[] = [],
+): Promise<Nodes> {
+  return Nodes.prepare(PROGRAM, folder, count, argumentsOf, ["--import", PROBE, ...nodeFlags]);
 }
 
 /** Waits until a node has finished the snapshot that it is writing, if any. */
 export async function untilRested(nodes: Nodes, id: number): Promise<void> {
   do await sleep(REST_MS);
   while (readdirSync(join(nodes.dataOf(id), "kv")).some((name) => name.endsWith(".tmp")));
+}
+
+/** Repeats `read` until it succeeds. Throws if the server ends first. */
+export async function untilAnswers(server: Child, read: () => Promise<unknown>): Promise<void> {
+  while (server.isRunning) {
+    try {
+      return void (await read());
+    } catch {
+      await sleep(POLL_MS);
+    }
+  }
+  throw new Error(`the server has ended (${await server.ended})\n${server.tail}`);
 }
 
 /** Shows the progress of a run, which takes minutes, and returns `figures`. */

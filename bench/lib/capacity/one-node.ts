@@ -5,8 +5,8 @@ import { mkdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-import { addresses, Child, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
-import { compileGo } from "../etcd/cluster.js";
+import { addresses, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
+import { compileGo, startLargeEtcd } from "../etcd/cluster.js";
 import { ask } from "../goals.js";
 import { cpuMsOf, serving } from "../nodes.js";
 import type { Pause } from "../probe.js";
@@ -14,8 +14,6 @@ import { residentOf, takePeakOf } from "../resident.js";
 import { keyOf } from "../steady-load.js";
 import { prepareNodes, REST_MS, report, SLOW_CALL, untilRested } from "./nodes.js";
 import { callersOf, putEach, type Data } from "./puts.js";
-
-const ETCD_QUOTA_BYTES = 32 * 2 ** 30;
 
 export interface Plan {
   readonly folder: string;
@@ -100,17 +98,6 @@ export async function measureEtcd({ folder, data, overwrites }: Plan): Promise<C
   // This cluster only provides the directory and an address.
   await using place = new LocalCluster({ script: "", folder, nodes: await addresses(1) });
   const url = `http://${LOOPBACK}:${(await freePorts(1))[0]}`;
-  const peerUrl = `http://${place.addressOf(1)}`;
-  const start = (): Child =>
-    new Child("etcd", [
-      `--data-dir=${place.dataOf(1)}`,
-      `--listen-client-urls=${url}`,
-      `--advertise-client-urls=${url}`,
-      `--listen-peer-urls=${peerUrl}`,
-      `--quota-backend-bytes=${ETCD_QUOTA_BYTES}`,
-      "--logger=zap",
-      "--log-level=error",
-    ]);
   const run = async (puts: number): Promise<number> => {
     const { stdout } = await promisify(execFile)(
       program,
@@ -118,7 +105,7 @@ export async function measureEtcd({ folder, data, overwrites }: Plan): Promise<C
     );
     return Number(stdout);
   };
-  let etcd = start();
+  let etcd = startLargeEtcd(place, url);
   const put = (puts: number): Promise<Puts> =>
     measurePuts(
       etcd.pid,
@@ -133,7 +120,7 @@ export async function measureEtcd({ folder, data, overwrites }: Plan): Promise<C
     const overwrite = report("overwritten", await put(overwrites));
     await etcd.kill();
     const begun = performance.now();
-    etcd = start();
+    etcd = startLargeEtcd(place, url);
     await run(0);
     const restartMs = report("restarted", performance.now() - begun);
     return { fill, restBytes, overwrite, restartMs, restartPeakBytes: takePeakOf(etcd.pid) };

@@ -12,6 +12,7 @@ import { authorityIn, type TlsFiles } from "./certificates.js";
 
 const run = promisify(execFile);
 const NODES = 3;
+const LARGE_QUOTA_BYTES = 32 * 2 ** 30;
 
 export const PACKAGES = "etcd 3.5 and Go (see .ci/install-judges)";
 
@@ -154,6 +155,19 @@ export function startEtcd(cluster: LocalCluster, id: number, clientUrl: string, 
     "--logger=zap",
     "--log-level=error",
     ...(tls === undefined ? [] : [...tlsFlags("--", tls), ...tlsFlags("--peer-", tls)]),
+  ]);
+}
+
+/** Starts a single etcd with a quota of many gigabytes, in the place of the cluster's node 1. */
+export function startLargeEtcd(cluster: LocalCluster, clientUrl: string): Child {
+  return new Child("etcd", [
+    `--data-dir=${cluster.dataOf(1)}`,
+    `--listen-client-urls=${clientUrl}`,
+    `--advertise-client-urls=${clientUrl}`,
+    `--listen-peer-urls=http://${cluster.addressOf(1)}`,
+    `--quota-backend-bytes=${LARGE_QUOTA_BYTES}`,
+    "--logger=zap",
+    "--log-level=error",
   ]);
 }
 

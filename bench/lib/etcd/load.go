@@ -27,6 +27,7 @@ import (
 
 const (
 	keys       = 10_000
+	listKeys   = 100
 	valueBytes = 256
 	warmUp     = 4 // The warm-up lasts the measured time divided by this.
 	timeout    = 5 * time.Minute
@@ -112,6 +113,12 @@ func operation(c *connection, part string, i int) func(context.Context) error {
 	case "get":
 		return func(ctx context.Context) error {
 			_, err := client.Get(ctx, key(random))
+			return err
+		}
+	case "list":
+		return func(ctx context.Context) error {
+			end := clientv3.WithRange(clientv3.GetPrefixRangeEnd("bench"))
+			_, err := client.Get(ctx, key(random), end, clientv3.WithLimit(listKeys))
 			return err
 		}
 	case "range":

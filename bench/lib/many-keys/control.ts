@@ -1,0 +1,32 @@
+// Node's `--import` loads this module into a process with one node, so that the parent can request its status and a snapshot.
+//
+// The public ways do not serve a benchmark: `openStore` has none, and an operator's commands have a cooldown. A node also throttles a
+// snapshot to a seventh of the time, so that one of millions of keys takes minutes.
+
+import { setImmediate as nextTurn } from "node:timers/promises";
+
+import { realRuntime, type Clock } from "../../../runtime/index.js";
+import { KvNode } from "../../../server/node.js";
+import { streamChunks } from "../../../service/snapshot-chunks.js";
+import { answer } from "./ipc.js";
+import type { Pace } from "./measure.js";
+
+let isHurried = false;
+
+const { start } = KvNode.prototype;
+KvNode.prototype.start = function (...args) {
+  answer("status", () => this.groupOf("kv").status());
+  answer("snapshot", async (pace: Pace) => {
+    isHurried = pace === "hurry";
+    await this.snapshot("kv");
+    isHurried = false;
+  });
+  return start.apply(this, args);
+};
+
+const clocks = Object.getPrototypeOf(realRuntime().clock) as Clock;
+const { sleep } = clocks;
+clocks.sleep = function (...args) {
+  const isSkipped = isHurried && new Error("the callers").stack?.includes(streamChunks.name);
+  return isSkipped ? nextTurn() : sleep.apply(this, args);
+};

@@ -1,0 +1,116 @@
+// The steps of the many-keys benchmark, which are the same for each system.
+
+import { grouped } from "../figures.js";
+import { cpuMsOf } from "../nodes.js";
+import type { Pause } from "../probe.js";
+import { residentOf, takePeakOf } from "../resident.js";
+import type { Puts } from "./load.js";
+
+/** The steady writer checks whether it is done after each so many puts. */
+const STEADY_PUTS = 20_000;
+
+export interface Contents {
+  readonly keys: number;
+  /** The size as a fraction of the store's limit. */
+  readonly fullness?: number;
+}
+
+/** Whether kvraft writes a snapshot at full speed, or throttles it as usual. */
+export type Pace = "hurry" | "throttle";
+
+/** One server process and its client. */
+export interface System extends AsyncDisposable {
+  /** Resolves to the process id once the server has answered a read. */
+  start(): Promise<number>;
+  kill(): Promise<unknown>;
+  /** Resolves to the duration of the slowest call in milliseconds. */
+  put(puts: Puts): Promise<number>;
+  /** Resolves once a snapshot has all earlier puts. etcd needs none, because its state is a file. */
+  snapshot?(pace: Pace): Promise<unknown>;
+  /** Waits until the server has finished its background work. */
+  rest(): Promise<void>;
+  contents(): Promise<Contents>;
+  /** Resolves to the longest pause since the last call. Only a Node process can report it. */
+  takePause?(): Promise<Pause>;
+}
+
+export interface Plan {
+  readonly keys: number;
+  readonly hasTtl: boolean;
+  /** The number of single puts over which a CPU time is averaged. At most half of `keys`. */
+  readonly sample: number;
+  /** The steady writer runs for this long before a snapshot is requested. */
+  readonly steadyMs: number;
+  /** The pace of that snapshot. The others only prepare a measurement, and always hurry. */
+  readonly steadyPace: Pace;
+}
+
+type Figure = readonly [what: string, found: string];
+
+const secondsSince = (begun: number): string => `${((performance.now() - begun) / 1000).toFixed(1)} s`;
+
+/** Yields each figure as soon as it is measured. */
+export async function* measure(system: System, plan: Plan): AsyncIterable<Figure> {
+  const { keys, hasTtl, sample, steadyMs, steadyPace } = plan;
+  let pid = await system.start();
+  const emptyBytes = residentOf(pid);
+  const perKey = (bytes: number): string => grouped((bytes - emptyBytes) / keys);
+  const put = (from: number, count: number, isBulk = false): Promise<number> =>
+    system.put({ from, to: from + count, keys, isBulk, hasTtl });
+  const cpuOfPut = async (from: number): Promise<string> => {
+    const before = cpuMsOf([pid]) ?? NaN;
+    await put(from, sample);
+    return `${((((cpuMsOf([pid]) ?? NaN) - before) * 1000) / sample).toFixed(1)} µs`;
+  };
+  const pause = async (): Promise<string> => {
+    const longest = await system.takePause?.();
+    return longest ? `${grouped(longest.ownMs)} ms (${grouped(longest.ms)} with waits for a core)` : "";
+  };
+
+  await pause();
+  const bulk = keys - 2 * sample;
+  const fillBegun = performance.now();
+  await put(0, bulk, true);
+  yield ["bulk load", secondsSince(fillBegun)];
+  // These puts warm up. The snapshot then empties the log, so that no other falls into a sample by chance.
+  await put(bulk, sample);
+  await system.snapshot?.("hurry");
+  await system.rest();
+  yield ["CPU time of a put, new key", await cpuOfPut(keys - sample)];
+  await system.rest();
+  yield ["longest pause, filling", await pause()];
+  yield ["resident bytes a key, after the load", perKey(residentOf(pid))];
+  const { fullness } = await system.contents();
+  yield ["fullness", fullness === undefined ? "" : `${(100 * fullness).toFixed(1)} %`];
+
+  yield ["CPU time of a put, overwrite", await cpuOfPut(keys)];
+  let steadyPuts = 0;
+  let slowestMs = 0;
+  const writeUntil = async (isDone: () => boolean): Promise<void> => {
+    do {
+      slowestMs = Math.max(slowestMs, await put(keys + sample + steadyPuts, STEADY_PUTS));
+      steadyPuts += STEADY_PUTS;
+    } while (!isDone());
+  };
+  const steadyBegun = performance.now();
+  await writeUntil(() => performance.now() - steadyBegun >= steadyMs);
+  let isSaved = system.snapshot === undefined;
+  await Promise.all([writeUntil(() => isSaved), system.snapshot?.(steadyPace).finally(() => (isSaved = true))]);
+  yield ["steady writer", `${grouped(steadyPuts)} puts in ${secondsSince(steadyBegun)}`];
+  yield ["longest pause, steady writer", await pause()];
+  yield ["slowest put, steady writer", `${grouped(slowestMs)} ms`];
+  yield ["resident bytes a key, peak", perKey(takePeakOf(pid))];
+
+  const snapshotBegun = performance.now();
+  await system.snapshot?.("hurry");
+  yield ["snapshot at full speed", system.snapshot ? secondsSince(snapshotBegun) : ""];
+  await system.rest();
+  await system.kill();
+  const restartBegun = performance.now();
+  pid = await system.start();
+  yield ["restart from a snapshot", secondsSince(restartBegun)];
+  await system.rest();
+  yield ["resident bytes a key, after the restart", perKey(residentOf(pid))];
+  const found = (await system.contents()).keys;
+  if (found !== keys) throw new Error(`the store has ${found} keys after the restart, instead of ${keys}`);
+}

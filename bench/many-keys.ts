@@ -1,0 +1,98 @@
+/** Fills one node with millions of small keys, and measures memory, CPU time, pauses and a restart, beside Redis and etcd. See --help. */
+import { mkdirSync } from "node:fs";
+import { parseArgs } from "node:util";
+
+import { hasEtcd, PACKAGES } from "./lib/etcd/cluster.js";
+import { grouped, markdownTable } from "./lib/figures.js";
+import { etcd } from "./lib/many-keys/etcd.js";
+import { embeddedKvraft, servedKvraft } from "./lib/many-keys/kvraft.js";
+import { measure, type Plan } from "./lib/many-keys/measure.js";
+import { hasRedis, redis } from "./lib/many-keys/redis.js";
+import { watchHost } from "./lib/sides.js";
+
+const SYSTEMS = { kvraft: servedKvraft, embedded: embeddedKvraft, redis, etcd };
+const NAMES = Object.keys(SYSTEMS);
+
+const HELP = `npm run bench -- many-keys [options]
+
+  --systems ${NAMES.join()}   in turn; embedded is openStore, whose figures include its caller;
+                      the last two need redis-server, and ${PACKAGES}
+  --keys 4000000      one or more sizes, with commas between them; keys have 30 bytes, and values 100
+  --ttl               gives each key its own TTL; not with etcd
+  --sample 100000     single puts over which a CPU time is averaged, after as many to warm up
+  --seconds 20        the steady writer overwrites keys for this long, and then until a snapshot is complete
+  --hurry             kvraft does not throttle that snapshot, which shortens it up to seven times, and may lower the peak of memory
+  --dir build/bench   where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    systems: { type: "string" },
+    keys: { type: "string", default: "4000000" },
+    ttl: { type: "boolean", default: false },
+    sample: { type: "string", default: "100000" },
+    seconds: { type: "string", default: "20" },
+    hurry: { type: "boolean", default: false },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+const names = options.systems?.split(",") ?? NAMES.filter((name) => !options.ttl || name !== "etcd");
+const sizes = options.keys.split(",").map(Number);
+
+/** Returns the figures by their names. If the run fails, they are those up to the failure. */
+async function run(name: keyof typeof SYSTEMS, keys: number): Promise<Map<string, string>> {
+  const figures = new Map<string, string>();
+  const sample = Math.min(Number(options.sample), Math.floor(keys / 2));
+  const steadyPace = options.hurry ? "hurry" : "throttle";
+  const plan: Plan = { keys, sample, hasTtl: options.ttl, steadyMs: Number(options.seconds) * 1000, steadyPace };
+  await using system = await SYSTEMS[name](options.dir);
+  try {
+    for await (const [what, found] of measure(system, plan)) {
+      figures.set(what, found);
+      if (found !== "") console.error(`  ${what}: ${found}`);
+    }
+  } catch (error) {
+    console.error(`  failed: ${String(error)}`);
+    process.exitCode = 1;
+  }
+  return figures;
+}
+
+async function main(): Promise<void> {
+  mkdirSync(options.dir, { recursive: true });
+  const describeHost = watchHost();
+  const header = [""];
+  const runs: Map<string, string>[] = [];
+  for (const keys of sizes) {
+    for (const name of names) {
+      header.push(`${name}, ${grouped(keys)} ${options.ttl ? "TTL keys" : "keys"}`);
+      console.error(header.at(-1));
+      runs.push(await run(name as keyof typeof SYSTEMS, keys));
+    }
+  }
+  const labels = new Set(runs.flatMap((figures) => [...figures.keys()]));
+  const rows = Array.from(labels, (what) => [what, ...runs.map((figures) => figures.get(what) ?? "failed")]);
+  console.log(`${markdownTable([header, ...rows])}\n\n${describeHost()}`);
+}
+
+async function problemWithOptions(): Promise<string | null> {
+  if (!names.every((name) => NAMES.includes(name)))
+    return `--systems takes ${NAMES.join(", ")}, not "${options.systems}"`;
+  if (![...sizes, Number(options.sample)].every((count) => Number.isInteger(count) && count > 1))
+    return "--keys and --sample must be whole numbers above 1";
+  if (!(Number(options.seconds) >= 0)) return `--seconds must be 0 or more, not "${options.seconds}"`;
+  if (names.includes("redis") && !hasRedis()) return "install redis-server, or leave redis out of --systems";
+  if (!names.includes("etcd")) return null;
+  if (options.ttl) return "etcd has leases instead of a TTL for each key; leave it out of --systems";
+  return (await hasEtcd()) ? null : `install ${PACKAGES}, or leave etcd out of --systems`;
+}
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
+const problem = options.help ? null : await problemWithOptions();
+if (options.help) console.log(HELP);
+else if (problem === null) await main();
+else {
+  console.error(problem);
+  process.exitCode = 2;
+}
