@@ -5,22 +5,24 @@
  */
 import { OpKind } from "../kvraft/index.js";
 import { KvStore } from "../kvraft/store/kv-store.js";
-import { OrderedMap } from "../kvraft/store/ordered-map.js";
+import { ITEM_RECORD } from "../kvraft/store/item-record.js";
+import type { Item } from "../kvraft/store/items.js";
+import { SortedList } from "../kvraft/store/tree/sorted-list.js";
 import { NO_LIMITS } from "../service/index.js";
-
-interface Item {
-  readonly key: string;
-  value: string;
-  bytes: number;
-  version: number;
-  created: number;
-  modified: number;
-}
 
 const keys = Number(process.argv[2] ?? 1_000_000);
 const ROUND = 1000;
 const by = { rules: 1, limits: NO_LIMITS };
-const itemOf = (key: string): Item => ({ key, value: "v", bytes: 1, version: 1, created: 1, modified: 1 });
+const itemOf = (key: string): Item => ({
+  key,
+  value: "v",
+  bytes: 1,
+  version: 1,
+  base: 0,
+  created: 1,
+  modified: 1,
+  lease: 0,
+});
 
 /** Returns a new string each time, as decoding a log entry does, so that V8 has not cached its hash. */
 const keyOf = (i: number): string => Buffer.from(`customer/${String(i).padStart(9, "0")}`).toString();
@@ -67,33 +69,30 @@ function benchMap(): void {
   const insert = measure(keys, (key) => map.set(key, itemOf(key)));
   const bytes = (heapBytes() - before) / keys;
   const read = measure(keys, (key) => map.get(key));
-  const overwrite = measure(keys, (key) => (map.get(key) as Item).version++);
+  const overwrite = measure(keys, (key) => map.set(key, itemOf(key)));
   print("Map", { "us: insert": insert, read, overwrite, "bytes a key": bytes });
 }
 
-function benchOrderedMap(): void {
+function benchTree(): void {
   const before = heapBytes();
-  const map = new OrderedMap<Item>();
-  const insert = measure(keys, (key) => map.add(itemOf(key)));
+  const tree = new SortedList(ITEM_RECORD);
+  const write = (key: string): void => tree.add(itemOf(key));
+  const insert = measure(keys, write);
   const bytes = (heapBytes() - before) / keys;
-  const read = measure(keys, (key) => map.get(key));
-  let now = 1;
-  const write = (key: string): void => {
-    const item = map.own(map.get(key) as Item);
-    item.version++;
-    item.modified = ++now;
-  };
+  const read = measure(keys, (key) => tree.find(key));
   const overwrite = measure(keys, write);
-  const copying = repeat(10_000, () => map.copy(now));
-  const first = repeat(1000, () => {
-    map.copy(now);
-    write(keyOf(5));
+  const view = tree.freeze();
+  const underView = measure(Math.min(keys, 20_000), write);
+  const items = view.from();
+  const walk = repeat(keys, () => items.next());
+  print("B+tree", {
+    "us: insert": insert,
+    read,
+    overwrite,
+    "under a view": underView,
+    "next key": walk,
+    "bytes a key": bytes,
   });
-  const copy = map.copy(now);
-  const copied = measure(Math.min(keys, 20_000), write);
-  const walk = repeat(1, () => Array.from(copy.from()).length) / keys;
-  print("OrderedMap", { "us: insert": insert, read, overwrite, copy: copying, "copy and first write": first });
-  print("OrderedMap", { "us: first write to a key that a copy shows": copied, "next key": walk, "bytes a key": bytes });
 }
 
 function benchStore(): void {
@@ -120,5 +119,5 @@ function benchStore(): void {
 }
 
 benchMap();
-benchOrderedMap();
+benchTree();
 benchStore();

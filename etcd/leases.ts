@@ -83,7 +83,7 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
     const lease = replica.store.leaseOf(id);
     if (lease === undefined) return null;
     let visited = 0;
-    for (const { key } of lease.list?.from(from) ?? lease.items.filter((item) => item.key >= from)) {
+    for (const key of lease.keysFrom(from)) {
       from = key;
       if (++visited > SLICE) break;
       // A deleted key stays attached until it is garbage-collected.

@@ -24,7 +24,7 @@ export { fromByteString, toByteString } from "./keys.js";
 export { Dispatcher, type WatchGroup } from "./store/dispatcher.js";
 export { UNBOUNDED, type Range } from "./store/range-tree.js";
 export type { Changeset, Removal } from "./store/changeset.js";
-export { pastOf, type Past } from "./store/history.js";
+export { pastOf, type Past, type PastChanges } from "./store/change-log.js";
 export type { Retention } from "./store/retention.js";
 export type { Item } from "./store/items.js";
 export { beforeAppend, fromStored, undecoded } from "./store/stored-value.js";
@@ -72,7 +72,8 @@ export {
   TransactionResultAt,
 } from "./commands.js";
 export { SubscribeQueryAt, WatchQueryAt } from "./stream-protocol.js";
-export { OrderedMap, prefixEnd, SortedList } from "./store/ordered-map.js";
+export { prefixEnd } from "./keys.js";
+export { SortedList } from "./store/tree/sorted-list.js";
 export { isLocalLeaseId } from "./client/ids.js";
 export { DEFAULT_TTL_MS } from "./client/lease.js";
 export { SnapshotDigest } from "./store/snapshot-digest.js";

@@ -173,3 +173,12 @@ export function keyFromBytes(bytes: Uint8Array): string {
   if (!(bytes instanceof Uint8Array)) throw mustBe("the bytes of a key", "a Uint8Array", bytes);
   return fromByteString(Buffer.from(bytes).toString("latin1"));
 }
+
+/** Returns the first string after all that begin with `prefix`, or "" if there is none. */
+export function prefixEnd(prefix: string): string {
+  let end = prefix.length;
+  while (end > 0 && prefix.charCodeAt(end - 1) === 0xffff) end--;
+  if (end === 0) return "";
+  // Unlike `+`, `join` returns a flat string, which is faster to compare.
+  return [prefix.slice(0, end - 1), String.fromCharCode(prefix.charCodeAt(end - 1) + 1)].join("");
+}

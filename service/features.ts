@@ -54,6 +54,8 @@ export const SINCE = {
   ttlDeadlines: 4,
   /** The default limits follow the memory of a majority, and the log records each member's. */
   sharedLimits: 4,
+  /** Snapshots hold pages of records, and short items count against the memory instead of the heap. */
+  packedPages: 4,
 } as const;
 
 export type Feature = keyof typeof SINCE;

@@ -16,7 +16,8 @@ export interface Memory {
 }
 
 /** An item whose value is still in the file, in the row of `length` bytes at `position`. */
-export interface IndexedItem extends Omit<Item, "value"> {
+export interface IndexedItem extends Omit<Item, "value" | "lease"> {
+  lease: Item["lease"];
   readonly position: number;
   readonly length: number;
   /** The memory of the item without its lease, and how much of that takes no room on the heap. */

@@ -3,8 +3,8 @@
 // The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark. etcd lets a watch start
 // at the mark itself, so the mark is a revision whose changes are all known, and its deletes are kept too.
 
-import { beforeAppend, OrderedMap, SortTarget, sortItems } from "../../kvraft/internal.js";
-import type { ByteString, Item, KvStore, Past } from "../../kvraft/internal.js";
+import { beforeAppend, SortedList, SortTarget, sortItems } from "../../kvraft/internal.js";
+import type { ByteString, Item, KvStore, Past, PastChanges } from "../../kvraft/internal.js";
 import { MARK_SENTINEL } from "./format.js";
 
 /** A key as a revision has left it. `item` is null after a delete. */
@@ -22,7 +22,7 @@ export interface Revisions {
 }
 
 /** The state at the mark of each key that has changed since. Unlike a `Map`, it grows without long pauses. */
-type AtMark = OrderedMap<{ readonly key: ByteString; modified: number; item: Item | null }>;
+type AtMark = SortedList<{ readonly key: ByteString; modified: number; item: Item | null }>;
 
 /** A slice handles this many keys or changes, which takes about a millisecond. */
 export const SLICE_ROWS = 2048;
@@ -37,7 +37,7 @@ export class FrozenKeys {
   /** The revision at which etcd continues. */
   readonly revision: number;
   readonly #items: ReturnType<KvStore["view"]["items"]["copy"]>;
-  readonly #changes: readonly Past[];
+  readonly #changes: PastChanges;
   /** The first revision whose changes are in `#changes`. */
   readonly #oldest: number;
   /** The mark of the file from which the store was restored, if the history still begins with it. */
@@ -46,14 +46,14 @@ export class FrozenKeys {
 
   constructor(store: KvStore) {
     const { items, history, compacted, revision } = store.view;
-    const fromMark = history.oldest === compacted + 1 ? history.after(compacted - 1) : [];
+    const fromMark = history.after(history.oldest === compacted + 1 ? compacted - 1 : revision);
     const [first] = fromMark;
     const hasSentinel = first?.revision === compacted && first.key === MARK_SENTINEL;
     this.#restoredMark = hasSentinel ? compacted : undefined;
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
     // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without changes.
     this.revision = Math.max(revision, this.#oldest);
-    this.#items = items.copy(revision);
+    this.#items = items.copy();
     this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
     this.#maxHistoryBytes = store.bytes + store.historyBytes + MAX_GROWTH_BYTES;
   }
@@ -68,7 +68,7 @@ export class FrozenKeys {
     const unsorted: Item[] = [];
     let visited = 0;
     for (const item of this.#items.scan()) {
-      if (item !== null && atMark.get(item.key) === undefined) unsorted.push(item);
+      if (item !== null && atMark.find(item.key) === undefined) unsorted.push(item);
       if (++visited % SLICE_ROWS === 0) yield;
     }
     for (const { item } of atMark.from()) {
@@ -90,15 +90,15 @@ export class FrozenKeys {
   *#undo(): Generator<void, { mark: number; newestFirst: KeyVersion[]; atMark: AtMark }> {
     const changes = this.#changes;
     const newestFirst: KeyVersion[] = [];
-    const atMark: AtMark = new OrderedMap();
+    const atMark: AtMark = new SortedList();
     let bytes = 0;
     for (let end = changes.length; end > 0;) {
-      const { revision } = changes[end - 1] as Past;
+      const { revision } = changes.at(end - 1);
       const undone: [Past, after: Item | null][] = [];
       let isMark = revision === this.#oldest;
-      for (; changes[end - 1]?.revision === revision; end--) {
-        const past = changes[end - 1] as Past;
-        const changed = atMark.get(past.key);
+      for (; end > 0 && changes.at(end - 1).revision === revision; end--) {
+        const past = changes.at(end - 1);
+        const changed = atMark.find(past.key);
         const after = changed === undefined ? (this.#items.get(past.key) ?? null) : changed.item;
         // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is unknown.
         if (past.before !== null || after !== null || revision === this.#restoredMark) undone.push([past, after]);
@@ -129,7 +129,7 @@ function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
 }
 
 function remember(atMark: AtMark, key: ByteString, item: Item | null): void {
-  const known = atMark.get(key);
+  const known = atMark.find(key);
   if (known === undefined) atMark.add({ key, modified: 0, item });
   else known.item = item;
 }

@@ -4,7 +4,7 @@
 import type { Runtime } from "../../runtime/index.js";
 import { JOBS, LOCKS, OpKind, type Refusal, type SimpleOp, type TransactionResult, type WriteOp } from "../commands.js";
 import { errorOfRefusal, show } from "../errors.js";
-import { prefixEnd } from "../store/ordered-map.js";
+import { prefixEnd } from "../keys.js";
 import { checkKey } from "./arguments.js";
 import type { KvCallOptions } from "./call-options.js";
 import { callOf, type StoreClient } from "./calls.js";

@@ -1,71 +1,83 @@
+// When each lease expires on one leader's monotonic clock.
+//
+// The leader sets the deadline of a lease that is an object, and keeps it in a heap. That of a key's TTL follows from its stamp, and
+// the store has those in order already (ttl-leases.ts).
+
+import type { Int64 } from "../etcd-commands.js";
 import type { Granted } from "../store/leases.js";
+import { isTtlLease, type TtlLeases } from "../store/ttl-leases.js";
+import { DeadlineHeap } from "./deadline-heap.js";
 
-/** An indexed binary min-heap of leases by deadline. Each lease knows its position, so it can be moved or removed in O(log n). */
 export class Deadlines {
-  readonly #leases: Granted[] = [];
-  readonly #times: number[] = [];
+  /** The leases whose expiry has been proposed. */
+  readonly ending = new Set<Int64>();
+  readonly #heap = new DeadlineHeap();
+  readonly #ttls: () => TtlLeases;
+  readonly #ttlOrigin: () => number;
 
-  /** The earliest deadline; Infinity if there is none. */
+  /** `ttlOrigin` returns when the TTL clock showed 0 on the monotonic clock, or Infinity while that is unknown. */
+  constructor(ttls: () => TtlLeases, ttlOrigin: () => number) {
+    this.#ttls = ttls;
+    this.#ttlOrigin = ttlOrigin;
+  }
+
+  /** No deadline is earlier than this, which is Infinity if there is none. */
   get next(): number {
-    return this.#times[0] ?? Infinity;
+    return Math.min(this.#heap.next, this.#nextTtl);
   }
 
-  /** Returns the earliest deadline of the leases that pass `test`, at or below `slot`. It visits only the earlier ones. */
-  nextOf(test: (lease: Granted) => boolean, slot = 0): number {
-    const lease = this.#leases[slot];
-    if (lease === undefined) return Infinity;
-    if (test(lease)) return this.#times[slot] as number;
-    return Math.min(this.nextOf(test, 2 * slot + 1), this.nextOf(test, 2 * slot + 2));
+  get #nextTtl(): number {
+    return this.#ttlOrigin() + this.#ttls().nextEndMs;
   }
 
-  get first(): Granted | undefined {
-    return this.#leases[0];
-  }
-
-  /** Whether the lease is in this heap. Its `heapIndex` alone cannot tell, because it may be left from an earlier term's heap. */
-  has(lease: Granted): boolean {
-    return lease.heapIndex >= 0 && this.#leases[lease.heapIndex] === lease;
+  /** Like `next`, among the TTLs of keys and those other leases that pass `test`. */
+  nextOf(test: (lease: Granted) => boolean): number {
+    return Math.min(this.#heap.nextOf(test), this.#nextTtl);
   }
 
   get(lease: Granted): number | undefined {
-    return this.has(lease) ? this.#times[lease.heapIndex] : undefined;
+    if (!isTtlLease(lease)) return this.#heap.get(lease);
+    const origin = this.#ttlOrigin();
+    return origin === Infinity ? undefined : origin + this.#ttls().endOf(lease);
   }
 
+  /** Sets a deadline, except that of a key's TTL. */
   set(lease: Granted, time: number): void {
-    if (!this.has(lease)) {
-      lease.heapIndex = this.#leases.push(lease) - 1;
-      this.#times.push(time);
-    }
-    this.#sift(lease.heapIndex, lease, time);
+    if (!isTtlLease(lease)) this.#heap.set(lease, time);
   }
 
   delete(lease: Granted): void {
-    if (!this.has(lease)) return;
-    const last = this.#leases.pop() as Granted;
-    const time = this.#times.pop() as number;
-    if (last !== lease) this.#sift(lease.heapIndex, last, time);
-    lease.heapIndex = -1;
+    this.#heap.delete(lease);
   }
 
-  /** Sifts a lease up or down the heap from the vacant slot `start`, and stores it where its deadline belongs. */
-  #sift(start: number, lease: Granted, time: number): void {
-    const times = this.#times;
-    let hole = start;
-    while (hole > 0 && (times[(hole - 1) >> 1] as number) > time) hole = this.#fill(hole, (hole - 1) >> 1);
-    for (let child = 2 * hole + 1; child < times.length; child = 2 * hole + 1) {
-      if (child + 1 < times.length && (times[child + 1] as number) < (times[child] as number)) child++;
-      if ((times[child] as number) >= time) break;
-      hole = this.#fill(hole, child);
+  /** Marks leases with about `maxKeys` keys that are due at `nowMs` as ending, and returns them, the earliest first. */
+  takeDue(nowMs: number, maxKeys: number): Int64[] {
+    const taken: { readonly id: Int64; readonly time: number }[] = [];
+    let keysLeft = maxKeys;
+    const take = (lease: Granted): boolean => {
+      if (this.ending.has(lease.id)) return true;
+      if (keysLeft <= 0) return false;
+      taken.push({ id: lease.id, time: this.get(lease) as number });
+      this.#heap.delete(lease);
+      this.ending.add(lease.id);
+      keysLeft -= Math.max(1, lease.keyCount);
+      return true;
+    };
+    const ttls = this.#ttls();
+    // A page may turn out to have nothing that is due, so the steps have a bound of their own.
+    for (let steps = 0; steps < maxKeys && this.next <= nowMs; steps++) {
+      if (this.#heap.next <= this.#nextTtl) take(this.#heap.first as Granted);
+      // Rounding must not exclude the earliest.
+      else ttls.takeEnded(Math.max(nowMs - this.#ttlOrigin(), ttls.nextEndMs), take);
+      if (keysLeft <= 0) break;
     }
-    this.#leases[hole] = lease;
-    times[hole] = time;
-    lease.heapIndex = hole;
+    return taken.sort((a, b) => a.time - b.time).map(({ id }) => id);
   }
 
-  /** Moves the heap entry at `from` into the vacant slot `hole`, and returns the slot that is vacant now. */
-  #fill(hole: number, from: number): number {
-    (this.#leases[hole] = this.#leases[from] as Granted).heapIndex = hole;
-    this.#times[hole] = this.#times[from] as number;
-    return from;
+  /** Ends the mark of `takeDue`. A key's TTL that still exists returns to the store's queue, which outlives this leader's term. */
+  release(id: Int64): void {
+    this.ending.delete(id);
+    const lease = this.#ttls().get(id);
+    if (lease !== undefined) this.#ttls().save(lease);
   }
 }

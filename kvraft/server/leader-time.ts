@@ -33,9 +33,22 @@ export class LeaderTime {
     this.startedAt = this.countedAt = startedAt;
     this.#leaseClockMs = leases.clockMs;
     this.#ttlClockMs = ttlClock.readAt(earliestMs);
-    if (earliestMs === 0) return;
-    this.confirmed = [earliestMs - this.#ttlClockMs, this.#ttlClockMs];
-    if (earliestMs < ttlClock.wallMs - BEHIND_MS) this.#awaitedWallMs = ttlClock.wallMs;
+    this.#confirm(earliestMs === 0 ? undefined : [earliestMs - this.#ttlClockMs, this.#ttlClockMs]);
+    if (earliestMs > 0 && earliestMs < ttlClock.wallMs - BEHIND_MS) this.#awaitedWallMs = ttlClock.wallMs;
+  }
+
+  #confirm(confirmed: ConfirmedTime | undefined): void {
+    this.confirmed = this.#leases.ttls.confirmed = confirmed;
+  }
+
+  /** The TTL clock at `startedAt`. */
+  get firstTtlClockMs(): number {
+    return this.#ttlClockMs;
+  }
+
+  /** When the TTL clock showed 0, on the monotonic clock. */
+  get ttlOrigin(): number {
+    return this.startedAt - this.#ttlClockMs;
   }
 
   leaseClockAt(nowMs: number): number {
@@ -88,6 +101,6 @@ export class LeaderTime {
     // The writes before and after a suspend must not share a reading.
     if (wasSuspended) this.#ttlClockMs++;
     this.countedAt = nowMs;
-    if (earliestMs > 0) this.confirmed = [earliestMs - this.#ttlClockAt(nowMs), upToMs];
+    if (earliestMs > 0) this.#confirm([earliestMs - this.#ttlClockAt(nowMs), upToMs]);
   }
 }

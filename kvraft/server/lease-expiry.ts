@@ -75,7 +75,7 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   isEnding(id: Int64): boolean {
-    return this.#expiry?.ending.has(id) === true;
+    return this.#expiry?.deadlines.ending.has(id) === true;
   }
 
   /**
@@ -90,7 +90,7 @@ export class LeaseExpiry implements LeaseListener {
     if (expiry === null) return this.#options.leadingTerm() === 0 ? Promise.resolve() : null;
     const unlogged = ids.flatMap((id) => {
       const lease = leases().get(id);
-      return lease === undefined || expiry.ending.has(id) || leases().isRenewing(lease, expiry.term) ? [] : lease;
+      return lease === undefined || this.isEnding(id) || leases().isRenewing(lease, expiry.term) ? [] : lease;
     });
     return unlogged.length === 0 ? null : expiry.renew(unlogged);
   }

@@ -22,10 +22,9 @@ import {
   type WriteOp,
 } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
-import { fromByteString } from "../keys.js";
+import { fromByteString, prefixEnd } from "../keys.js";
 import type { Writers } from "./orphan-leases.js";
 import type { KvStore } from "../store/kv-store.js";
-import { prefixEnd } from "../store/ordered-map.js";
 
 /** The permissions of a key/value store. */
 export interface KvGuard extends Guard<WriteOp, Query> {

@@ -41,7 +41,7 @@ export async function endOrphanLeases(options: OrphanOptions, signal: AbortSigna
     try {
       await clock.sleep(INTERVAL_MS, signal);
       const suspects = new Set([...leases().owners].filter((owner) => !writers.has(owner)));
-      const all = suspects.size === 0 ? [] : leases().list();
+      const all = suspects.size === 0 ? [] : leases().objects.slice();
       for (let at = 0; at < all.length; at += SLICE_LEASES) {
         const isSuspect = ({ owner = "" }: Granted): boolean => suspects.has(owner);
         await endIfEmpty(options, all.slice(at, at + SLICE_LEASES).filter(isSuspect));

@@ -148,9 +148,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.host.releaseWatches();
   }
 
-  /** @internal Ends the leases for which `isMeant` is true, with their keys. Rejects as `read` and `commit` do. */
+  /** @internal Ends the leases for which `isMeant` is true, with their keys, but no TTL of a key. Rejects as `read` and `commit` do. */
   async endLeases(isMeant: (lease: Granted) => boolean): Promise<void> {
-    const ids = await this.read(() => this.store.leases.list().flatMap((lease) => (isMeant(lease) ? lease.id : [])));
+    const ids = await this.read(() => this.store.leases.objects.flatMap((lease) => (isMeant(lease) ? lease.id : [])));
     for (let at = 0; at < ids.length; at += LEASES_PER_ENTRY) {
       const batch = ids.slice(at, at + LEASES_PER_ENTRY);
       const { propose, leadingTerm } = this.host.log;

@@ -2,10 +2,9 @@
 
 import type { Caller } from "../../labrpc/internal.js";
 import { charge, SLICE_WORK, workDone } from "../../runtime/index.js";
-import { fromByteString } from "../keys.js";
+import { fromByteString, prefixEnd } from "../keys.js";
 import { costOf, Surcharge, surchargeOf, type Item } from "../store/items.js";
 import type { Granted } from "../store/leases.js";
-import { prefixEnd } from "../store/ordered-map.js";
 import { pageBytesOf, type StoreView } from "../store/reads.js";
 import type { SharedLeaseRow, SizeRow, SurveyPage } from "../survey.js";
 
@@ -55,7 +54,7 @@ export function leasesPage(
   return keysPage(view, prefix, cursor, ({ key, lease: id }) => {
     const lease = id === 0 ? undefined : leases.get(id);
     if (lease === undefined || lease.isOwn || lease.keyFrom(start) !== key) return null;
-    return rowOf(lease, lease.list?.countIn(start, end) ?? 1, fromByteString(key));
+    return rowOf(lease, lease.keyList?.countIn(start, end) ?? 1, fromByteString(key));
   });
 }
 
@@ -87,9 +86,9 @@ function keysPage<Row>(
 
 /** Walks the lease table from its end. A removal moves the last lease into the gap, which a forward walk would then miss. */
 function tablePage<Row>(view: StoreView, cursor: number, rowOf: (lease: Granted) => Row | null): SurveyPage<Row> {
-  const end = Math.min(cursor, view.leases.size);
+  const end = Math.min(cursor, view.leases.objects.length);
   const start = Math.max(0, end - Math.ceil(pageBytesOf(view.maxReplyBytes) / ROW_BYTES));
   charge(end - start);
-  const rows = view.leases.list(start, end).map(rowOf);
+  const rows = view.leases.objects.slice(start, end).map(rowOf);
   return [start === 0 ? null : start, rows.filter((row) => row !== null)];
 }

@@ -1,6 +1,6 @@
 // Expires leases by the leader's monotonic clock.
 //
-// Deadlines sit in a heap. Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
+// Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
 // million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the
 // lease clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
 //
@@ -46,8 +46,9 @@ const MAX_BATCHES_IN_FLIGHT = 4;
 /** The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other fields. */
 const BYTES_PER_ID = 12;
 const RETRY_MS = 100;
-/** A new leader puts this many leases into its heap at a time. */
+/** A new leader schedules this many leases at a time. A page of TTLs takes as long as `PAGE_LEASES` of them. */
 const SLICE_LEASES = 16_384;
+const PAGE_LEASES = 64;
 const MAX_RENEWALS = 4096;
 /**
  * The checkpoint interval of the lease clock is this fraction of the shortest remaining TTL, within bounds. A change of leader
@@ -62,9 +63,10 @@ const CLOCK_CHECK_MS = 1000;
 /** The deadlines of one term of leadership. */
 export class TermExpiry {
   readonly term: number;
-  readonly deadlines = new Deadlines();
-  /** The leases whose expiry has been proposed. */
-  readonly ending = new Set<Int64>();
+  readonly deadlines = new Deadlines(
+    () => this.#options.leases().ttls,
+    () => this.#ttlOrigin,
+  );
   /** Whether this leader has committed its reading of the TTL clock, and the expiry of all keys that were overdue by it. */
   isCaughtUp = false;
   readonly #options: LeaseExpiryOptions;
@@ -118,28 +120,59 @@ export class TermExpiry {
     // A test may have advanced its fake timers between the first grant and the end of the read barrier.
     const atMs = clock[Internal.fake]?.isInUse === true ? this.#createdAt : clock.now();
     const time = (this.#time = new LeaderTime(leases, wallClocks, atMs, earliestMs));
-    this.#scheduleAll((lease) => {
-      if (this.deadlines.has(lease)) return;
-      this.deadlines.set(lease, time.inheritedDeadlineOf(lease));
-      // A renewal moves the TTL to the lease clock.
-      if (time.hasLostClock(lease)) this.#renewals.add(lease.id);
-    });
+    this.#schedule(this.#inherit(time, leases.ttls.all(time.firstTtlClockMs)));
   }
 
-  /** Calls `schedule` for each lease that is not ending, in slices, and then goes on catching up. */
-  #scheduleAll(schedule: (lease: Granted) => void): void {
-    const { clock, leases } = this.#options;
-    let all: Granted[] | undefined;
-    const slice = (from: number): void => {
-      if (this.#isClosed || this.#defers(() => slice(from))) return;
-      all ??= leases().list();
-      for (const lease of all.slice(from, from + SLICE_LEASES))
-        if (lease.slot >= 0 && !this.ending.has(lease.id)) schedule(lease);
-      if (from + SLICE_LEASES < all.length) return void clock.setTimeout(() => slice(from + SLICE_LEASES), 0);
-      this.#isScheduled = true;
-      this.#goOn();
-    };
-    slice(0);
+  /** Schedules the leases of earlier terms. Each step yields its work, as a number of leases. */
+  *#inherit(time: LeaderTime, ttlsWithLostClock: Iterable<Granted>): Generator<number> {
+    for (const lease of this.#options.leases().objects.slice()) {
+      if (this.#isRunning(lease) && this.deadlines.get(lease) === undefined) {
+        this.deadlines.set(lease, time.inheritedDeadlineOf(lease));
+        if (time.hasLostClock(lease)) this.#renewals.add(lease.id);
+      }
+      yield 1;
+    }
+    // A renewal moves a TTL to the lease clock.
+    for (const { id } of ttlsWithLostClock) {
+      this.#renewals.add(id);
+      yield 1;
+    }
+    yield* this.#reorderTtls();
+  }
+
+  *#countDowntime(time: LeaderTime): Generator<number> {
+    for (const lease of this.#options.leases().objects.slice()) {
+      const deadline = time.countedDeadlineOf(lease);
+      if (this.#isRunning(lease) && deadline < (this.deadlines.get(lease) ?? Infinity))
+        this.deadlines.set(lease, deadline);
+      yield 1;
+    }
+    yield* this.#reorderTtls();
+  }
+
+  *#reorderTtls(): Generator<number> {
+    for (const _ of this.#options.leases().ttls.reorder()) yield PAGE_LEASES;
+  }
+
+  #isRunning({ id, slot }: Granted): boolean {
+    return slot >= 0 && !this.deadlines.ending.has(id);
+  }
+
+  /** Runs the steps in slices, and then goes on catching up. */
+  #schedule(steps: Generator<number>): void {
+    if (this.#isClosed || this.#defers(() => this.#schedule(steps))) return;
+    for (let work = 0, step = steps.next(); step.done !== true; step = steps.next()) {
+      work += step.value;
+      if (work >= SLICE_LEASES) return void this.#options.clock.setTimeout(() => this.#schedule(steps), 0);
+    }
+    this.#isScheduled = true;
+    this.#goOn();
+  }
+
+  /** A stamp is rounded up, but a test that advances its fake timers by exactly the TTL expects the key to be gone. */
+  get #ttlOrigin(): number {
+    const roundingMs = this.#options.clock[Internal.fake]?.isInUse === true ? 1 : 0;
+    return this.#time === null ? Infinity : this.#time.ttlOrigin - roundingMs;
   }
 
   /** Starts to catch up again if the machine was suspended, or if wall clocks that were behind have been corrected. */
@@ -164,10 +197,7 @@ export class TermExpiry {
     if (this.#isClosed) return;
     time.recount(this.#options.clock.now(), wasSuspended);
     this.#hasStamped = false;
-    this.#scheduleAll((lease) => {
-      const deadline = time.countedDeadlineOf(lease);
-      if (deadline < (this.deadlines.get(lease) ?? Infinity)) this.deadlines.set(lease, deadline);
-    });
+    this.#schedule(this.#countDowntime(time));
   }
 
   get #hasDeadlines(): boolean {
@@ -223,7 +253,7 @@ export class TermExpiry {
 
   /** Resets a lease's deadline to its full TTL from now. */
   restart(lease: Granted): void {
-    if (this.#time === null || this.ending.has(lease.id)) return;
+    if (this.#time === null || this.deadlines.ending.has(lease.id)) return;
     // A write that was in flight during a suspend has already used some of its TTL.
     const countedDeadline = this.#time.countedDeadlineOf(lease);
     this.deadlines.set(lease, Math.min(this.#options.clock.now() + lease.ttlMs, countedDeadline));
@@ -243,6 +273,7 @@ export class TermExpiry {
   close(): void {
     this.#isClosed = true;
     this.#closing.abort();
+    for (const id of this.deadlines.ending) this.deadlines.release(id);
     this.#removeAlarm?.();
     if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
@@ -307,15 +338,8 @@ export class TermExpiry {
     const { clusterVersion, propose } = this.#options;
     const isBatched = supports(clusterVersion(), "leaseClock");
     const isOverdue = this.#hasOverdue;
-    const ids: Int64[] = [];
-    let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
-    while (capacity > 0 && this.deadlines.next <= nowMs) {
-      const lease = this.deadlines.first as Granted;
-      this.deadlines.delete(lease);
-      this.ending.add(lease.id);
-      ids.push(lease.id);
-      capacity -= Math.max(1, lease.keyCount);
-    }
+    const ids = this.deadlines.takeDue(nowMs, Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds));
+    if (ids.length === 0) return this.#goOn();
     this.#batches++;
     if (isOverdue) this.#overdueBatches++;
     // Fake time would never reach the end of a pause.
@@ -333,16 +357,15 @@ export class TermExpiry {
     this.#batches--;
     if (isOverdue) this.#overdueBatches--;
     for (const id of ids) {
-      this.ending.delete(id);
+      this.deadlines.release(id);
       const left = leases().get(id);
       if (left === undefined) continue;
       // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused because of
       // overload or a leadership transfer, and is retried.
       if (wasApplied) this.restart(left);
-      else if (!isOverdue) this.deadlines.set(left, clock.now() + RETRY_MS);
       else {
-        // The lease must still count as overdue, so the pause before the retry cannot come from its deadline.
-        this.deadlines.set(left, -Infinity);
+        // An overdue lease must still count as such, so the pause before the retry cannot come from its deadline.
+        this.deadlines.set(left, isOverdue ? -Infinity : clock.now());
         this.#nextBatchAt = clock.now() + RETRY_MS;
       }
     }

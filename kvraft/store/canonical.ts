@@ -8,9 +8,8 @@ import { extendChecksum } from "../../service/internal.js";
 import type { Int64 } from "../etcd-commands.js";
 import { costOf, ITEM_BYTES, type Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
-import type { TimedLeaseRow } from "./leases.js";
+import { SHARDS, type TimedLeaseRow } from "./leases.js";
 import { fromStored } from "./stored-value.js";
-import { SHARDS } from "./ordered-map.js";
 import { headerOf } from "./store-snapshot.js";
 
 /** A chunk takes well under a millisecond. */
@@ -31,7 +30,7 @@ class LeaseIds {
 /** Captures the state at the time of the call, and encodes it lazily. */
 export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion: number): Iterable<Uint8Array> {
   const header = headerOf(keys, revision, revision + 1, clusterVersion);
-  const items = keys.items.copy(revision).scan();
+  const items = keys.items.copy().scan();
   const leases = keys.leases.snapshot();
   // Without garbage, each dedicated lease has its key.
   const used = keys.hasGarbage ? new LeaseIds() : null;

@@ -1,6 +1,6 @@
 import { chargeBytes, KeyMap, mustPause, type Steps } from "../../runtime/index.js";
-import { pastOf, type Past } from "./history.js";
-import type { VisibleItems } from "./item-map.js";
+import { pastOf, type Past } from "./change-log.js";
+import type { RemovedItems } from "./item-map.js";
 import type { Item } from "./items.js";
 
 /** The keys that one bulk delete has removed. They are not copied, so that the delete costs little for any number of them. */
@@ -15,9 +15,9 @@ export interface Removal {
 }
 
 /** Describes a bulk delete of `items`, which must not be empty. */
-export function removalOf(items: VisibleItems): Removal {
+export function removalOf(items: RemovedItems): Removal {
   const { all } = items;
-  const first = (all.from().next().value as Item).key;
+  const first = (all.from().next().value ?? undefined)?.key ?? "";
   const last = all.last?.key ?? "";
   let length = 0;
   while (length < first.length && first[length] === last[length]) length++;

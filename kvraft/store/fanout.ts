@@ -6,9 +6,8 @@
 import { getOrMake, WorkBudget } from "../../runtime/index.js";
 import type { RevisionRow } from "../commands.js";
 import type { ByteString } from "../etcd-commands.js";
-import { toByteString } from "../keys.js";
+import { toByteString, prefixEnd } from "../keys.js";
 import { Dispatcher, type WatchGroup } from "./dispatcher.js";
-import { prefixEnd } from "./ordered-map.js";
 import { UNBOUNDED, type Range } from "./range-tree.js";
 import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
 import { decodedRevision, type StoredRevision, type StoredRow } from "./stored-rows.js";

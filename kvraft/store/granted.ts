@@ -1,13 +1,26 @@
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString } from "../keys.js";
-import type { Item } from "./items.js";
-import { SortedList } from "./ordered-map.js";
+import type { Item, Lookup } from "./items.js";
+import type { RecordFormat } from "./tree/records.js";
+import { SortedList } from "./tree/sorted-list.js";
 
 /** A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts. */
 export interface Epoch {
   /** When the group's TTLs began to run, on the lease clock, or a `Pending` placeholder if they have not begun. */
   startMs: number;
 }
+
+/** A key in a lease's list. The list knows the highest version, so ending a large lease need not read its items. */
+export type AttachedKey = Pick<Item, "key" | "version" | "modified">;
+
+const ATTACHED_RECORD: RecordFormat<AttachedKey> = {
+  fits: () => true,
+  write({ version, modified }, output): void {
+    output.number(version);
+    output.number(modified);
+  },
+  read: (key, input) => ({ key, version: input.number(), modified: input.number() }),
+};
 
 /** A granted lease. Snapshots read it lazily, so only its keys and positions are mutable. */
 export class Granted {
@@ -18,96 +31,120 @@ export class Granted {
   /** The user that opened it, if the leader recorded one. */
   readonly owner: string | undefined;
   readonly epoch: Epoch;
-  /** The lease's indexes in the lease table and in the leader's deadline heap, or -1. */
+  /** The lease's indexes in the lease table and in the leader's deadline heap, or -1. One of `TtlLeases` is in neither. */
   slot = -1;
   heapIndex = -1;
-  /**
-   * The attached items. Most leases have one key, and a list would triple their memory, so a list is used only for two or
-   * more.
-   */
-  #items: Item | SortedList<Item> | undefined;
+  readonly #lookup: Lookup;
+  /** The attached keys. Most leases have one, and a list would triple their memory, so a list is used only for two or more. */
+  #keys: string | SortedList<AttachedKey> | undefined;
 
-  constructor(terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">, epoch: Epoch) {
+  constructor(
+    terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">,
+    epoch: Epoch,
+    lookup: Lookup = () => undefined,
+    keys?: string | SortedList<AttachedKey>,
+  ) {
     this.id = terms.id;
     this.ttlMs = terms.ttlMs;
     this.isOwn = terms.isOwn;
     this.owner = terms.owner;
     this.epoch = epoch;
+    this.#lookup = lookup;
+    this.#keys = keys;
   }
 
   /** A sorted copy of the attached keys, as the Clerk's text. The other members use stored keys. */
   get keys(): Set<string> {
-    return new Set(this.items.map(({ key }) => fromByteString(key)));
+    return new Set(Array.from(this.keysFrom(""), fromByteString));
   }
 
   /** A copy of the attached items, in key order. */
   get items(): Item[] {
-    const items = this.#items;
-    return items instanceof SortedList ? [...items.from()] : items === undefined ? [] : [items];
+    return Array.from(this.keysFrom(""), (key) => this.#itemOf(key));
   }
 
-  /** The sorted list of attached items, not a copy. Undefined if the lease has fewer than two keys. */
+  /** @deprecated Use `items`. This is a copy of them too, and undefined if the lease has fewer than two keys. */
   get list(): SortedList<Item> | undefined {
-    return this.#items instanceof SortedList ? this.#items : undefined;
+    if (this.keyCount < 2) return undefined;
+    const list = new SortedList<Item>();
+    for (const item of this.items) list.add(item);
+    return list;
+  }
+
+  /** @internal The list of attached keys, not a copy. Undefined if the lease has fewer than two. */
+  get keyList(): SortedList<AttachedKey> | undefined {
+    return typeof this.#keys === "object" ? this.#keys : undefined;
   }
 
   get keyCount(): number {
-    return this.list?.size ?? Number(this.#items !== undefined);
+    return this.keyList?.size ?? Number(this.#keys !== undefined);
   }
 
   /** Returns the first attached key that is not less than `from`. */
   keyFrom(from: string): string | undefined {
-    const items = this.#items;
-    if (items instanceof SortedList) return (items.from(from).next().value ?? undefined)?.key;
-    return items !== undefined && items.key >= from ? items.key : undefined;
+    const keys = this.#keys;
+    if (typeof keys === "object") return (keys.from(from).next().value ?? undefined)?.key;
+    return keys !== undefined && keys >= from ? keys : undefined;
+  }
+
+  /** @internal Yields the attached keys that are not less than `from`. They must not change meanwhile. */
+  *keysFrom(from: string): Generator<string> {
+    const keys = this.#keys;
+    if (typeof keys === "object") for (const { key } of keys.from(from)) yield key;
+    else if (keys !== undefined && keys >= from) yield keys;
   }
 
   /** Attaches an item, replacing any earlier item with the same key. */
   attach(item: Item): void {
     this.detach(item.key);
-    const items = this.#items;
-    if (items === undefined) this.#items = item;
-    else if (items instanceof SortedList) items.add(item);
-    else {
-      const list = (this.#items = new SortedList<Item>());
-      list.add(items);
-      list.add(item);
+    const keys = this.#keys;
+    if (keys === undefined) return void (this.#keys = item.key);
+    if (typeof keys === "string") {
+      this.#keys = new SortedList(ATTACHED_RECORD);
+      this.#addToList(this.#itemOf(keys));
     }
+    this.#addToList(item);
   }
 
   /** Replaces an attached item with its next version. Does nothing if the key is not attached. */
   update(item: Item): void {
-    const items = this.#items;
-    if (items instanceof SortedList) {
-      const old = items.find(item.key);
-      if (old !== undefined) items.replace(old, item);
-    } else if (items?.key === item.key) this.#items = item;
+    if (this.keyList?.find(item.key) !== undefined) this.#addToList(item);
   }
 
   detach(key: string): void {
-    const items = this.#items;
-    if (items instanceof SortedList) {
-      const old = items.find(key);
-      if (old !== undefined) items.delete(old);
-      this.#shrink(items);
-    } else if (items?.key === key) this.#items = undefined;
+    if (this.#keys === key) this.#keys = undefined;
+    this.keyList?.delete({ key });
+    this.#shrink();
   }
 
-  /** Detaches the keys in [from, to) in O(blocks). The lease must have several keys. */
+  /** Detaches the keys in [from, to) in O(log n). The lease must have several keys. */
   detachRange(from: string, to: string): void {
-    const list = this.list as SortedList<Item>;
+    const list = this.keyList as SortedList<AttachedKey>;
     if (list.countIn(from, to) > 0) list.cut(from, to);
-    this.#shrink(list);
+    this.#shrink();
   }
 
   /** Returns a copy of this lease, with the same keys, whose TTL counts from the start of `epoch`. */
   movedTo(epoch: Epoch): Granted {
-    const moved = new Granted(this, epoch);
-    moved.#items = this.#items;
-    return moved;
+    return new Granted(this, epoch, this.#lookup, this.#keys);
   }
 
-  #shrink(list: SortedList<Item>): void {
-    if (list.size < 2) this.#items = list.last;
+  #addToList({ key, version, modified }: Item): void {
+    this.keyList?.add({ key, version, modified });
   }
+
+  /** A deleted key stays attached until it is garbage-collected, and only its name is known then. */
+  #itemOf(key: string): Item {
+    const item = this.#lookup(key);
+    return item?.lease === this.id ? item : bareItemOf(key, this.id);
+  }
+
+  #shrink(): void {
+    const list = this.keyList;
+    if (list !== undefined && list.size < 2) this.#keys = list.last?.key;
+  }
+}
+
+export function bareItemOf(key: string, lease: Int64): Item {
+  return { key, value: "", bytes: 0, version: 0, base: 0, created: 0, modified: 0, lease };
 }

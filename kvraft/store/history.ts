@@ -4,40 +4,13 @@
 // is in the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it,
 // so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
-import { charge, ChunkedArray, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
-import { isVersion1Key, upgradedKey, utf16LengthOf } from "../keys.js";
-import { costOf, offHeapBytesOf, surchargeOf, type Item } from "./items.js";
-import { OrderedMap, prefixEnd } from "./ordered-map.js";
+import { charge, KeyMap, KeySet, mustPause, type Steps } from "../../runtime/index.js";
+import { isVersion1Key, prefixEnd, upgradedKey } from "../keys.js";
+import { ChangeLog, pastOf, summaryOf, type Past, type PastChanges, type Summary } from "./change-log.js";
+import type { Item, Lookup } from "./items.js";
 import { beforeAppend } from "./stored-value.js";
-
-/** A key as it was just before a revision changed it. A revision has one for each key that it changed. */
-export interface Past {
-  readonly revision: number;
-  readonly key: string;
-  /** The previous item, or null if the key was absent. */
-  readonly before: Item | null;
-  /** If the change was an append, the old text's length, which is stored instead of the text (`before.value` is empty). Else -1. */
-  readonly appendedAt: number;
-  /** The estimated memory of this record. */
-  readonly bytes: number;
-}
-
-const PAST_BYTES = 100;
-
-export function pastOf(revision: number, key: string, before: Item | null, appendedAt = -1): Past {
-  // Cluster version 1 counts the UTF-16 length of the key, and so decides which changes its snapshots hold.
-  if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
-  const valueBytes = appendedAt < 0 ? surchargeOf(before.value, before.bytes) : -before.bytes;
-  return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
-}
-
-/** Returns the part of a record's `bytes` that takes no room on V8's heap. */
-function offHeapOf({ before, appendedAt }: Past): number {
-  return before === null || appendedAt >= 0 ? 0 : offHeapBytesOf(before.value, before.bytes);
-}
-
-/** Returns a key's current item. */
-export type Lookup = (key: string) => Item | undefined;
+import type { RecordFormat } from "./tree/records.js";
+import { SortedList } from "./tree/sorted-list.js";
 
 /** The positions of one key's changes in the log, ascending. Those before `first` are compacted. */
 interface KeyChanges {
@@ -46,6 +19,24 @@ interface KeyChanges {
   readonly positions: number[];
   first: number;
 }
+
+/** A key with more changes than this stays an object, so that adding one takes constant time. */
+const MAX_PACKED_POSITIONS = 16;
+
+const KEY_CHANGES_RECORD: RecordFormat<KeyChanges> = {
+  fits: ({ positions }) => positions.length <= MAX_PACKED_POSITIONS,
+  write({ first, modified, positions }, output): void {
+    // The tree takes `first` for the version, which the index does not use.
+    output.number(first);
+    output.number(modified);
+    for (const position of positions) output.number(position);
+  },
+  read(key, input): KeyChanges {
+    const entry: KeyChanges = { key, first: input.number(), modified: input.number(), positions: [] };
+    while (input.bytesLeft > 0) entry.positions.push(input.number());
+    return entry;
+  },
+};
 
 /** A key's full text after a run of appends, and the position of the change that ends the run. Earlier values are its prefixes. */
 interface WholeText {
@@ -76,13 +67,13 @@ const MAX_UNINDEXED = 4096;
 const MAX_COMPACTED = 65_536;
 
 export class History {
-  readonly #changes = new ChunkedArray<Past | undefined>(0);
+  readonly #changes = new ChangeLog();
   #bytes = 0;
   #offHeapBytes = 0;
   /** The reservations, oldest first, and the limit of bytes at the time of the newest change. */
   #reserved: Reserved[] = [];
   #maxBytes = Infinity;
-  #index = new OrderedMap<KeyChanges>();
+  #index = new SortedList(KEY_CHANGES_RECORD);
   /** The index by key covers the undo log up to this position. */
   #indexedTo = 0;
   /** The oldest revision that has not been compacted. The history holds all changes from it on. */
@@ -102,7 +93,7 @@ export class History {
   add(past: Past, maxBytes: number): void {
     charge(1);
     this.#changes.set(this.#changes.last + 1, past);
-    this.#count(past, 1);
+    this.#count(summaryOf(past), 1);
     this.#maxBytes = maxBytes;
     this.#compact();
   }
@@ -114,7 +105,7 @@ export class History {
   reserve(revision: number, items: Iterator<Item>, count: number, maxBytes: number): void {
     const { last } = this.#changes;
     this.#reserved.push({ revision, items, next: last + 1, last: last + count });
-    this.#changes.set(last + count, undefined);
+    this.#changes.last += count;
     this.#maxBytes = maxBytes;
   }
 
@@ -127,15 +118,15 @@ export class History {
   /** Compacts up to `count` changes from before `revision`, while there are over `minBytes`. Returns whether more may be left. */
   release(revision: number, minBytes: number, count: number): boolean {
     for (let left = count; left > 0; left--) {
-      if (this.#bytes <= minBytes || this.#at(this.#changes.base + 1).revision >= revision) return false;
+      if (this.#bytes <= minBytes || this.#summaryAt(this.#changes.base + 1).revision >= revision) return false;
       this.#compactFirst();
     }
     return true;
   }
 
-  #count(past: Past, sign: 1 | -1): void {
-    this.#bytes += sign * past.bytes;
-    this.#offHeapBytes += sign * offHeapOf(past);
+  #count({ bytes, offHeapBytes }: Summary, sign: 1 | -1): void {
+    this.#bytes += sign * bytes;
+    this.#offHeapBytes += sign * offHeapBytes;
   }
 
   /** Builds up to `count` reserved records, and compacts to make room for them. Returns whether more are left. */
@@ -152,7 +143,7 @@ export class History {
       const item = reserved.items.next().value as Item;
       const past = pastOf(reserved.revision, item.key, item);
       this.#changes.set(reserved.next, past);
-      this.#count(past, 1);
+      this.#count(summaryOf(past), 1);
     }
     if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);
   }
@@ -175,18 +166,21 @@ export class History {
 
   #compactFirst(): void {
     const position = this.#changes.base + 1;
-    const past = this.#at(position);
-    const { key, revision } = past;
-    this.#count(past, -1);
-    this.oldest = revision + 1;
-    this.#changes.drop(position);
-    if (position > this.#indexedTo) return;
-    const entry = this.#index.get(key) as KeyChanges;
-    if (++entry.first === entry.positions.length) this.#index.delete(entry);
-    else if (2 * entry.first >= entry.positions.length) {
+    const summary = this.#summaryAt(position);
+    this.#count(summary, -1);
+    this.oldest = summary.revision + 1;
+    if (position <= this.#indexedTo) this.#unindexFirst(this.#changes.keyAt(position));
+    this.#changes.dropFirst();
+  }
+
+  #unindexFirst(key: string): void {
+    const entry = this.#index.find(key) as KeyChanges;
+    if (++entry.first === entry.positions.length) return this.#index.delete(entry);
+    if (2 * entry.first >= entry.positions.length) {
       entry.positions.splice(0, entry.first);
       entry.first = 0;
     }
+    this.#index.add(entry);
   }
 
   /** Compacts everything, in one step. `revision` is the store's newest. */
@@ -194,7 +188,7 @@ export class History {
     this.oldest = revision + 1;
     if (this.#bytes === 0 && this.#reserved.length === 0) return;
     this.#reserved = [];
-    this.#changes.clear(this.#changes.last);
+    this.#changes.clear();
     this.#bytes = this.#offHeapBytes = 0;
     this.#dropIndex();
   }
@@ -208,24 +202,36 @@ export class History {
       if (!isVersion1Key(old.key)) continue;
       const key = upgradedKey(old.key);
       const past = pastOf(old.revision, key, old.before && { ...old.before, key }, old.appendedAt);
-      this.#changes.set(position, past);
+      this.#changes.replace(position, past);
       this.#bytes += past.bytes - old.bytes;
       this.#dropIndex();
     }
   }
 
   #at(position: number): Past {
+    return this.#changes.at(this.#visit(position));
+  }
+
+  #keyAt(position: number): string {
+    return this.#changes.keyAt(this.#visit(position));
+  }
+
+  #summaryAt(position: number): Summary {
+    return this.#changes.summaryAt(this.#visit(position));
+  }
+
+  /** Charges the read of a position, builds its record if it is only reserved, and returns the position. */
+  #visit(position: number): number {
     if (position % RECORDS_PER_WORK === 0) charge(1);
-    const past = this.#changes.at(position);
-    if (past !== undefined) return past;
-    this.#fillTo(this.#reservationOf(position), position);
-    return this.#changes.at(position) as Past;
+    if (this.#reserved.length > 0 && !this.#changes.has(position))
+      this.#fillTo(this.#reservationOf(position), position);
+    return position;
   }
 
   // ---- the index by key ---------------------------------------------------------------------------------------------------
 
   #dropIndex(): void {
-    if (this.#index.size > 0) this.#index = new OrderedMap();
+    if (this.#index.size > 0) this.#index = new SortedList(KEY_CHANGES_RECORD);
     this.#indexedTo = 0;
   }
 
@@ -242,10 +248,10 @@ export class History {
     const first = Math.max(base, this.#indexedTo) + 1;
     const end = Math.min(last, first + count - 1);
     for (let position = first; position <= end; position++) {
-      const { key } = this.#at(position);
-      const entry = this.#index.get(key);
-      if (entry === undefined) this.#index.add({ key, modified: 0, positions: [position], first: 0 });
-      else entry.positions.push(position);
+      const key = this.#keyAt(position);
+      const entry: KeyChanges = this.#index.find(key) ?? { key, first: 0, modified: 0, positions: [] };
+      entry.positions.push(position);
+      this.#index.add(entry);
     }
     this.#indexedTo = end;
     return end < last;
@@ -259,19 +265,19 @@ export class History {
   #positionOf(revision: number): number {
     const { base, last } = this.#changes;
     const revisionAt = (position: number): number =>
-      (this.#changes.at(position) ?? this.#reservationOf(position)).revision;
+      (this.#changes.has(position) ? this.#changes.summaryAt(position) : this.#reservationOf(position)).revision;
     return bisect(base + 1, last + 1, (position) => revisionAt(position) >= revision);
   }
 
   /** Returns the position of the key's first change from `position` on, or 0 if there is none. */
   #nextChange(key: string, position: number): number {
     if (this.#isRecent(position)) {
-      for (let at = position; at <= this.#changes.last; at++, this.steps++) if (this.#at(at).key === key) return at;
+      for (let at = position; at <= this.#changes.last; at++, this.steps++) if (this.#keyAt(at) === key) return at;
       return 0;
     }
     this.index();
     this.steps++;
-    const entry = this.#index.get(key);
+    const entry = this.#index.find(key);
     return entry === undefined ? 0 : (entry.positions[firstFrom(entry, position)] ?? 0);
   }
 
@@ -305,8 +311,7 @@ export class History {
   *keysChangedAfter(revision: number, bound: string, isReverse = false): Generator<string> {
     const position = this.#positionOf(revision + 1);
     if (this.#isRecent(position)) {
-      this.#fillFrom(position);
-      const keys = (this.#changes.slice(position, this.#changes.last) as Past[]).map(({ key }) => key);
+      const keys = Array.from({ length: this.#changes.last + 1 - position }, (_, i) => this.#keyAt(position + i));
       this.steps += keys.length;
       const sorted = [...new KeySet(keys).values()].sort();
       if (!isReverse) return yield* sorted.filter((key) => key >= bound);
@@ -341,7 +346,7 @@ export class History {
     const { last } = this.#changes;
     let at = first;
     for (let end = first + MAX_GAP; at <= last && at < end; at++, this.steps++) {
-      if (!this.#at(at).key.startsWith(prefix)) continue;
+      if (!this.#keyAt(at).startsWith(prefix)) continue;
       end = at + MAX_GAP;
       yield at;
     }
@@ -353,7 +358,7 @@ export class History {
         yield* this.#indexedUnder(prefix, at, at + size);
       }
     }
-    for (; at <= last; at++, this.steps++) if (this.#at(at).key.startsWith(prefix)) yield at;
+    for (; at <= last; at++, this.steps++) if (this.#keyAt(at).startsWith(prefix)) yield at;
   }
 
   /** Uses the index by key to return the undo log positions in [first, end) of the changes under a prefix, in order. */
@@ -369,24 +374,24 @@ export class History {
     return Float64Array.from(found).sort();
   }
 
-  /** Copies the changes after `revision`, oldest first. */
-  after(revision: number): readonly Past[] {
+  /** Returns a view of the changes after `revision`, oldest first. */
+  after(revision: number): PastChanges {
     const position = this.#positionOf(revision + 1);
     this.#fillFrom(position);
-    return this.#changes.slice(position, this.#changes.last) as Past[];
+    return this.#changes.from(position);
   }
 
-  /** Copies the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
-  newest(maxBytes: number): { readonly oldest: number; readonly changes: readonly Past[] } {
+  /** Returns the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
+  newest(maxBytes: number): { readonly oldest: number; readonly changes: PastChanges } {
     const { base, last } = this.#changes;
     this.#fillFrom(0);
     let first = this.#bytes <= maxBytes ? base + 1 : last + 1;
     for (let bytes = 0; first > base + 1; first--) {
-      bytes += this.#at(first - 1).bytes;
+      bytes += this.#summaryAt(first - 1).bytes;
       if (bytes > maxBytes) break;
     }
-    const oldest = first === base + 1 ? this.oldest : this.#at(first - 1).revision + 1;
-    return { oldest, changes: this.#changes.slice(first, last) as Past[] };
+    const oldest = first === base + 1 ? this.oldest : this.#summaryAt(first - 1).revision + 1;
+    return { oldest, changes: this.#changes.from(first) };
   }
 }
 

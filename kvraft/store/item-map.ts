@@ -1,19 +1,28 @@
 // The items of a store by key, with lazy deletion for the keys of a large lease.
 //
 // Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list of them
-// becomes a list of tombstones: its items stay in the ordered map, every read skips them, and `purgeHidden` removes them block
+// becomes a list of tombstones: its items stay in the tree, every read skips them, and `purgeHidden` removes them block
 // by block. Counts subtract the tombstones, so no result depends on how many have been purged.
 
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
+import type { AttachedKey } from "./granted.js";
+import { isShort, ITEM_RECORD } from "./item-record.js";
 import { costOf, type Item } from "./items.js";
-import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";
+import type { Page } from "./tree/page.js";
+import type { SortedItems } from "./tree/sorted-items.js";
+import { SortedList } from "./tree/sorted-list.js";
 
 /** After this many tombstoned items in a row, a reader finds the end of the run by block counts instead of item by item. */
 const MAX_RUN = 64;
 
 /** Lists of hidden (tombstoned) items by the id of their lease. An id has several if it was granted and revoked again. */
-type Hidden<List = SortedItems<Item>> = Map<Int64, List[]>;
+type Hidden<List = SortedItems<AttachedKey>> = Map<Int64, List[]>;
+
+/** The items that a bulk delete has removed. `all` also has the keys between them that were tombstones already. */
+export interface RemovedItems extends Pick<VisibleItems, "countIn" | "from"> {
+  readonly all: Pick<SortedItems<AttachedKey>, "from" | "last" | "maxVersion" | "size">;
+}
 
 /** A view of sorted items that skips the hidden (tombstoned) ones. */
 export class VisibleItems {
@@ -26,12 +35,11 @@ export class VisibleItems {
     this.#hidden = hidden;
   }
 
-  /** Counts the visible keys in [from, to) in O(blocks). An empty `to` means unbounded. */
+  /** Counts the visible keys in [from, to) in O(log n). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
     return this.all.countIn(from, to) - this.hiddenIn(from, to);
   }
 
-  /** Finds a visible item. A snapshot has no hash index, so this is a binary search. */
   get(key: string): Item | undefined {
     const item = this.all.find(key);
     return item !== undefined && this.isHidden(item) ? undefined : item;
@@ -79,12 +87,16 @@ export class VisibleItems {
   }
 
   /** Yields all items, and null for each hidden one, so that a reader can pause within a long run of them. */
-  *scan(): Generator<Item | null> {
+  scan(): Generator<Item | null> {
+    return this.#hidden.size === 0 ? this.all.from() : this.#scanWithNulls();
+  }
+
+  *#scanWithNulls(): Generator<Item | null> {
     for (const item of this.all.from()) yield this.isHidden(item) ? null : item;
   }
 
   protected isHidden(item: Item): boolean {
-    return item.lease !== 0 && this.#hidden.get(item.lease)?.some((list) => list.find(item.key) === item) === true;
+    return item.lease !== 0 && this.#hidden.get(item.lease)?.some((list) => list.find(item.key) !== undefined) === true;
   }
 
   *#visibleFrom(key: string, yieldsNulls: boolean): Generator<Item | null, void, undefined> {
@@ -133,27 +145,22 @@ export class VisibleItems {
   }
 }
 
-function raiseVersion(item: Item): void {
-  item.version++;
-}
-
 export class ItemMap extends VisibleItems {
-  /** The bytes of all items that were overwritten or freed. A snapshot keeps alive at most what this has gained since it began. */
-  replacedBytes = 0;
-  readonly #map: OrderedMap<Item>;
-  readonly #lists: Hidden<SortedList<Item>>;
+  #replacedBytes = 0;
+  readonly #map: SortedList<Item>;
+  readonly #lists: Hidden<SortedList<AttachedKey>>;
   #hiddenCount = 0;
   readonly #onPurged: (item: Item) => void;
 
   /** `onPurged` is called for each lazily deleted item (see `hide` and `cut`) when its memory is released. */
   constructor(onPurged: (item: Item) => void) {
-    const map = new OrderedMap<Item>();
-    const lists = new Map<Int64, SortedList<Item>[]>();
+    const map = new SortedList(ITEM_RECORD);
+    const lists = new Map<Int64, SortedList<AttachedKey>[]>();
     super(map, lists);
     this.#map = map;
     this.#lists = lists;
     this.#onPurged = (item) => {
-      this.replacedBytes += costOf(item);
+      this.#replacedBytes += costOf(item);
       onPurged(item);
     };
   }
@@ -166,52 +173,60 @@ export class ItemMap extends VisibleItems {
     return this.#hiddenCount > 0;
   }
 
-  override get(key: string): Item | undefined {
-    const item = this.#map.get(key);
-    return this.hasHidden && item !== undefined && this.isHidden(item) ? undefined : item;
+  /** The bytes of all items and pages that were replaced or freed. A view keeps alive at most what this has gained since it began. */
+  get replacedBytes(): number {
+    return this.#replacedBytes + this.#map.copiedBytes;
   }
 
   /** Inserts an item whose key is absent or hidden. */
   add(item: Item): void {
-    const old = this.hasHidden ? this.#map.get(item.key) : undefined;
+    const old = this.hasHidden ? this.#map.find(item.key) : undefined;
     if (old !== undefined) {
-      const list = this.#lists.get(old.lease)?.find((each) => each.find(old.key) === old) as SortedList<Item>;
-      list.delete(old);
+      for (const list of this.#lists.get(old.lease) ?? []) list.delete(old);
       this.#purgeAll(old.lease, [old]);
     }
     this.#map.add(item);
   }
 
-  /**
-   * Raises the item's version and returns it for modification, as a copy if a snapshot shares it. The caller must set
-   * `modified`.
-   */
-  nextVersion(item: Item): Item {
-    this.replacedBytes += costOf(item);
-    return this.#map.own(item, raiseVersion);
+  /** Adds a page of a snapshot; see `SortedList.append`. */
+  append(page: Page<Item>): void {
+    this.#map.append(page);
+  }
+
+  replace(item: Item, next: Item): void {
+    if (!isShort(item.key, item.bytes)) this.#replacedBytes += costOf(item);
+    this.#map.add(next);
   }
 
   delete(item: Item): void {
-    this.replacedBytes += costOf(item);
+    this.#replacedBytes += costOf(item);
     this.#map.delete(item);
   }
 
   /** Tombstones all items of a lease in one step, and returns them. All must be in this map, which takes ownership of `list`. */
-  hide(lease: Int64, list: SortedList<Item>): VisibleItems {
+  hide(lease: Int64, list: SortedList<AttachedKey>): RemovedItems {
     this.#lists.set(lease, [...(this.#lists.get(lease) ?? []), list]);
     this.#hiddenCount += list.size;
-    return new VisibleItems(list.freeze());
+    const keys = list.freeze();
+    const items = this.#map.freeze();
+    return {
+      all: keys,
+      countIn: (from, to) => keys.countIn(from, to),
+      *from(start) {
+        for (const { key } of keys.from(start)) yield items.find(key) as Item;
+      },
+    };
   }
 
   /** Frees one block of tombstoned items, and returns how many it held. The map must have at least one tombstone. */
   purgeHidden(): number {
-    const [lease, [list]] = this.#lists.entries().next().value as [Int64, [SortedList<Item>]];
-    const items = list.pop();
+    const [lease, [list]] = this.#lists.entries().next().value as [Int64, [SortedList<AttachedKey>]];
+    const items = list.pop().map(({ key }) => this.#map.find(key) as Item);
     this.#purgeAll(lease, items);
     return items.length;
   }
 
-  /** Deletes a non-empty key range in O(blocks). The caller must later `purge` each removed item (`all` of the result) to free it. */
+  /** Deletes a non-empty key range in O(log n). The caller must later `purge` each removed item (`all` of the result) to free it. */
   cut(from: string, to: string): VisibleItems {
     const hidden: Hidden = new Map();
     for (const [lease, lists] of this.#lists) {
@@ -224,22 +239,18 @@ export class ItemMap extends VisibleItems {
   }
 
   purge(item: Item): void {
-    this.#map.purge(item);
     this.#onPurged(item);
   }
 
-  /**
-   * Returns a copy-on-write snapshot. `now` is the current revision: no item was modified after it, and all later changes must
-   * be.
-   */
-  copy(now: number): VisibleItems {
+  /** Returns a copy-on-write snapshot. */
+  copy(): VisibleItems {
     const hidden: Hidden = new Map();
     for (const [lease, lists] of this.#lists)
       hidden.set(
         lease,
         lists.map((list) => list.freeze()),
       );
-    return new VisibleItems(this.#map.copy(now), hidden);
+    return new VisibleItems(this.#map.freeze(), hidden);
   }
 
   #purgeAll(lease: Int64, items: readonly Item[]): void {

@@ -8,22 +8,22 @@ import { fromStored, isStoredText, LONG_TEXT_BYTES, type StoredValue } from "./s
 export interface Item {
   /** Inside the store this is the key's bytes, one character each (see keys.ts). */
   readonly key: string;
-  value: StoredValue;
+  readonly value: StoredValue;
   /** The size of the value, counting a string as UTF-8. */
-  bytes: number;
+  readonly bytes: number;
   /** Increases by one with every write. A key's version is never reused, even after the key is deleted. */
-  version: number;
+  readonly version: number;
   /** The version before the key's creation, or 0 if cluster version 1 created it. etcd's version is `version - base`. */
   readonly base: number;
   /** The revisions that created and last modified the key. They are 0 for a write of release 0.1, which stored no revisions. */
   readonly created: number;
-  modified: number;
+  readonly modified: number;
   /** The id of the lease that the key is attached to, or 0 for none. */
-  lease: Int64;
+  readonly lease: Int64;
 }
 
 /** An item as `KvStore.entries` shows it: its key is text, and a lease id beyond 2^53, which only etcd's clients choose, is rounded. */
-export interface PublicItem extends Readonly<Item> {
+export interface PublicItem extends Item {
   readonly value: Value;
   readonly lease: number;
 }
@@ -41,10 +41,8 @@ export const Surcharge = {
   lease: 400,
 } as const;
 
-/** Copies an item field by field, which V8 does faster than a spread. */
-export function copyOf({ key, value, bytes, version, base, created, modified, lease }: Item): Item {
-  return { key, value, bytes, version, base, created, modified, lease };
-}
+/** Returns a key's current item. */
+export type Lookup = (key: string) => Item | undefined;
 
 export function sizeOf(value: StoredValue): number {
   return typeof value === "string" ? utf8Length(value) : value.byteLength;

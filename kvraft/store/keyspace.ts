@@ -1,31 +1,35 @@
 // The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the count of
 // bytes.
 //
-// A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans
+// A large range is deleted lazily. Its pages leave the tree at once, and its items become garbage that `collect` cleans
 // up in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been
 // collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
-import { charge, KeySet, mustPause, type Steps } from "../../runtime/index.js";
-import { SINCE, supports, type ApplyContext } from "../../service/internal.js";
+import { KeySet, mustPause, type Steps } from "../../runtime/index.js";
+import { supports, type ApplyContext } from "../../service/internal.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
-import { ItemMap, type VisibleItems } from "./item-map.js";
-import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
+import { Footprint } from "./footprint.js";
+import type { AttachedKey } from "./granted.js";
+import { ItemMap, type RemovedItems } from "./item-map.js";
+import { checkText, ITEM_RECORD } from "./item-record.js";
+import type { Item } from "./items.js";
 import { LARGE_LEASE_KEYS, Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
-import type { SortedList } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
-import type { StoredValue } from "./stored-value.js";
+import { readPage } from "./tree/saved-pages.js";
+import type { SortedList } from "./tree/sorted-list.js";
 
 /** Larger ranges are deleted lazily. */
 export const MAX_EAGER_DELETES = 512;
+const BLOCK_ITEMS = 128;
 
 export class Keyspace {
-  readonly items = new ItemMap((item) => this.#count(item, -1));
-  readonly leases = new Leases();
+  readonly items = new ItemMap((item) => this.#footprint.count(item, -1));
+  readonly leases = new Leases((key) => this.items.get(key));
   readonly queues = new LockQueues();
   /** The highest version of any deleted key. New keys start above it, so a version that a client remembers is never reused. */
   deletedVersion = 0;
@@ -33,17 +37,13 @@ export class Keyspace {
   floor = 0;
   /** The revision of the last compaction through etcd's API, or -1. It frees nothing, and the Clerk's reads ignore it. */
   compacted = -1;
-  /** The estimated memory of all keys and values: their size as UTF-8, and `ITEM_BYTES` for each key. */
-  #bytes = 0;
-  /** The further memory that counts toward the store's limit from cluster version 2 on. */
-  #surcharge = 0;
-  /** The part of both that lies outside V8's heap. */
-  #offHeapBytes = 0;
-  /** Blocks of deleted items. */
-  #garbage: (readonly Item[])[] = [];
+  readonly #footprint = new Footprint();
+  /** The deleted ranges, each with the number of its items that have yet to be collected. */
+  readonly #garbage: { readonly items: Iterator<Item>; left: number }[] = [];
   /** The keys that `upgradeInSteps` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
   #version1Keys: KeySet | null = new KeySet();
-  readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
+  readonly #isDeleted = ({ key, lease }: Item): boolean =>
+    this.#garbage.length > 0 && this.items.get(key)?.lease !== lease;
 
   /** Whether the keys have the form and the order of cluster version 2. */
   get isUpgraded(): boolean {
@@ -78,13 +78,12 @@ export class Keyspace {
 
   /** Returns the estimated memory that `limits.stateBytes` bounds, including deleted items that are not yet garbage-collected. */
   bytesIn(clusterVersion: number): number {
-    if (!supports(clusterVersion, "surcharges")) return this.#bytes;
-    return this.#bytes + this.#surcharge + this.leases.sharedCount * Surcharge.lease;
+    return this.#footprint.bytes(this.leases, clusterVersion);
   }
 
-  /** The part of the estimated memory that lies on V8's heap, which `limits.heapBytes` bounds. */
-  get heapBytes(): number {
-    return this.bytesIn(SINCE.memoryBudget) - this.#offHeapBytes;
+  /** Returns the part of the estimated memory that lies on V8's heap, which `limits.heapBytes` bounds. */
+  heapBytesIn(clusterVersion: number): number {
+    return this.#footprint.heapBytes(this.leases, clusterVersion);
   }
 
   /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
@@ -98,7 +97,7 @@ export class Keyspace {
     bytes: number,
     { limits: { stateBytes, heapBytes = Infinity }, rules }: Pick<ApplyContext, "limits" | "rules">,
   ): Steps {
-    while (this.bytesIn(rules) + bytes > stateBytes || this.heapBytes + bytes > heapBytes) {
+    while (this.bytesIn(rules) + bytes > stateBytes || this.heapBytesIn(rules) + bytes > heapBytes) {
       if (!this.collect(1)) return;
       if (mustPause()) yield;
     }
@@ -106,9 +105,10 @@ export class Keyspace {
 
   /** Returns a lease, unless it is dedicated to one key and that key is deleted. */
   leaseOf(id: Int64): Granted | undefined {
-    const lease = this.leases.get(id);
+    let lease = this.leases.get(id);
     if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
-    for (let key = lease.keyFrom(""); key !== undefined; key = lease.keyFrom("")) {
+    for (; lease !== undefined; lease = this.leases.get(id)) {
+      const key = lease.keyFrom("") as string;
       if (this.items.get(key)?.lease === id) return lease;
       this.leases.detachStored(id, key);
     }
@@ -119,7 +119,9 @@ export class Keyspace {
   hasKeys(id: Int64): boolean {
     const lease = this.leases.get(id);
     if (lease === undefined) return false;
-    return lease.keyCount > LARGE_LEASE_KEYS || lease.items.some(({ key }) => this.items.get(key)?.lease === id);
+    return (
+      lease.keyCount > LARGE_LEASE_KEYS || [...lease.keysFrom("")].some((key) => this.items.get(key)?.lease === id)
+    );
   }
 
   add(item: Item): void {
@@ -127,40 +129,45 @@ export class Keyspace {
     this.attach(item);
   }
 
+  /** Adds the items of a saved page. If the leases of TTLs came in pages too, those know their keys already. */
+  addPage(records: unknown, hasTtlPages: boolean): void {
+    const leased: Item[] = [];
+    const page = readPage(records, ITEM_RECORD, (item) => {
+      checkText(item);
+      this.queues.count(item.key, 1);
+      this.#footprint.count(item, 1);
+      if (item.lease !== 0 && (!hasTtlPages || this.leases.objectOf(item.lease) !== undefined)) leased.push(item);
+    });
+    this.items.append(page);
+    for (const item of leased) this.attach(item);
+  }
+
   #insert(item: Item): void {
     if (this.#version1Keys !== null && isVersion1Key(item.key)) this.#version1Keys.add(item.key);
     this.items.add(item);
     this.queues.count(item.key, 1);
-    this.#count(item, 1);
+    this.#footprint.count(item, 1);
   }
 
   attach(item: Item): void {
     this.leases.attachItem(item, this.#isDeleted);
   }
 
-  /**
-   * Writes a value, and returns the item's next version, which is a copy if a snapshot shares the old one. The caller sets
-   * `modified`.
-   */
-  change(item: Item, value: StoredValue, bytes: number, lease: Int64): Item {
-    const own = this.items.nextVersion(item);
-    this.#bytes += bytes - own.bytes;
-    this.#surcharge += valueSurcharge(value, bytes, lease) - valueSurcharge(own.value, own.bytes, own.lease);
-    this.#offHeapBytes += offHeapBytesOf(value, bytes) - offHeapBytesOf(own.value, own.bytes);
-    own.value = value;
-    own.bytes = bytes;
-    if (own.lease !== lease) {
-      this.leases.detachStored(own.lease, own.key);
-      own.lease = lease;
-      this.attach(own);
-    } else if (lease !== 0) this.leases.get(lease)?.update(own);
-    return own;
+  /** Replaces an item with its next version. */
+  change(item: Item, next: Item): void {
+    this.items.replace(item, next);
+    this.#footprint.count(item, -1);
+    this.#footprint.count(next, 1);
+    if (item.lease !== next.lease) {
+      this.leases.detachStored(item.lease, item.key);
+      this.attach(next);
+    } else if (next.lease !== 0) this.leases.get(next.lease)?.update(next);
   }
 
   delete(item: Item): void {
     this.leases.detachStored(item.lease, item.key);
     this.queues.count(item.key, -1);
-    this.#count(item, -1);
+    this.#footprint.count(item, -1);
     this.items.delete(item);
     this.#forget(item.key);
   }
@@ -170,31 +177,31 @@ export class Keyspace {
     if (keys !== null && keys.size > 0 && keys.has(key) && this.items.get(key) === undefined) keys.delete(key);
   }
 
-  /** Deletes a non-empty key range in O(blocks), and returns its items. `collect` frees them later. */
-  *cut(from: string, to: string, clusterVersion: number): Steps<VisibleItems> {
+  /** Deletes a non-empty key range in O(log n), and returns its items. `collect` frees them later. */
+  *cut(from: string, to: string, clusterVersion: number): Steps<RemovedItems> {
     const removed = this.items.cut(from, to);
-    const chunks = removed.all.chunks();
     this.leases.detachRange(from, to);
     yield* this.#noteDeleted(removed);
-    for (const chunk of chunks) this.#garbage.push(chunk);
+    this.#garbage.push({ items: removed.all.from(), left: removed.all.size });
     // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on that.
-    for (const chunk of supports(clusterVersion, "boundedWork") || this.leases.size === 0 ? [] : chunks) {
+    for (const { lease } of supports(clusterVersion, "boundedWork") || this.leases.size === 0
+      ? []
+      : removed.all.from()) {
       if (!this.hasGarbage) break;
-      charge(chunk.length >>> 2);
-      if (chunk.some(({ lease }) => lease !== 0)) yield* this.collectAll();
+      if (lease !== 0) yield* this.collectAll();
       else if (mustPause()) yield;
     }
     return removed;
   }
 
-  /** Ends a lease with many keys, tombstones them in O(blocks), and returns them. `collect` frees them later. */
-  *hide(id: Int64): Steps<VisibleItems> {
-    const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
+  /** Ends a lease with many keys, tombstones them in O(log n), and returns them. `collect` frees them later. */
+  *hide(id: Int64): Steps<RemovedItems> {
+    const removed = this.items.hide(id, this.leases.take(id)?.keyList as SortedList<AttachedKey>);
     yield* this.#noteDeleted(removed);
     return removed;
   }
 
-  *#noteDeleted(removed: VisibleItems): Steps {
+  *#noteDeleted(removed: RemovedItems): Steps {
     this.deletedVersion = Math.max(this.deletedVersion, removed.all.maxVersion);
     for (const root of QUEUE_ROOTS) {
       for (const item of removed.from(root)) {
@@ -254,47 +261,25 @@ export class Keyspace {
 
   /** Garbage-collects about `count` deleted items, in whole blocks. Returns whether more are left. */
   collect(count: number): boolean {
-    for (let left = count; left > 0 && this.hasGarbage;) {
-      const chunk = this.#garbage.pop();
-      left -= chunk?.length ?? this.items.purgeHidden();
-      for (const item of chunk ?? []) {
-        // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease reuses the id.
-        const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
-        if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detachStored(item.lease, item.key);
-        this.items.purge(item);
-        this.#forget(item.key);
-      }
-    }
+    for (let left = count; left > 0 && this.hasGarbage;) left -= this.#collectBlock() || this.items.purgeHidden();
     return this.hasGarbage;
   }
 
-  #count({ key, value, bytes, lease }: Item, sign: number): void {
-    this.#bytes += sign * (ITEM_BYTES + key.length + bytes);
-    this.#surcharge += sign * valueSurcharge(value, bytes, lease);
-    this.#offHeapBytes += sign * offHeapBytesOf(value, bytes);
+  /** Collects a block of a deleted range, and returns the number of its items. */
+  #collectBlock(): number {
+    const range = this.#garbage.at(-1);
+    if (range === undefined) return 0;
+    const count = Math.min(range.left, BLOCK_ITEMS);
+    range.left -= count;
+    if (range.left === 0) this.#garbage.pop();
+    for (let i = 0; i < count; i++) {
+      const item = range.items.next().value as Item;
+      // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease reuses the id.
+      const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
+      if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detachStored(item.lease, item.key);
+      this.items.purge(item);
+      this.#forget(item.key);
+    }
+    return count;
   }
-}
-
-/** Returns by how many bytes a write changes the store's estimated memory. `item` is undefined if the key is new. */
-export function growthOf(
-  key: string,
-  item: Item | undefined,
-  next: Pick<Item, "value" | "bytes" | "lease">,
-  clusterVersion: number,
-): number {
-  const { value, bytes, lease } = next;
-  const growth = item === undefined ? ITEM_BYTES + key.length + bytes : bytes - item.bytes;
-  if (!supports(clusterVersion, "surcharges")) return growth;
-  const other = item === undefined ? 0 : -valueSurcharge(item.value, item.bytes, item.lease);
-  return growth + valueSurcharge(value, bytes, lease) + other;
-}
-
-/** Returns an upper bound of `growthOf` for a put or a grant, and for an append to a value of `oldBytes`. It reads no text. */
-export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): number {
-  const overhead = ITEM_BYTES + Surcharge.bytesValue + Surcharge.leasedKey + Surcharge.lease;
-  return overhead + key.length + (typeof value === "string" ? 3 * value.length : value.byteLength) + oldBytes;
-}
-
-function valueSurcharge(value: StoredValue, bytes: number, lease: Int64): number {
-  return surchargeOf(value, bytes) + (lease === 0 ? 0 : Surcharge.leasedKey);
 }

@@ -30,7 +30,7 @@ import { changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type StoreView } f
 import type { WriteContext } from "./refusals.js";
 import { spareBytes, type Retention } from "./retention.js";
 import { record, rowsOf } from "./revisions.js";
-import { encodeChunks, headerOf, RestoredState } from "./store-snapshot.js";
+import { encodeChunks, encodePages, headerOf, RestoredState } from "./store-snapshot.js";
 import { fromStored } from "./stored-value.js";
 import { Watchers } from "./watchers.js";
 import { Writer, type QuickWrite } from "./writer.js";
@@ -111,7 +111,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** The part of `bytes` that lies on V8's heap, which `limits.heapBytes` bounds. */
   get heapBytes(): number {
-    return Math.min(this.#keys.heapBytes, this.bytes);
+    return Math.min(this.#keys.heapBytesIn(this.#clusterVersion), this.bytes);
   }
 
   get historyBytes(): number {
@@ -371,19 +371,22 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
   snapshot(): Iterable<Uint8Array> {
     const saved = this.#savedHistoryBytes;
-    return this.#snapshotWith(typeof saved === "number" ? saved : saved());
+    // A page cannot leave out its tombstones, or the leases of deleted keys.
+    const hasPages = supports(this.#clusterVersion, "packedPages") && !this.#keys.hasGarbage;
+    return this.#snapshotWith(typeof saved === "number" ? saved : saved(), hasPages);
   }
 
-  /** @internal Like `snapshot`, with at most this many bytes of history. */
+  /** @internal Like `snapshot`, with at most this many bytes of history, and in rows that earlier releases read. */
   snapshotWith(historyBytes: number): Iterable<Uint8Array> {
-    return this.#snapshotWith(historyBytes);
+    return this.#snapshotWith(historyBytes, false);
   }
 
-  #snapshotWith(historyBytes: number): Iterable<Uint8Array> {
+  #snapshotWith(historyBytes: number, hasPages: boolean): Iterable<Uint8Array> {
     const { items, leases } = this.#keys;
     const { oldest, changes } = this.#history.newest(historyBytes);
     const header = headerOf(this.#keys, this.#revision, oldest, this.#clusterVersion);
-    return encodeChunks(header, leases.snapshot(), items.copy(this.#revision).scan(), changes);
+    if (hasPages) return encodePages(header, this.#keys, changes);
+    return encodeChunks(header, leases.snapshot(), items.copy().scan(), changes);
   }
 
   /** Returns a copy-on-write view of all that replicas must agree on. The history is not part of that. */

@@ -8,17 +8,18 @@
 // Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
 // checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
 //
-// From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime (ttl-clock.ts).
+// From cluster version 3 on, the lease of a key with a TTL counts by another clock, which includes downtime (ttl-clock.ts). Those
+// leases are packed into pages (ttl-leases.ts), and all others are objects.
 
 import { charge, mustPause, runToEnd, type Steps } from "../../runtime/index.js";
-import { Granted, type Epoch } from "./granted.js";
+import { bareItemOf, Granted, type Epoch } from "./granted.js";
 import type { Int64 } from "../etcd-commands.js";
 import { fromByteString, toVersion1Key } from "../keys.js";
 import type { ConfirmedTime } from "../stamps.js";
-import type { Item } from "./items.js";
-import { SHARDS } from "./ordered-map.js";
+import type { Item, Lookup } from "./items.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import { TtlClock, ttlStartOf } from "./ttl-clock.js";
+import { isTtlLease, TtlLeases } from "./ttl-leases.js";
 
 export { Granted };
 
@@ -27,6 +28,12 @@ export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
 /** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
 export const LARGE_LEASE_KEYS = 2048;
+
+/**
+ * The number of shards of an index by id. A V8 Map holds at most 2^24 keys, and rehashing a few million blocks the thread for a
+ * second, so the ids are spread over many small maps.
+ */
+export const SHARDS = 256;
 
 /** The work of adding or removing a lease, including its deadline on the leader. */
 const CHANGE_WORK = 4;
@@ -56,9 +63,12 @@ export class Leases {
   term = 0;
   /** @internal */
   readonly ttlClock = new TtlClock();
-  /** The leases by id, sharded to avoid long rehashing pauses; see `SHARDS`. */
+  /** @internal */
+  readonly ttls: TtlLeases;
+  readonly #lookup: Lookup;
+  /** The leases that are objects, by id. */
   readonly #shards: (Map<Int64, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
-  /** All leases in a dense array, which a snapshot can copy quickly. */
+  /** The same leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
   /**
    * The leases that have or once had over `LARGE_LEASE_KEYS` keys. Deleted keys are detached from them at once, not lazily, so
@@ -77,8 +87,23 @@ export class Leases {
   /** Leases that have ended within the open transaction. Null outside of one. */
   #held: Map<Int64, Granted> | null = null;
 
+  constructor(lookup: Lookup = () => undefined) {
+    this.#lookup = lookup;
+    this.ttls = new TtlLeases(this.ttlClock, lookup);
+  }
+
   get size(): number {
-    return this.#table.length;
+    return this.#table.length + this.ttls.size;
+  }
+
+  /** @internal The leases that are objects, which include all shared ones and all with an owner. This is not a copy. */
+  get objects(): readonly Granted[] {
+    return this.#table;
+  }
+
+  /** @internal The number of those that are tied to one key. */
+  get dedicatedObjects(): number {
+    return this.#table.length - this.#shared;
   }
 
   /** The number of leases that are not tied to one key. */
@@ -93,18 +118,23 @@ export class Leases {
 
   /** Whether the remaining time of any lease depends on the lease clock. */
   get needsClock(): boolean {
-    return this.#table.length > this.#renewingCount;
+    return this.size > this.#renewingCount;
   }
 
   get(id: Int64): Granted | undefined {
-    return this.#shards[shardOf(id)]?.get(id);
+    return this.objectOf(id) ?? this.ttls.get(id);
+  }
+
+  /** @internal Like `get`, but only among `objects`. */
+  objectOf(id: Int64): Granted | undefined {
+    return this.#table.length === 0 ? undefined : this.#shards[shardOf(id)]?.get(id);
   }
 
   /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
   grant(id: Int64, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
     const epoch = isRenewed ? this.#renewing : (this.ttlClock.start(ttlMs) ?? this.#fresh);
-    const lease = new Granted({ id, ttlMs, isOwn, owner }, epoch);
+    const lease = new Granted({ id, ttlMs, isOwn, owner }, epoch, this.#lookup);
     this.#insert(lease);
     this.listener?.onKept(id, ttlMs, lease);
     return true;
@@ -121,13 +151,17 @@ export class Leases {
   /** Ends a lease and returns its keys in order, or undefined if there is no such lease. */
   end(id: Int64): readonly string[] | undefined {
     const lease = this.take(id);
-    return lease?.items.map(({ key }) => fromByteString(key));
+    return lease && Array.from(lease.keysFrom(""), fromByteString);
   }
 
   /** Ends a lease and returns it. */
   take(id: Int64): Granted | undefined {
     const lease = this.get(id);
-    if (lease === undefined) return undefined;
+    return lease && this.#take(lease);
+  }
+
+  #take(lease: Granted): Granted {
+    const { id } = lease;
     this.#remove(lease);
     if (this.#held === null) this.listener?.onEnded(id, lease);
     else this.#held.set(id, lease);
@@ -136,17 +170,19 @@ export class Leases {
 
   /** @deprecated Put the key with the lease. This attaches only its name. */
   attach(id: Int64, text: string): void {
-    const key = this.encodeKey(text);
-    this.get(id)?.attach({ key, value: "", bytes: 0, version: 0, base: 0, created: 0, modified: 0, lease: id });
+    this.attachItem(bareItemOf(this.encodeKey(text), id), () => false);
   }
 
   /** Attaches an item to its lease. A lease that becomes large drops the items for which `isDeleted` is true. */
   attachItem(item: Item, isDeleted: (item: Item) => boolean): void {
     const lease = item.lease === 0 ? undefined : this.get(item.lease);
-    lease?.attach(item);
-    if (lease === undefined || lease.keyCount <= LARGE_LEASE_KEYS || this.#large.has(lease)) return;
-    for (const { key } of lease.items.filter(isDeleted)) lease.detach(key);
-    if (lease.list !== undefined) this.#large.add(lease);
+    if (lease === undefined) return;
+    lease.attach(item);
+    if (lease.keyCount > LARGE_LEASE_KEYS && !this.#large.has(lease)) {
+      for (const { key } of lease.items.filter(isDeleted)) lease.detach(key);
+      if (lease.keyCount > 1) this.#large.add(lease);
+    }
+    if (isTtlLease(lease)) this.ttls.save(lease);
   }
 
   /** Detaches a key. Returns the lease if it was dedicated to that key and has therefore ended. */
@@ -170,37 +206,52 @@ export class Leases {
   }
 
   #afterDetach(lease: Granted): Granted | undefined {
-    if (lease.list === undefined) this.#large.delete(lease);
-    return lease.isOwn && lease.keyCount === 0 ? this.take(lease.id) : undefined;
+    if (lease.keyCount < 2) this.#large.delete(lease);
+    if (lease.isOwn && lease.keyCount === 0) return this.#take(lease);
+    if (isTtlLease(lease)) this.ttls.save(lease);
+    return undefined;
   }
 
   /** Returns all leases with their ids. An id beyond 2^53 is rounded here, and exact in `lease.id`. */
   all(): Iterable<readonly [id: number, lease: Granted]> {
-    return this.#table.map((lease) => [Number(lease.id), lease]);
+    return this.list().map((lease) => [Number(lease.id), lease]);
   }
 
   /** Returns all leases as rows, sorted by id. An id beyond 2^53 is rounded. */
   rows(): (readonly [id: number, ttlMs: number, isOwn: boolean])[] {
-    return this.#table.map(({ id, ttlMs, isOwn }) => [Number(id), ttlMs, isOwn] as const).sort(([a], [b]) => a - b);
+    return this.list()
+      .map(({ id, ttlMs, isOwn }) => [Number(id), ttlMs, isOwn] as const)
+      .sort(([a], [b]) => a - b);
   }
 
   /** Returns a copy of the list of all leases, or of a part of it. */
   list(start?: number, end?: number): Granted[] {
-    return this.#table.slice(start, end);
+    return [...this.each()].slice(start, end);
+  }
+
+  /** @internal Iterates over the leases that exist now, without holding an object for each. */
+  each(): Generator<Granted> {
+    return concat(this.#table.slice(), this.ttls.all());
   }
 
   #insert(lease: Granted): void {
-    (this.#shards[shardOf(lease.id)] ??= new Map()).set(lease.id, lease);
-    lease.slot = this.#table.push(lease) - 1;
+    if (isTtlLease(lease)) this.ttls.save(lease);
+    else {
+      (this.#shards[shardOf(lease.id)] ??= new Map()).set(lease.id, lease);
+      lease.slot = this.#table.push(lease) - 1;
+    }
     if (lease.keyCount > LARGE_LEASE_KEYS) this.#large.add(lease);
     this.#count(lease, 1);
   }
 
   #remove(lease: Granted): void {
-    this.#shards[shardOf(lease.id)]?.delete(lease.id);
-    const last = this.#table.pop() as Granted;
-    if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
-    lease.slot = -1;
+    if (isTtlLease(lease)) this.ttls.delete(lease);
+    else {
+      this.#shards[shardOf(lease.id)]?.delete(lease.id);
+      const last = this.#table.pop() as Granted;
+      if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
+      lease.slot = -1;
+    }
     this.#large.delete(lease);
     this.#count(lease, -1);
   }
@@ -307,10 +358,14 @@ export class Leases {
 
   /** Returns a snapshot of the current leases. The rows are built lazily. */
   snapshot(): Iterable<TimedLeaseRow> {
-    const table = this.list();
+    return this.rowsOf(this.each());
+  }
+
+  /** @internal Like `snapshot`, for some of the leases. */
+  rowsOf(leases: Iterable<Granted>): Iterable<TimedLeaseRow> {
     const pending = new Map([this.#fresh, this.#renewing, ...this.#closing].map((epoch) => [epoch, epoch.startMs]));
     return (function* () {
-      for (const { id, ttlMs, isOwn, owner = null, epoch } of table) {
+      for (const { id, ttlMs, isOwn, owner = null, epoch } of leases) {
         yield [id, ttlMs, isOwn, pending.get(epoch) ?? epoch.startMs, owner] as const;
       }
     })();
@@ -319,8 +374,13 @@ export class Leases {
   restore([id, ttlMs, isOwn, startMs = Pending.renewing, owner]: LeaseRow | TimedLeaseRow): void {
     const known = [this.#restored, this.#fresh, this.#renewing, ...this.#closing];
     this.#restored = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
-    this.#insert(new Granted({ id, ttlMs, isOwn, owner: owner ?? undefined }, this.#restored));
+    this.#insert(new Granted({ id, ttlMs, isOwn, owner: owner ?? undefined }, this.#restored, this.#lookup));
   }
+}
+
+function* concat<T>(first: Iterable<T>, second: Iterable<T>): Generator<T> {
+  yield* first;
+  yield* second;
 }
 
 function shardOf(id: Int64): number {

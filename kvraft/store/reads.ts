@@ -2,12 +2,11 @@ import { SLICE_WORK, utf8Length, workDone } from "../../runtime/index.js";
 import { supports } from "../../service/internal.js";
 import { KeyValueAt, ListFlag, ListQueryAt } from "../commands.js";
 import type { QueryResult, ChangesResult, Compacted, KeyValue, ListQuery, Span, TimedKeyValue } from "../commands.js";
-import { fromByteString } from "../keys.js";
-import type { History, Lookup } from "./history.js";
+import { fromByteString, prefixEnd } from "../keys.js";
+import type { History } from "./history.js";
 import type { ItemMap } from "./item-map.js";
-import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
+import { ITEM_BYTES, rowOf, sizeOf, type Item, type Lookup, type UnknownRevision } from "./items.js";
 import type { Granted, Leases } from "./leases.js";
-import { prefixEnd } from "./ordered-map.js";
 import type { KeyEncoder } from "./stored-commands.js";
 import { decodedRevision, storedRowOf, type StoredRevision, type StoredRow } from "./stored-rows.js";
 

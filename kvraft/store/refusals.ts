@@ -1,7 +1,8 @@
 import type { ApplyContext } from "../../service/internal.js";
 import { Refused, type Refusal } from "../commands.js";
-import { offHeapBytesOf, type Item } from "./items.js";
-import { growthOf, type Keyspace } from "./keyspace.js";
+import { bytesOf, heapBytesOf, type Sized } from "./footprint.js";
+import type { Item } from "./items.js";
+import type { Keyspace } from "./keyspace.js";
 import type { StoredValue } from "./stored-value.js";
 
 /** The hard limit on a value's size. V8 cannot create or decode a string of more than 512 MiB. */
@@ -16,31 +17,24 @@ export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
 /**
  * Checks a write against the limits, and returns null if it is allowed. A write that grows nothing is allowed even above them.
  */
-export function refusalOf(
-  keys: Keyspace,
-  key: string,
-  item: Item | undefined,
-  next: Pick<Item, "value" | "bytes" | "lease">,
-  context: WriteContext,
-): Refusal | null {
+export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, context: WriteContext): Refusal | null {
   const { limits } = context;
   const maxBytes = Math.min(limits.valueBytes, MAX_VALUE_BYTES);
   if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
   if (item === undefined && keys.items.size >= limits.keys) return [Refused.keys, keys.items.size + 1, limits.keys];
-  const growth = growthOf(key, item, next, context.rules);
+  const growth = bytesOf(next, context.rules) - bytesOf(item, context.rules);
   if (growth > 0 && keys.bytesIn(context.rules) + growth > limits.stateBytes) {
     const wanted = (): number => keys.bytesIn(context.rules) + growth;
     if (!keys.hasCapacity(wanted, limits.stateBytes)) return [Refused.stateBytes, wanted(), limits.stateBytes];
   }
-  const offHeapGrowth = offHeapBytesOf(next.value, next.bytes) - (item ? offHeapBytesOf(item.value, item.bytes) : 0);
-  return heapRefusalOf(keys, growth - offHeapGrowth, context);
+  return heapRefusalOf(keys, heapBytesOf(next, context.rules) - heapBytesOf(item, context.rules), context);
 }
 
 /** Checks a growth of the state on V8's heap. Older clients know only one refusal for a full store, so it is that one. */
-export function heapRefusalOf(keys: Keyspace, growth: number, { limits }: WriteContext): Refusal | null {
+export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }: WriteContext): Refusal | null {
   const { heapBytes = Infinity } = limits;
-  if (growth <= 0 || keys.heapBytes + growth <= heapBytes) return null;
-  const wanted = (): number => keys.heapBytes + growth;
+  if (growth <= 0 || keys.heapBytesIn(rules) + growth <= heapBytes) return null;
+  const wanted = (): number => keys.heapBytesIn(rules) + growth;
   return keys.hasCapacity(wanted, heapBytes) ? null : [Refused.stateBytes, wanted(), heapBytes];
 }
 

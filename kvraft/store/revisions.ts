@@ -5,7 +5,7 @@ import type { Changeset } from "./changeset.js";
 import { OpKind, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
 import { fromByteString } from "../keys.js";
 import type { Fanout } from "./fanout.js";
-import { pastOf } from "./history.js";
+import { pastOf } from "./change-log.js";
 import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
 import { storedRowOf, type StoredRow } from "./stored-rows.js";
 

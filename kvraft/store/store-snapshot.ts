@@ -1,17 +1,21 @@
 // The store's snapshot format: a header chunk, followed by chunks of leases, items and history. Each of those is a flat array
 // that starts with its `ChunkKind` and continues with rows of a fixed number of cells. A key is stored as text if it is valid
-// UTF-8, and otherwise as bytes.
+// UTF-8, and otherwise as bytes. From cluster version 4 on, a chunk may instead hold a page of records (tree/saved-pages.ts), which
+// is much faster to write and to load. A shard always moves as rows, because its target may run an earlier release.
 
 import { decode, encodeBriefly, InvariantError, runToEnd } from "../../runtime/index.js";
 import { SINCE, supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import { decodeUtf8, isAscii, toVersion1Key, utf8Of } from "../keys.js";
-import { History, pastOf, type Past } from "./history.js";
+import { pastOf, type Past } from "./change-log.js";
+import { History } from "./history.js";
 import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 import { spareBytes, type Retention } from "./retention.js";
 import { fromStored, toStored } from "./stored-value.js";
+import { damagedPage } from "./tree/records.js";
+import { savedPages } from "./tree/saved-pages.js";
 import type { CohortRow } from "./wall-deadlines.js";
 
 /**
@@ -44,7 +48,7 @@ export function headerOf(keys: Keyspace, revision: number, oldest: number, clust
   return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
 }
 
-/** The tag at the start of each chunk after the header. In the last two, of cluster version 2, each row ends with a base. */
+/** The tag at the start of each chunk after the header. The "based" rows, of cluster version 2, end with a base. */
 export const ChunkKind = {
   items: -1,
   history: -2,
@@ -52,6 +56,8 @@ export const ChunkKind = {
   timedLeases: -4,
   basedItems: -5,
   basedHistory: -6,
+  itemPage: -7,
+  ttlPage: -8,
 } as const;
 
 /** The target size of a chunk. A single large item can exceed it. */
@@ -106,21 +112,57 @@ export function* encodeChunks(
   history: Iterable<Past>,
 ): Generator<Uint8Array> {
   yield encodeBriefly(header);
-  // Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode.
   const isNew = header.length > 4;
-  if (isNew) yield* pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
-  else yield* pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
-  const withBase = (cells: Cell[], item: Item | null): Cell[] => {
-    if (isNew) cells.push(item?.base ?? 0);
-    return cells;
-  };
-  yield* pack(isNew ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
-    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item), costOf(item)],
+  yield* leaseRows(leases, isNew);
+  yield* itemRows(items, isNew);
+  yield* historyRows(history, isNew);
+}
+
+/** Like `encodeChunks`, with pages. It captures the keys at the time of the call, which must have no garbage. */
+export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Iterable<Past>): Generator<Uint8Array> {
+  const { leases } = keys;
+  const ttlLeaves = leases.ttls.leaves();
+  const otherLeases = ttlLeaves === null ? leases.snapshot() : leases.rowsOf(leases.objects.slice());
+  const itemLeaves = keys.items.copy().all.leaves();
+  return (function* () {
+    yield encodeBriefly(header);
+    yield* leaseRows(otherLeases);
+    for (const { records, objects } of savedPages(ttlLeaves ?? [], CHUNK_BYTES)) {
+      yield encodeBriefly([ChunkKind.ttlPage, records]);
+      yield* leaseRows(leases.rowsOf(objects.map((record) => leases.ttls.leaseOf(record))));
+    }
+    for (const { records, objects } of savedPages(itemLeaves, CHUNK_BYTES)) {
+      yield encodeBriefly([ChunkKind.itemPage, records]);
+      yield* itemRows(objects);
+    }
+    yield* historyRows(history);
+  })();
+}
+
+// Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode. `isNew` chooses the rows of
+// cluster version 2.
+
+function leaseRows(leases: Iterable<TimedLeaseRow>, isNew = true): Generator<Uint8Array> {
+  if (isNew) return pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
+  return pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
+}
+
+function itemRows(items: Iterable<Item | null>, isNew = true): Generator<Uint8Array> {
+  return pack(isNew ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
+    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item, isNew), costOf(item)],
   );
-  yield* pack(isNew ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
-    withBase(pastCellsOf(past), past.before),
+}
+
+function historyRows(history: Iterable<Past>, isNew = true): Generator<Uint8Array> {
+  return pack(isNew ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
+    withBase(pastCellsOf(past), past.before, isNew),
     past.bytes,
   ]);
+}
+
+function withBase(cells: Cell[], item: Item | null, isNew: boolean): Cell[] {
+  if (isNew) cells.push(item?.base ?? 0);
+  return cells;
 }
 
 function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
@@ -168,7 +210,8 @@ export class RestoredState {
    * transaction; only a key's first row holds its state before the revision.
    */
   #seen = { revision: 0, keys: new Set<string>() };
-  #unchecked: Granted[] | undefined;
+  #unchecked: Iterator<Granted, void> | undefined;
+  #hasTtlPages = false;
 
   add(bytes: Uint8Array): void {
     const { clusterVersion, keyspace } = this;
@@ -193,6 +236,13 @@ export class RestoredState {
       case ChunkKind.basedItems:
         for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) keyspace.add(itemOf(row));
         return;
+      case ChunkKind.ttlPage:
+        this.#expectPages();
+        this.#hasTtlPages = true;
+        return keyspace.leases.ttls.restorePage(chunk[1]);
+      case ChunkKind.itemPage:
+        this.#expectPages();
+        return keyspace.addPage(chunk[1], this.#hasTtlPages);
       case ChunkKind.history:
       case ChunkKind.basedHistory:
         for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) this.#addPast(pastIn(row));
@@ -202,6 +252,11 @@ export class RestoredState {
           `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
         );
     }
+  }
+
+  #expectPages(): void {
+    if (!this.keyspace.isUpgraded) throw damagedPage("the snapshot's header is missing or too old for it");
+    this.clusterVersion = SINCE.packedPages;
   }
 
   #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
@@ -228,7 +283,7 @@ export class RestoredState {
   get #maxHistoryBytes(): number {
     const { history, keyspace, retention } = this;
     if (retention === undefined) return Infinity;
-    const keys = { bytes: keyspace.bytesIn(this.clusterVersion), heapBytes: keyspace.heapBytes };
+    const keys = { bytes: keyspace.bytesIn(SINCE.packedPages), heapBytes: keyspace.heapBytesIn(SINCE.packedPages) };
     return retention.historyBytes + spareBytes(retention, keys, history);
   }
 
@@ -239,8 +294,13 @@ export class RestoredState {
   finish(): boolean {
     const { leases } = this.keyspace;
     if (!supports(this.clusterVersion, "leaseClock")) return false;
-    const unchecked = (this.#unchecked ??= leases.list());
-    for (const lease of unchecked.splice(-SLICE_LEASES)) if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
-    return unchecked.length > 0;
+    // Pages are saved only while there is no garbage.
+    this.#unchecked ??= this.#hasTtlPages ? [].values() : leases.each();
+    for (let left = SLICE_LEASES; left > 0; left--) {
+      const lease = this.#unchecked.next().value;
+      if (lease === undefined) return false;
+      if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
+    }
+    return true;
   }
 }

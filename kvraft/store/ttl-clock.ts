@@ -23,6 +23,11 @@ export function ttlStartOf({ startMs }: Epoch): number | undefined {
   return startMs <= ORIGIN ? ORIGIN - startMs : undefined;
 }
 
+/** The inverse of `ttlStartOf`. */
+export function ttlEpochAt(clockMs: number): Epoch {
+  return { startMs: ORIGIN - clockMs };
+}
+
 /** The TTL clock in a snapshot's header. */
 export type SavedTtlClock = readonly [ms: number, wallMs: number, deadlines?: readonly CohortRow[]];
 
@@ -34,8 +39,6 @@ export class TtlClock {
   leases = 0;
   /** The epoch of the TTLs that the current command sets, or undefined if they count by the lease clock. */
   epoch: Epoch | undefined;
-  /** The writes of one millisecond share their epoch. */
-  #last: Epoch = { startMs: ORIGIN };
   /** The offset of the current command's stamp. */
   #offsetMs = Infinity;
   /** Undefined until the first stamp of cluster version 4. */
@@ -51,8 +54,7 @@ export class TtlClock {
     const [, clockMs, wallMs] = stamp;
     if (hasDeadlines) this.#deadlines ??= this.#deriveDeadlines();
     this.#offsetMs = offsetOf(clockMs, wallMs);
-    if (this.#last.startMs !== ORIGIN - clockMs) this.#last = { startMs: ORIGIN - clockMs };
-    this.epoch = this.#last;
+    this.epoch = ttlEpochAt(clockMs);
     // Under backpressure, a checkpoint can overtake a write with an older stamp.
     if (clockMs < this.ms) return;
     this.ms = clockMs;
@@ -82,7 +84,19 @@ export class TtlClock {
 
   /** See `WallDeadlines.extraMs`. */
   extraMs(startMs: number, confirmed?: ConfirmedTime): number {
-    return (this.#deadlines ?? this.#deriveDeadlines()).extraMs(startMs, confirmed);
+    return this.#deadlinesFor(confirmed)?.extraMs(startMs, confirmed) ?? 0;
+  }
+
+  /** Whether `extraMs` is above 0 for any start. */
+  hasExtra(confirmed?: ConfirmedTime): boolean {
+    return this.#deadlinesFor(confirmed)?.hasExtra(confirmed) === true;
+  }
+
+  /** Derived deadlines gain downtime only from a count since the last stamp, so most calls need not derive them. */
+  #deadlinesFor(confirmed: ConfirmedTime | undefined): WallDeadlines | undefined {
+    if (this.#deadlines !== undefined || confirmed === undefined) return this.#deadlines;
+    const [, upToMs] = confirmed;
+    return this.ms > upToMs ? undefined : this.#deriveDeadlines();
   }
 
   save(): SavedTtlClock {

@@ -69,6 +69,10 @@ export class WallDeadlines {
     return cohort === undefined || startMs > cohort.toMs ? 0 : extraOf(cohort, confirmed);
   }
 
+  hasExtra(confirmed?: ConfirmedTime): boolean {
+    return this.#cohorts.some((cohort) => extraOf(cohort, confirmed) > 0);
+  }
+
   /** Returns the downtime that all running TTLs have yet to count, if the wall clock has reached `earliestMs` at `clockMs`. */
   commonDowntimeMs(clockMs: number, earliestMs: number): number {
     const downtimes = this.#cohorts

@@ -28,10 +28,12 @@ import type { Int64 } from "../etcd-commands.js";
 import { stampOf } from "../stamps.js";
 import { removalOf, type Step } from "./changeset.js";
 import { applyEtcd, applyEtcdPut, isEtcdPut, type EtcdPut, type EtcdTarget } from "./etcd/writes.js";
-import { pastOf } from "./history.js";
-import type { VisibleItems } from "./item-map.js";
-import { copyOf, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
-import { MAX_EAGER_DELETES, maxGrowthOf, type Keyspace } from "./keyspace.js";
+import { pastOf } from "./change-log.js";
+import type { RemovedItems } from "./item-map.js";
+import { isShort } from "./item-record.js";
+import { ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
+import { maxGrowthOf } from "./footprint.js";
+import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
 import { boundsOf } from "./reads.js";
 import { heapRefusalOf, MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
@@ -309,7 +311,7 @@ export class Writer {
       return 1;
     }
     const lease = this.leases.take(id) as Granted;
-    for (const { key } of lease.list?.from() ?? lease.items) {
+    for (const key of lease.keysFrom("")) {
       // Some of the lease's keys may already be deleted and awaiting garbage collection.
       const item = this.#keys.items.get(key);
       if (item?.lease === id) this.#delete(item, this.#next(), context);
@@ -318,7 +320,7 @@ export class Writer {
     return 1;
   }
 
-  #deleteLazily(removed: VisibleItems): void {
+  #deleteLazily(removed: RemovedItems): void {
     this.#next();
     this.#steps.push(removalOf(removed));
     this.#listener.onGarbage();
@@ -354,11 +356,12 @@ export class Writer {
     const { leases } = keys;
     if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
     leases.grant(lease, ttlMs, true, isRenewed);
-    const result = this.#put(key, keys.items.get(key), value, context, lease);
+    const item = keys.items.get(key);
+    const result = this.#put(key, item, value, context, lease);
     if (typeof result !== "number") leases.take(lease);
     if (typeof result !== "number") return result;
     // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
-    if (supports(context.rules, "leaseClock")) keys.attach(keys.items.get(key) as Item);
+    if (item?.lease === lease && supports(context.rules, "leaseClock")) keys.attach(keys.items.get(key) as Item);
     return result;
   }
 
@@ -371,12 +374,13 @@ export class Writer {
   ): number | Refusal {
     chargeBytes(value.length);
     const bytes = sizeOf(value);
-    const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, context);
+    const refusal = refusalOf(this.#keys, item, { key, value, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    // A touch writes the value that is stored already, which needs no copy.
-    const own = value === item?.value ? item.value : toStored(value, bytes);
+    // A page copies a short value itself, and a touch writes the value that is stored already.
+    const own =
+      (isShort(key, bytes) && this.#keys.isUpgraded) || value === item?.value ? value : toStored(value, bytes);
     const revision = this.#next();
-    this.#steps.push(pastOf(revision, key, item === undefined ? null : copyOf(item)));
+    this.#steps.push(pastOf(revision, key, item ?? null));
     if (item !== undefined) return this.#change(item, own, bytes, context, lease);
     const version = this.#keys.deletedVersion + 1;
     const modified = context.rules === 0 ? 0 : revision;
@@ -395,22 +399,24 @@ export class Writer {
     if (bytes > MAX_VALUE_BYTES)
       return [Refused.valueBytes, bytes, Math.min(context.limits.valueBytes, MAX_VALUE_BYTES)];
     const joined = appended(value, text, bytes);
-    const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, context);
+    const refusal = refusalOf(this.#keys, item, { key, value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
     // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
     const isBrief = supports(context.rules, "boundedWork") && !this.leases.isInTransaction;
     const revision = this.#next();
     this.#steps.push(
-      isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),
+      isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, item),
     );
     return this.#change(item, joined, bytes, context, lease);
   }
 
   #change(item: Item, value: StoredValue, bytes: number, context: WriteContext, lease: Int64): number {
-    const own = this.#keys.change(item, value, bytes, lease);
+    const { key, base, created } = item;
+    const version = item.version + 1;
     // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores none.
-    own.modified = context.rules === 0 ? 0 : this.#revision;
-    return own.version;
+    const modified = context.rules === 0 ? 0 : this.#revision;
+    this.#keys.change(item, { key, value, bytes, version, base, created, modified, lease });
+    return version;
   }
 
   /** Returns the revision for a change. All changes of one command share a revision. */

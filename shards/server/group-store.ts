@@ -33,6 +33,8 @@ export class GroupStore extends KvStore {
   onRecall: ((index: number, revisions: Revisions) => void) | undefined;
   readonly usage = new Usage();
   readonly #slots = new Map<number, Slot>();
+  /** The cluster version that the stores of the shards know. */
+  #shardsVersion: number | undefined;
   readonly #newStore: () => KvStore;
   readonly #shardOf: ShardOf;
 
@@ -90,6 +92,19 @@ export class GroupStore extends KvStore {
     return minVersionOfShardCommand(op as ShardCommand) || super.minRules(op as WriteOp);
   }
 
+  override onRules(clusterVersion: number): void {
+    super.onRules(clusterVersion);
+    this.#passOn(clusterVersion);
+  }
+
+  /** A store counts its bytes by the cluster version, so all replicas must tell their shards of a new one at the same entry. */
+  #passOn(clusterVersion: number): void {
+    if (clusterVersion === this.#shardsVersion) return;
+    this.#shardsVersion = clusterVersion;
+    for (const { store } of this.#slots.values()) store?.onRules(clusterVersion);
+    this.usage.refresh();
+  }
+
   override [Internal.isQuick](op: WriteOp): boolean {
     // Every write comes here twice, and V8 has no inline cache for `super[key]`.
     return !this.isSharded && KvStore.prototype[Internal.isQuick].call(this, op);
@@ -100,6 +115,7 @@ export class GroupStore extends KvStore {
     context: WriteContext,
   ): Steps<WriteResult> {
     if (op[0] < ShardKind.routed && !this.isSharded) return super[Internal.applyInSteps](op as WriteOp, context);
+    this.#passOn(context.rules);
     // The base class declares only the results of plain writes.
     if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as Steps<WriteResult>;
     if (isRepairCommand(op)) return this.#applyRepair(op) as Steps<never>;
@@ -282,6 +298,7 @@ export class GroupStore extends KvStore {
   #storeOf(restored: RestoredState): KvStore {
     const store = this.#newStore();
     store[Internal.adopt](restored);
+    if (this.#shardsVersion !== undefined) store.onRules(this.#shardsVersion);
     return store;
   }
 
@@ -302,6 +319,7 @@ export class GroupStore extends KvStore {
   protected override [Internal.beginRestore](): RestoredState {
     for (const { store } of this.#slots.values()) if (store !== undefined) this.usage.delete(store);
     this.#slots.clear();
+    this.#shardsVersion = undefined;
     this.onSlots?.();
     return new RestoredGroup();
   }

@@ -9,6 +9,7 @@ import { watchService } from "../../etcd/watch/index.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 import { buffersOf } from "../../server/backup/capture.js";
 import { Memory } from "../../transport/memory.js";
+import { corruptItem } from "../harness/corrupt-item.js";
 import { range, RecordedStream, restrictedCall } from "../harness/sim/etcd-requests.js";
 import { callOf, etcdStory } from "../harness/sim/etcd-story.js";
 
@@ -183,7 +184,7 @@ test(
     await node.grant(26, 27);
     const { leader } = await node.campaign({ name: "e", lease: 26, value: "right" }, call);
     const waiter = tracked(node.campaign({ name: "e", lease: 27, value: "next" }, call));
-    wrong.store.view.items.get("e/1a")!.value = "wrong";
+    corruptItem(wrong.store, "e/1a", { value: "wrong" });
     const seen: unknown[] = [];
     const out = {
       send: ({ kv }) => seen.push(kv.value) > 0,

@@ -4,7 +4,7 @@ import { isWriteOp } from "../../kvraft/command-checks.js";
 import { touchedByWrite } from "../../kvraft/command-table.js";
 import { MAX_TRANSACTION_RANGES, RANGE } from "../../kvraft/commands.js";
 import { OpKind, type RangeCondition, type WriteOp } from "../../kvraft/index.js";
-import { SortedList } from "../../kvraft/store/ordered-map.js";
+import { SortedList } from "../../kvraft/store/tree/sorted-list.js";
 
 test("checking a range again reads only the blocks that have changed", () => {
   const list = new SortedList<{ key: string; modified: number }>();

@@ -9,6 +9,7 @@ import { shell } from "../../runtime/index.js";
 import { connect, openStore, startNode } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";
+import { corruptItem } from "../harness/corrupt-item.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
@@ -120,7 +121,7 @@ test("a conflict: the operator sees the key that differs, and keeps one replica"
   await client.clerk.put("other", "the same");
   await until(WAIT_MS, "all nodes have the keys", async () => (await client.verify()).isIntact);
   for (const node of running.slice(0, 2))
-    node.groupOf("kv").kv!.store.view.items.get("account")!.value = `bad ${node.id}`;
+    corruptItem(node.groupOf("kv").kv!.store, "account", { value: `bad ${node.id}` });
   expect(await run(verify, Exit.no)).toContain("choose a replica");
   expect(await run("npx kvraft status")).toContain("group kv: the replicas differ");
 

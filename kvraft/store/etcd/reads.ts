@@ -16,10 +16,10 @@ import type {
   RangeStep,
   StepResult,
 } from "../../etcd-commands.js";
-import type { Past } from "../history.js";
+import { PastChanges } from "../change-log.js";
 import type { VisibleItems } from "../item-map.js";
 import type { Item } from "../items.js";
-import { SortedList } from "../ordered-map.js";
+import { SortedList } from "../tree/sorted-list.js";
 import type { StoreView } from "../reads.js";
 import { beforeAppend } from "../stored-value.js";
 import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
@@ -31,6 +31,8 @@ const SCAN_WORK = 1 / 8;
 const SCAN_LUMP = 2048;
 /** One read copies at most this many keys into rows, which spares a small read the snapshot. */
 export const MAX_COPIED_ROWS = 128;
+
+const NO_CHANGES = new PastChanges();
 
 /** The store's own items, which no later write changes. */
 export interface FoundItems {
@@ -48,7 +50,7 @@ interface Source {
   /** The oldest revision that can be read. */
   readonly oldest: number;
   /** The changes after the oldest revision that the transaction reads. */
-  readonly changes: readonly Past[];
+  readonly changes: PastChanges;
   /** The number of keys that the read has found so far. */
   found: number;
 }
@@ -71,14 +73,12 @@ export function* readTxn(
         : min,
     revision,
   );
-  const changes = first < revision ? history.after(first) : [];
+  const changes = first < revision ? history.after(first) : NO_CHANGES;
   const source = { keys: keysOf(items), revision, oldest, changes, found: 0 };
   budget?.spend(source.changes.length * SCAN_WORK);
   const quick = isSurelyLarge(items, txn) ? undefined : slice(run(source, txn), budget);
-  if (quick !== undefined && source.found <= MAX_COPIED_ROWS) return quick;
-  // From here on, a write copies an item before it changes it.
-  const snapshot = items.copy(revision);
   if (quick !== undefined) return quick;
+  const snapshot = items.copy();
   for (const work = run({ ...source, keys: keysOf(snapshot), found: 0 }, txn); ;) {
     yield;
     const result = slice(work);
@@ -181,8 +181,10 @@ function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, 
   let count = keys.countIn(from, to);
   for (let i = 0; i < changes.length; i++) {
     if (i % SCAN_LUMP === SCAN_LUMP - 1) yield SCAN_LUMP * SCAN_WORK;
-    const { key, before, appendedAt, revision: changedAt } = changes[i] as Past;
-    if (changedAt <= revision || key < from || (to !== "" && key >= to)) continue;
+    const key = changes.keyAt(i);
+    if (key < from || (to !== "" && key >= to)) continue;
+    const { before, appendedAt, revision: changedAt } = changes.at(i);
+    if (changedAt <= revision) continue;
     const known = byKey.get(key);
     if (known === undefined) {
       const changed: Changed = { key, modified: 0, item: before, length: appendedAt };

@@ -25,7 +25,8 @@ import {
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../../etcd-commands.js";
 import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../../etcd-commands.js";
 import { sizeOf, type Item } from "../items.js";
-import { MAX_EAGER_DELETES, maxGrowthOf, type Keyspace } from "../keyspace.js";
+import { maxGrowthOf } from "../footprint.js";
+import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
 import type { WriteContext } from "../refusals.js";
 import { fromStored, type StoredValue } from "../stored-value.js";
 import { boundsOfRange, choosePath, etcdRowOf, readRange, type Keys, type Work } from "./ranges.js";

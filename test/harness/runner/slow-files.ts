@@ -30,7 +30,7 @@ const SLOW = {
     "watch-ahead",
   ],
   paxos: ["registers-tcp"],
-  properties: ["engines", "frames", "ordered-map", "store", "wal"],
+  properties: ["engines", "frames", "sorted-list", "store", "wal"],
   security: [
     "audit-walk",
     "fairness",

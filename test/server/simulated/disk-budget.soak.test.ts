@@ -9,6 +9,7 @@ import { GroupSpace } from "../../../server/space/group-space.js";
 import { CLUSTER_VERSION } from "../../../service/versions.js";
 import { describeStep, ShardKind } from "../../../shards/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { corruptItem } from "../../harness/corrupt-item.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { fillUp, limit, putUntilRefused, untilAll, VALUE } from "./full-disk.shared.js";
 
@@ -41,7 +42,7 @@ async function begin(net: NodeCluster) {
 }
 
 function diverge(net: NodeCluster): void {
-  net.node(1).groupOf("kv").kv!.store.view.items.get("key/0")!.value = "wrong";
+  corruptItem(net.node(1).groupOf("kv").kv!.store, "key/0", { value: "wrong" });
 }
 
 async function restart(net: NodeCluster): Promise<void> {

@@ -7,6 +7,7 @@ import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { notReady } from "../../../server/protocol/status.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { CLUSTER_VERSION } from "../../../service/versions.js";
+import { corruptItem } from "../../harness/corrupt-item.js";
 import { kvOf, listener, withNodes } from "../../harness/sim/node-story.js";
 import { Pool } from "../../harness/sim/pool.js";
 
@@ -14,7 +15,7 @@ const RIGHT = "balance=1000";
 
 /** Changes a value in the memory of one node, as a bad memory cell would. */
 function corrupt(net: NodeCluster, id: number, value = "balance=9000"): void {
-  net.node(id).groupOf("kv").kv!.store.view.items.get("account")!.value = value;
+  corruptItem(net.node(id).groupOf("kv").kv!.store, "account", { value });
 }
 
 const valueOn = (net: NodeCluster, id: number) => net.node(id).groupOf("kv").kv!.store.query("account")?.[0];

@@ -8,6 +8,7 @@ import type { EngineName } from "../../../server/config/settings.js";
 import { withWrite, type StoredSnapshot, type StoredState } from "../../../storage/index.js";
 import type { NodeCluster, NodeSettings } from "../../../tools/sweep/nodes/index.js";
 import { CLUSTER_VERSION } from "../../../service/versions.js";
+import { corruptItem } from "../../harness/corrupt-item.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 import { track } from "../../harness/waiting.js";
 
@@ -239,7 +240,7 @@ export function testLargeLogs(engine: EngineName): void {
       await writeAll(clerk, "a");
       await snapshot(net, 2);
       await net.until(() => net.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
-      net.node(2).groupOf("kv").kv!.store.view.items.get("key7")!.value = "wrong";
+      corruptItem(net.node(2).groupOf("kv").kv!.store, "key7", { value: "wrong" });
       const { disk } = net.machine(2);
       const hasTemporary = () => disk.names("/data/node-2/kv").some((name) => /^snapshot.*tmp$/.test(name));
       const verified = client.verify();

@@ -7,6 +7,7 @@ import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { isShardCommand, RepairKind, ShardKind } from "../../../shards/protocol.js";
 import { resumingScan } from "../../../tools/cli/survey/reading.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { corruptItem } from "../../harness/corrupt-item.js";
 import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 const KEY = "bank/account";
@@ -18,7 +19,7 @@ const slotOn = (net: NodeCluster, id: number) => groupOn(net, id).slots.get(0);
 const rebuilds = (net: NodeCluster) => WEST.map((id) => kvOf(net, id).rebuilds);
 
 function corrupt(net: NodeCluster, id: number, value = "9000"): void {
-  (slotOn(net, id)?.store ?? groupOn(net, id)).view.items.get(KEY)!.value = value;
+  corruptItem(slotOn(net, id)?.store ?? groupOn(net, id), KEY, { value });
 }
 
 /** Reads in the background, and keeps the last item and the code of the error. */
@@ -96,7 +97,7 @@ describe.each([false, true])("a recall (sharded: %s)", (isSharded) => {
     "ends the reads of a leader whose revision has run ahead",
     story(isSharded, async ({ net, clerk, fill, repair, sleep }) => {
       await fill("bank/z");
-      (slotOn(net, 1)?.store ?? groupOn(net, 1)).view.items.get(KEY)!.version = 77;
+      corruptItem(slotOn(net, 1)?.store ?? groupOn(net, 1), KEY, { version: 77 });
       // The condition holds on the leader alone.
       expect((await clerk.putIf(KEY, "9000", 77)).ok).toBe(true);
       const follow = consume(clerk.follow("bank/"));

@@ -45,6 +45,14 @@ export class Buffer extends Uint8Array<ArrayBuffer> {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.subarray(start, end));
   }
 
+  latin1Slice(start: number, end: number): string {
+    return this.toString("latin1", start, end);
+  }
+
+  utf8Write(text: string, offset: number): number {
+    return new TextEncoder().encodeInto(text, this.subarray(offset)).written;
+  }
+
   override toString(encoding = "utf8", start = 0, end = this.length): string {
     if (encoding === "utf8") return this.utf8Slice(start, end);
     return Array.from(this.subarray(start, end), (byte) => String.fromCharCode(byte)).join("");

@@ -1,0 +1,71 @@
+import type { Granted } from "../store/leases.js";
+
+/** An indexed binary min-heap of leases by deadline. Each lease knows its position, so it can be moved or removed in O(log n). */
+export class DeadlineHeap {
+  readonly #leases: Granted[] = [];
+  readonly #times: number[] = [];
+
+  /** The earliest deadline; Infinity if there is none. */
+  get next(): number {
+    return this.#times[0] ?? Infinity;
+  }
+
+  /** Returns the earliest deadline of the leases that pass `test`, at or below `slot`. It visits only the earlier ones. */
+  nextOf(test: (lease: Granted) => boolean, slot = 0): number {
+    const lease = this.#leases[slot];
+    if (lease === undefined) return Infinity;
+    if (test(lease)) return this.#times[slot] as number;
+    return Math.min(this.nextOf(test, 2 * slot + 1), this.nextOf(test, 2 * slot + 2));
+  }
+
+  get first(): Granted | undefined {
+    return this.#leases[0];
+  }
+
+  /** Whether the lease is in this heap. Its `heapIndex` alone cannot tell, because it may be left from an earlier term's heap. */
+  has(lease: Granted): boolean {
+    return lease.heapIndex >= 0 && this.#leases[lease.heapIndex] === lease;
+  }
+
+  get(lease: Granted): number | undefined {
+    return this.has(lease) ? this.#times[lease.heapIndex] : undefined;
+  }
+
+  set(lease: Granted, time: number): void {
+    if (!this.has(lease)) {
+      lease.heapIndex = this.#leases.push(lease) - 1;
+      this.#times.push(time);
+    }
+    this.#sift(lease.heapIndex, lease, time);
+  }
+
+  delete(lease: Granted): void {
+    if (!this.has(lease)) return;
+    const last = this.#leases.pop() as Granted;
+    const time = this.#times.pop() as number;
+    if (last !== lease) this.#sift(lease.heapIndex, last, time);
+    lease.heapIndex = -1;
+  }
+
+  /** Sifts a lease up or down the heap from the vacant slot `start`, and stores it where its deadline belongs. */
+  #sift(start: number, lease: Granted, time: number): void {
+    const times = this.#times;
+    let hole = start;
+    while (hole > 0 && (times[(hole - 1) >> 1] as number) > time) hole = this.#fill(hole, (hole - 1) >> 1);
+    for (let child = 2 * hole + 1; child < times.length; child = 2 * hole + 1) {
+      if (child + 1 < times.length && (times[child + 1] as number) < (times[child] as number)) child++;
+      if ((times[child] as number) >= time) break;
+      hole = this.#fill(hole, child);
+    }
+    this.#leases[hole] = lease;
+    times[hole] = time;
+    lease.heapIndex = hole;
+  }
+
+  /** Moves the heap entry at `from` into the vacant slot `hole`, and returns the slot that is vacant now. */
+  #fill(hole: number, from: number): number {
+    (this.#leases[hole] = this.#leases[from] as Granted).heapIndex = hole;
+    this.#times[hole] = this.#times[from] as number;
+    return from;
+  }
+}

@@ -1,0 +1,188 @@
+// The changes of the history by position. They lie in segments, each of which becomes a byte page once all its changes are there.
+
+import { ChunkedArray } from "../../runtime/index.js";
+import { utf16LengthOf } from "../keys.js";
+import { ITEM_RECORD } from "./item-record.js";
+import { costOf, offHeapBytesOf, surchargeOf, type Item } from "./items.js";
+import { Packer, Page } from "./tree/page.js";
+import { allocate, reader, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
+
+/** A key as it was just before a revision changed it. A revision has one for each key that it changed. */
+export interface Past {
+  readonly revision: number;
+  readonly key: string;
+  /** The previous item, or null if the key was absent. */
+  readonly before: Item | null;
+  /** If the change was an append, the old text's length, which is stored instead of the text (`before.value` is empty). Else -1. */
+  readonly appendedAt: number;
+  /** The estimated memory of this record. */
+  readonly bytes: number;
+}
+
+const PAST_BYTES = 100;
+
+export function pastOf(revision: number, key: string, before: Item | null, appendedAt = -1): Past {
+  // Cluster version 1 counts the UTF-16 length of the key, and so decides which changes its snapshots hold.
+  if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
+  const valueBytes = appendedAt < 0 ? surchargeOf(before.value, before.bytes) : -before.bytes;
+  return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
+}
+
+/** What compaction needs to know of a change. It is cheaper to read than the change. */
+export interface Summary {
+  readonly revision: number;
+  readonly bytes: number;
+  /** The part of `bytes` that takes no room on V8's heap even when a reader has decoded the change. */
+  readonly offHeapBytes: number;
+}
+
+export function summaryOf({ revision, bytes, before, appendedAt }: Past): Summary {
+  const offHeapBytes = before === null || appendedAt >= 0 ? 0 : offHeapBytesOf(before.value, before.bytes);
+  return { revision, bytes, offHeapBytes };
+}
+
+function readSummary(input: RecordReader): Summary {
+  return { revision: input.number(), bytes: input.number(), offHeapBytes: input.number() };
+}
+
+const PAST_RECORD: RecordFormat<Past> = {
+  fits: ({ before, appendedAt }: Past): boolean => before === null || appendedAt >= 0 || ITEM_RECORD.fits(before),
+  write(past: Past, output: RecordWriter): void {
+    const { revision, bytes, offHeapBytes } = summaryOf(past);
+    output.number(revision);
+    output.number(bytes);
+    output.number(offHeapBytes);
+    if (past.before === null) return;
+    output.number(past.appendedAt + 1);
+    output.number(past.before.bytes);
+    ITEM_RECORD.write(past.before, output);
+  },
+  read(key: string, input: RecordReader): Past {
+    const { revision, bytes } = readSummary(input);
+    if (input.bytesLeft === 0) return { revision, key, before: null, appendedAt: -1, bytes };
+    const appendedAt = input.number() - 1;
+    const valueBytes = input.number();
+    const item = ITEM_RECORD.read(key, input);
+    return { revision, key, before: appendedAt < 0 ? item : { ...item, bytes: valueBytes }, appendedAt, bytes };
+  },
+};
+
+const SEGMENT_CHANGES = 128;
+/** Takes the place of a dropped change, so that a long value is freed before the rest of its segment. */
+const DROPPED = pastOf(0, "", null);
+
+const segmentOf = (position: number): number => Math.floor(position / SEGMENT_CHANGES);
+
+/** Consecutive changes, which no later write affects. Each read decodes one. */
+export class PastChanges implements Iterable<Past> {
+  readonly length: number;
+  readonly #segments: readonly Page<Past>[];
+  /** The index of the first change in the first segment. */
+  readonly #start: number;
+
+  constructor(segments: readonly Page<Past>[] = [], start = 0, length = 0) {
+    this.#segments = segments;
+    this.#start = start;
+    this.length = length;
+  }
+
+  at(index: number): Past {
+    const position = this.#start + index;
+    return (this.#segments[segmentOf(position)] as Page<Past>).itemAt(position % SEGMENT_CHANGES, PAST_RECORD);
+  }
+
+  keyAt(index: number): string {
+    const position = this.#start + index;
+    return (this.#segments[segmentOf(position)] as Page<Past>).keyAt(position % SEGMENT_CHANGES);
+  }
+
+  slice(start: number): PastChanges {
+    return new PastChanges(this.#segments, this.#start + start, this.length - start);
+  }
+
+  *[Symbol.iterator](): Generator<Past> {
+    for (let index = 0; index < this.length; index++) yield this.at(index);
+  }
+}
+
+export class ChangeLog {
+  /** The changes up to and including this position have been dropped. */
+  base = 0;
+  /** The highest position that is set or reserved, or `base` if there is none. */
+  last = 0;
+  readonly #segments = new ChunkedArray<Page<Past>>(-1);
+  /** The only segment that no `PastChanges` shares, and whose slots may therefore be overwritten. */
+  #unshared: Page<Past> | undefined;
+
+  /** Whether a position has its change. A reserved one has none until it is set. */
+  has(position: number): boolean {
+    return this.#segments.at(segmentOf(position))?.slots[position % SEGMENT_CHANGES] !== undefined;
+  }
+
+  at(position: number): Past {
+    return this.#segmentAt(position).itemAt(position % SEGMENT_CHANGES, PAST_RECORD);
+  }
+
+  keyAt(position: number): string {
+    return this.#segmentAt(position).keyAt(position % SEGMENT_CHANGES);
+  }
+
+  summaryAt(position: number): Summary {
+    const { slots, bytes } = this.#segmentAt(position);
+    const slot = slots[position % SEGMENT_CHANGES] as number | Past;
+    return typeof slot === "number" ? readSummary(reader.open(bytes, slot)) : summaryOf(slot);
+  }
+
+  /** Sets a position that has no change yet. */
+  set(position: number, past: Past): void {
+    this.last = Math.max(this.last, position);
+    const number = segmentOf(position);
+    if (this.#segments.at(number) === undefined) this.#segments.set(number, new Page());
+    const segment = this.#segmentAt(position);
+    const slots: (Past | number | undefined)[] = segment.slots;
+    slots[position % SEGMENT_CHANGES] = past;
+    if (slots.length === SEGMENT_CHANGES && !slots.includes(undefined)) this.#segments.set(number, packed(segment));
+  }
+
+  replace(position: number, past: Past): void {
+    let segment = this.#segmentAt(position);
+    if (segment !== this.#unshared) {
+      segment = this.#unshared = new Page(segment.slots.slice(), segment.bytes);
+      this.#segments.set(segmentOf(position), segment);
+    }
+    segment.slots[position % SEGMENT_CHANGES] = past;
+  }
+
+  dropFirst(): void {
+    const position = ++this.base;
+    const index = position % SEGMENT_CHANGES;
+    if (index === SEGMENT_CHANGES - 1) {
+      this.#segments.drop(segmentOf(position));
+      this.#unshared = undefined;
+    } else if (typeof this.#segmentAt(position).slots[index] !== "number") this.replace(position, DROPPED);
+  }
+
+  clear(): void {
+    this.base = this.last;
+    this.#segments.clear(segmentOf(this.last + 1) - 1);
+    this.#unshared = undefined;
+  }
+
+  /** Returns the changes from `position` on, all of which must be set. */
+  from(position: number): PastChanges {
+    this.#unshared = undefined;
+    const segments = this.#segments.slice(segmentOf(position), segmentOf(this.last)) as Page<Past>[];
+    return new PastChanges(segments, position % SEGMENT_CHANGES, this.last + 1 - position);
+  }
+
+  #segmentAt(position: number): Page<Past> {
+    return this.#segments.at(segmentOf(position)) as Page<Past>;
+  }
+}
+
+function packed(segment: Page<Past>): Page<Past> {
+  const { slots, bytes } = new Packer(PAST_RECORD).add(segment).page;
+  const own = allocate(bytes.length);
+  own.set(bytes);
+  return new Page(slots, own);
+}

@@ -1,0 +1,100 @@
+// The estimated memory of a store's items, by which writes are refused.
+//
+// Replicas must agree on it, so it depends only on the items and the cluster version, never on the layout of pages. Up to version 3
+// it counts every item as objects on V8's heap, because a peer may hold it so. From version 4 on, a short item counts as a record:
+// its `ITEM_BYTES` stand for its metadata and the slack of its page, and little of it is on the heap.
+
+import { supports } from "../../service/internal.js";
+import { isShort } from "./item-record.js";
+import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
+import type { StoredValue } from "./stored-value.js";
+
+export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
+
+// Like `ITEM_BYTES`, these may change only with the cluster version.
+/** A record's slot on the heap. Its share of the objects around its page comes on top, as a sixteenth of its size. */
+const SLOT_HEAP_BYTES = 16;
+/** The record that leads from a lease to a key, apart from its copy of that key. */
+const LEASE_RECORD_BYTES = 80;
+
+const plainBytesOf = ({ key, bytes }: Sized): number => ITEM_BYTES + key.length + bytes;
+
+function objectBytesOf(item: Sized): number {
+  return plainBytesOf(item) + surchargeOf(item.value, item.bytes) + (item.lease === 0 ? 0 : Surcharge.leasedKey);
+}
+
+const objectHeapBytesOf = (item: Sized): number => objectBytesOf(item) - offHeapBytesOf(item.value, item.bytes);
+
+function packedBytesOf(item: Sized): number {
+  const { key, bytes, lease } = item;
+  if (!isShort(key, bytes)) return objectBytesOf(item);
+  return plainBytesOf(item) + (lease === 0 ? 0 : Math.min(LEASE_RECORD_BYTES + key.length, Surcharge.leasedKey));
+}
+
+function packedHeapBytesOf(item: Sized): number {
+  const { key, bytes, lease } = item;
+  if (!isShort(key, bytes)) return objectHeapBytesOf(item);
+  // Some leases hold their key as a string, and the others in a record.
+  const leaseBytes = lease === 0 ? 0 : (SLOT_HEAP_BYTES + key.length) >>> 1;
+  return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes;
+}
+
+/** Returns what an item counts against `limits.stateBytes`. */
+export function bytesOf(item: Sized | undefined, clusterVersion: number): number {
+  if (item === undefined) return 0;
+  if (supports(clusterVersion, "packedPages")) return packedBytesOf(item);
+  return supports(clusterVersion, "surcharges") ? objectBytesOf(item) : plainBytesOf(item);
+}
+
+/** Returns what an item counts against `limits.heapBytes`. */
+export function heapBytesOf(item: Sized | undefined, clusterVersion: number): number {
+  if (item === undefined) return 0;
+  if (supports(clusterVersion, "packedPages")) return packedHeapBytesOf(item);
+  return bytesOf(item, clusterVersion) - offHeapBytesOf(item.value, item.bytes);
+}
+
+/** Returns an upper bound of the growth by a put or a grant, and by an append to a value of `oldBytes`. It reads no text. */
+export function maxGrowthOf(key = "", value: StoredValue = "", oldBytes = 0): number {
+  const overhead = ITEM_BYTES + Surcharge.bytesValue + Surcharge.leasedKey + Surcharge.lease;
+  return overhead + key.length + (typeof value === "string" ? 3 * value.length : value.byteLength) + oldBytes;
+}
+
+interface LeaseCounts {
+  readonly sharedCount: number;
+  readonly dedicatedObjects: number;
+}
+
+/** A dedicated lease that is an object, such as that of a lock. */
+const LEASE_OBJECT_BYTES = 240;
+
+/** The sums for all cluster versions at once, so that an upgrade need not visit the items. */
+export class Footprint {
+  #plainBytes = 0;
+  #objectBytes = 0;
+  #objectHeapBytes = 0;
+  #packedBytes = 0;
+  #packedHeapBytes = 0;
+
+  count(item: Sized, sign: 1 | -1): void {
+    this.#plainBytes += sign * plainBytesOf(item);
+    this.#objectBytes += sign * objectBytesOf(item);
+    this.#objectHeapBytes += sign * objectHeapBytesOf(item);
+    this.#packedBytes += sign * packedBytesOf(item);
+    this.#packedHeapBytes += sign * packedHeapBytesOf(item);
+  }
+
+  bytes(leases: LeaseCounts, clusterVersion: number): number {
+    if (!supports(clusterVersion, "surcharges")) return this.#plainBytes;
+    const items = supports(clusterVersion, "packedPages") ? this.#packedBytes : this.#objectBytes;
+    return items + leases.sharedCount * Surcharge.lease;
+  }
+
+  heapBytes(leases: LeaseCounts, clusterVersion: number): number {
+    const shared = leases.sharedCount * Surcharge.lease;
+    if (!supports(clusterVersion, "packedPages")) return shared + this.#objectHeapBytes;
+    // The upgrade to version 4 must not make a store count as fuller.
+    return (
+      shared + Math.min(this.#objectHeapBytes, this.#packedHeapBytes + leases.dedicatedObjects * LEASE_OBJECT_BYTES)
+    );
+  }
+}

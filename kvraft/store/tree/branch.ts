@@ -1,0 +1,123 @@
+// The inner nodes of the B+tree, and the walk over the leaves below one.
+
+import { charge } from "../../../runtime/index.js";
+import { Leaf, type MapItem } from "./leaf.js";
+
+export type TreeNode<T extends MapItem> = Leaf<T> | Branch<T>;
+
+const MAX_CHILDREN = 64;
+/** A new branch has at most this many children. */
+const FILL = 48;
+
+export class Branch<T extends MapItem> {
+  /** The token of the only list that may change this node. Any other list copies it first. */
+  readonly owner: object | null;
+  readonly children: TreeNode<T>[];
+  /** The separator of each child: none of its keys is smaller, and all keys of the previous child are. No search reads the first. */
+  readonly bounds: string[];
+  /** The number of items below this node, and their maxima as in `Leaf`. */
+  size = 0;
+  maxWeight = -Infinity;
+  maxModified = 0;
+  readonly #minChildren: number;
+
+  constructor(owner: object | null, children: TreeNode<T>[], bounds: string[], minChildren = children.length >>> 1) {
+    this.owner = owner;
+    this.children = children;
+    this.bounds = bounds;
+    this.#minChildren = minChildren;
+    this.summarize();
+  }
+
+  get needsRebuild(): boolean {
+    return this.children.length > MAX_CHILDREN || this.children.length < this.#minChildren;
+  }
+
+  copyFor(owner: object): Branch<T> {
+    return new Branch(owner, this.children.slice(), this.bounds.slice(), this.#minChildren);
+  }
+
+  childAt(index: number): TreeNode<T> {
+    return this.children[index] as TreeNode<T>;
+  }
+
+  /** Returns the index of the child that holds the key, or would hold it. */
+  indexOf(key: string): number {
+    const { bounds } = this;
+    let low = 0;
+    for (let high = bounds.length; high - low > 1;) {
+      const middle = (low + high) >>> 1;
+      if ((bounds[middle] as string) <= key) low = middle;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Like `indexOf`, for an upper bound, which is empty if there is none. */
+  lastIndexFor(to: string): number {
+    return to === "" ? this.children.length - 1 : this.indexOf(to);
+  }
+
+  /** Replaces `count` children from `start` on with new nodes that hold the same items. */
+  replace(start: number, count: number, nodes: readonly TreeNode<T>[]): void {
+    const bounds = nodes.map((node) => (node instanceof Leaf ? node.keyAt(0) : (node.bounds[0] as string)));
+    this.children.splice(start, count, ...nodes);
+    this.bounds.splice(start, count, ...bounds);
+    for (const node of nodes) this.include(node);
+  }
+
+  /** Returns new branches that share the children of this node's children in [start, end) evenly. */
+  regroup(start: number, end: number): Branch<T>[] {
+    const old = this.children.slice(start, end) as Branch<T>[];
+    const children = old.flatMap((branch) => branch.children);
+    const bounds = old.flatMap((branch, i) => branch.bounds.with(0, this.bounds[start + i] as string));
+    const share = Math.ceil(children.length / Math.ceil(children.length / FILL));
+    const branches: Branch<T>[] = [];
+    for (let at = 0; at < children.length; at += share)
+      branches.push(new Branch(this.owner, children.slice(at, at + share), bounds.slice(at, at + share)));
+    return branches;
+  }
+
+  /** Computes the size and the maxima from the children. */
+  summarize(): void {
+    this.maxWeight = -Infinity;
+    this.maxModified = this.size = 0;
+    for (const child of this.children) {
+      this.size += child.size;
+      this.include(child);
+    }
+  }
+
+  /** Raises the maxima to those of a child. */
+  include({ maxWeight, maxModified }: TreeNode<T>): void {
+    this.maxWeight = Math.max(this.maxWeight, maxWeight);
+    this.maxModified = Math.max(this.maxModified, maxModified);
+  }
+}
+
+interface WalkOptions {
+  readonly from?: string;
+  readonly to?: string;
+  readonly isReverse?: boolean;
+  /** Skips the nodes in which no item was modified after this time. */
+  readonly after?: number;
+}
+
+/** Iterates over the leaves that may have keys in [from, to). It holds only the nodes ahead, so those behind it can be freed. */
+export function leavesOf<T extends MapItem>(root: TreeNode<T>, options: WalkOptions = {}): Generator<Leaf<T>, void> {
+  return walk([root], options);
+}
+
+function* walk<T extends MapItem>(ahead: TreeNode<T>[], options: WalkOptions): Generator<Leaf<T>, void> {
+  const { from = "", to = "", isReverse = false, after = -Infinity } = options;
+  for (let node = ahead.pop(); node !== undefined; node = ahead.pop()) {
+    if (node.size === 0 || node.maxModified <= after) continue;
+    if (node instanceof Leaf) yield node;
+    else {
+      charge(1);
+      const first = node.indexOf(from);
+      const last = node.lastIndexFor(to);
+      for (let i = 0; i <= last - first; i++) ahead.push(node.childAt(isReverse ? first + i : last - i));
+    }
+  }
+}

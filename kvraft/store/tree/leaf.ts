@@ -1,0 +1,211 @@
+// A leaf of the B+tree: a sorted page that can change.
+//
+// A copy of a leaf shares its buffer with the original. It only appends to that buffer, beyond all that the original reads, so a
+// write under a held view copies the slots but no records. When the buffer is full, the tree replaces the leaf.
+
+import { Page, type Slot } from "./page.js";
+import { allocate, MAX_RECORD_BYTES, NO_BYTES, reader, writer, type PageBytes, type RecordFormat } from "./records.js";
+
+export interface MapItem {
+  readonly key: string;
+  /** The logical time of the item's last change. */
+  readonly modified: number;
+  readonly version?: number;
+}
+
+/** How a tree stores and weighs its items. */
+export interface Schema<T> {
+  /** A record's first two fields must be the item's `version` and `modified`. Without a format, all items stay objects. */
+  readonly format: RecordFormat<T> | null;
+  /** Returns an item's weight. Each node knows the highest weight below it. */
+  weigh(version: number, modified: number): number;
+}
+
+/** The size of a full page, and the highest load of a leaf. */
+export const PAGE_BYTES = 16 << 10;
+/** A new leaf takes items until it has this load, which leaves room for its last record. */
+const FILL = PAGE_BYTES - MAX_RECORD_BYTES;
+const MIN_PAGE_BYTES = 256;
+const MIN_RECORD_LOAD = 48;
+const OBJECT_LOAD = 128;
+
+/** An item's load is the size of its record. Short records and objects count for more, which bounds the number of slots. */
+export function loadOf(size: number): number {
+  return size === 0 ? OBJECT_LOAD : Math.max(size, MIN_RECORD_LOAD);
+}
+
+export class Leaf<T extends MapItem> extends Page<T> {
+  /** The token of the only list that may change this node. Any other list copies it first. */
+  readonly owner: object | null;
+  maxWeight = -Infinity;
+  /** An upper bound of the items' `modified`. */
+  maxModified = 0;
+  load = 0;
+  /** Whether a view may read this buffer through another leaf. */
+  isShared = false;
+  /** Whether the newest key is the last one, as it is when keys are inserted in ascending order. */
+  isAscending = false;
+  /** The offset of the free space. */
+  #end: number;
+  /** Below this load the leaf is merged with its neighbours, or moves to a smaller buffer. */
+  #minLoad = 0;
+  /** Whether a record found no room, and waits in its slot as an object. */
+  #hasOverflowed = false;
+
+  constructor(owner: object | null, slots: Slot<T>[] = [], bytes = NO_BYTES, end = 0) {
+    super(slots, bytes);
+    this.owner = owner;
+    this.#end = end;
+  }
+
+  get size(): number {
+    return this.slots.length;
+  }
+
+  get isThin(): boolean {
+    return this.load < this.#minLoad;
+  }
+
+  /** Whether the leaf is so full that closing its gaps would not help for long. */
+  get isFull(): boolean {
+    return this.load > (PAGE_BYTES + FILL) / 2;
+  }
+
+  get needsRebuild(): boolean {
+    return this.#hasOverflowed || this.load > PAGE_BYTES || this.isThin;
+  }
+
+  copyFor(owner: object): Leaf<T> {
+    const copy = new Leaf(owner, this.slots.slice(), this.bytes, this.#end);
+    copy.maxWeight = this.maxWeight;
+    copy.maxModified = this.maxModified;
+    copy.load = this.load;
+    copy.isShared = true;
+    copy.#minLoad = this.#minLoad;
+    return copy;
+  }
+
+  /** Inserts an item, or replaces the one with its key, whose weight must not be higher. */
+  put(item: T, schema: Schema<T>): void {
+    const { slots } = this;
+    const index = this.search(item.key);
+    const record = writer.encode(item, schema.format);
+    this.load += loadOf(record?.length ?? 0) - (index < 0 ? 0 : loadOf(this.sizeAt(index)));
+    const slot = record === null ? item : (this.#store(record, index) ?? item);
+    this.isAscending = ~index === slots.length;
+    if (index >= 0) slots[index] = slot;
+    else slots.splice(~index, 0, slot);
+    this.#include(item.version ?? 0, item.modified, schema);
+  }
+
+  /** Writes a record over the one at `index` or into the free space, and returns its offset, or null if there is no room. */
+  #store(record: Uint8Array, index: number): number | null {
+    let offset = this.#end;
+    if (index >= 0 && !this.isShared && record.length <= this.sizeAt(index)) offset = this.slots[index] as number;
+    else if (offset + record.length <= this.bytes.length) this.#end += record.length;
+    else {
+      this.#hasOverflowed = true;
+      return null;
+    }
+    this.bytes.set(record, offset);
+    return offset;
+  }
+
+  delete(key: string, schema: Schema<T>): void {
+    const index = this.search(key);
+    if (index < 0) return;
+    const weight = this.weightAt(index, schema);
+    this.load -= loadOf(this.sizeAt(index));
+    this.slots.splice(index, 1);
+    if (weight !== this.maxWeight) return;
+    let max = -Infinity;
+    for (let i = 0; i < this.size && max < weight; i++) max = Math.max(max, this.weightAt(i, schema));
+    this.maxWeight = max;
+  }
+
+  /** Removes the keys in [from, to), and returns them as a leaf that must not change. */
+  cut(from: string, to: string, schema: Schema<T>): Leaf<T> {
+    const start = this.lowerBound(from);
+    const end = to === "" ? this.size : this.lowerBound(to);
+    const removed = new Leaf(null, this.slots.splice(start, end - start), this.bytes);
+    this.isShared = true;
+    this.summarize(schema);
+    removed.summarize(schema);
+    return removed;
+  }
+
+  weightAt(index: number, schema: Schema<T>): number {
+    const slot = this.slots[index] as Slot<T>;
+    if (typeof slot !== "number") return schema.weigh(slot.version ?? 0, slot.modified);
+    return schema.weigh(reader.open(this.bytes, slot).number(), reader.number());
+  }
+
+  modifiedAt(index: number): number {
+    const slot = this.slots[index] as Slot<T>;
+    if (typeof slot !== "number") return slot.modified;
+    reader.open(this.bytes, slot).number();
+    return reader.number();
+  }
+
+  /** Computes the load and the maxima from the items. */
+  summarize(schema: Schema<T>): void {
+    this.maxWeight = -Infinity;
+    this.maxModified = this.load = 0;
+    for (let index = 0; index < this.size; index++) {
+      const slot = this.slots[index] as Slot<T>;
+      this.load += loadOf(this.sizeAt(index));
+      if (typeof slot !== "number") this.#include(slot.version ?? 0, slot.modified, schema);
+      else this.#include(reader.open(this.bytes, slot).number(), reader.number(), schema);
+    }
+  }
+
+  #include(version: number, modified: number, schema: Schema<T>): void {
+    this.maxWeight = Math.max(this.maxWeight, schema.weigh(version, modified));
+    this.maxModified = Math.max(this.maxModified, modified);
+  }
+
+  /**
+   * Divides a page without gaps into new leaves, each of which takes items until it has the load `share`. It takes their buffers
+   * from `spare` if it can.
+   */
+  static divide<T extends MapItem>(
+    page: Page<T>,
+    share: number,
+    { owner, schema, spare }: { owner: object; schema: Schema<T>; spare: PageBytes[] },
+  ): Leaf<T>[] {
+    const leaves: Leaf<T>[] = [];
+    for (let index = 0, offset = 0; index < page.slots.length;) {
+      const first = index;
+      const start = offset;
+      for (let load = 0; load < share && index < page.slots.length; index++) {
+        const size = page.sizeAt(index);
+        load += loadOf(size);
+        offset += size;
+      }
+      const slots = page.slots.slice(first, index);
+      for (let i = 0; i < slots.length; i++) if (typeof slots[i] === "number") (slots[i] as number) -= start;
+      const leaf = new Leaf(owner, slots, bufferFor(offset - start, spare), offset - start);
+      leaf.bytes.set(page.bytes.subarray(start, offset));
+      leaf.summarize(schema);
+      leaf.#minLoad = Math.min(PAGE_BYTES / 2, leaf.load - (leaf.load >>> 2));
+      leaves.push(leaf);
+    }
+    return leaves;
+  }
+}
+
+/** Returns the load of each leaf if `load` is spread evenly over as few as leave room for writes. */
+export function evenShareOf(load: number): number {
+  return load / Math.ceil(load / FILL);
+}
+
+/** The load of each leaf if no further keys are expected between its own. */
+export const FULL_SHARE = FILL;
+
+/** Buffers have few different sizes, so that the allocator can reuse them. */
+function bufferFor(bytes: number, spare: PageBytes[]): PageBytes {
+  if (bytes === 0) return NO_BYTES;
+  let size = MIN_PAGE_BYTES;
+  while (size < PAGE_BYTES && size * FILL < bytes * PAGE_BYTES) size *= 2;
+  return spare.at(-1)?.length === size ? (spare.pop() as PageBytes) : allocate(size);
+}

@@ -1,0 +1,132 @@
+// A slotted page: a list of items, most of which are records in one buffer.
+//
+// The slots are in the order of the list, and the records in any order, with gaps where deleted ones were. Only `Packer` copies records
+// out of a page, and it leaves the gaps behind, so no deleted value reaches a file or a peer.
+
+import { HEADER_BYTES, keyAt, keyLengthAt, NO_BYTES, reader, sizeAt, writer, asPageBytes } from "./records.js";
+import type { Keyed, PageBytes, RecordFormat } from "./records.js";
+
+/** The offset of an item's record, or the item itself if it has none. */
+export type Slot<T> = number | T;
+
+export class Page<T extends Keyed> {
+  readonly slots: Slot<T>[];
+  readonly bytes: PageBytes;
+
+  constructor(slots: Slot<T>[] = [], bytes = NO_BYTES) {
+    this.slots = slots;
+    this.bytes = bytes;
+  }
+
+  keyAt(index: number): string {
+    const slot = this.slots[index] as Slot<T>;
+    return typeof slot === "number" ? keyAt(this.bytes, slot) : slot.key;
+  }
+
+  /** Returns an item, which is a new object if it is a record. A caller that knows the key saves decoding it. */
+  itemAt(index: number, format: RecordFormat<T> | null, key = this.keyAt(index)): T {
+    const slot = this.slots[index] as Slot<T>;
+    return typeof slot === "number" ? (format as RecordFormat<T>).read(key, reader.open(this.bytes, slot)) : slot;
+  }
+
+  /** Returns the size of an item's record, or 0 if it has none. */
+  sizeAt(index: number): number {
+    const slot = this.slots[index];
+    return typeof slot === "number" ? sizeAt(this.bytes, slot) : 0;
+  }
+
+  /** Binary search in a sorted page. Returns the key's index, or else the complement (`~`) of the index at which it belongs. */
+  search(key: string): number {
+    const { bytes, slots } = this;
+    let low = 0;
+    let high = slots.length;
+    // The keys between the two bounds share the prefix that both bounds share with `key`, so a comparison skips it.
+    let lowMatch = 0;
+    let highMatch = 0;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const slot = slots[middle] as Slot<T>;
+      let match = Math.min(lowMatch, highMatch);
+      let order: number;
+      if (typeof slot === "number") {
+        const start = slot + HEADER_BYTES;
+        const length = keyLengthAt(bytes, slot);
+        const shorter = Math.min(length, key.length);
+        while (match < shorter && bytes[start + match] === key.charCodeAt(match)) match++;
+        order = match < shorter ? (bytes[start + match] as number) - key.charCodeAt(match) : length - key.length;
+      } else order = slot.key < key ? -1 : Number(slot.key !== key);
+      if (order === 0) return middle;
+      if (order < 0) {
+        low = middle + 1;
+        lowMatch = match;
+      } else {
+        high = middle;
+        highMatch = match;
+      }
+    }
+    return ~low;
+  }
+
+  /** Returns the index of the first key that is not smaller than `key`. */
+  lowerBound(key: string): number {
+    const index = this.search(key);
+    return index < 0 ? ~index : index;
+  }
+}
+
+let scratch = NO_BYTES;
+
+/** Joins pages into one whose records are in order and have no gaps. All packers share a buffer, so only the newest is valid. */
+export class Packer<T extends Keyed> {
+  readonly #format: RecordFormat<T> | null;
+  readonly #slots: Slot<T>[] = [];
+  #length = 0;
+
+  constructor(format: RecordFormat<T> | null) {
+    this.#format = format;
+  }
+
+  get page(): Page<T> {
+    return new Page(this.#slots, scratch.subarray(0, this.#length) as PageBytes);
+  }
+
+  /** Appends the items of a page, and encodes those objects that can be records. */
+  add({ slots, bytes }: Page<T>): this {
+    // A copy within one buffer needs no view for each record, so the page first moves to the buffer's end.
+    let source = this.#stage(bytes);
+    for (const slot of slots) {
+      if (typeof slot === "number") {
+        const size = sizeAt(scratch, source + slot);
+        scratch.copyWithin(this.#claim(size), source + slot, source + slot + size);
+        continue;
+      }
+      const record = writer.encode(slot, this.#format);
+      if (record === null) this.#slots.push(slot);
+      else {
+        const offset = this.#claim(record.length);
+        if (this.#length + bytes.length > source) source = this.#stage(bytes);
+        scratch.set(record, offset);
+      }
+    }
+    return this;
+  }
+
+  #claim(size: number): number {
+    const offset = this.#length;
+    this.#slots.push(offset);
+    this.#length += size;
+    return offset;
+  }
+
+  /** Copies a page to the end of the buffer, with room for all its records before it, and returns its offset. */
+  #stage(bytes: Uint8Array): number {
+    const needed = this.#length + 2 * bytes.length;
+    if (needed > scratch.length) {
+      const grown = asPageBytes(new Uint8Array(2 * needed));
+      grown.set(scratch);
+      scratch = grown;
+    }
+    scratch.set(bytes, scratch.length - bytes.length);
+    return scratch.length - bytes.length;
+  }
+}

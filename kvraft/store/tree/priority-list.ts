@@ -1,0 +1,53 @@
+// A sorted list that is also a priority queue, as in a tournament tree: each node knows the highest weight below it, so the queue
+// takes no memory for an item. These methods change only the weights of nodes, which no view reads, so they copy nothing.
+
+import { Branch, type TreeNode } from "./branch.js";
+import type { Leaf, MapItem } from "./leaf.js";
+import { SortedList } from "./sorted-list.js";
+
+export class PriorityList<T extends MapItem> extends SortedList<T> {
+  /** An upper bound of the weights in the queue. An item's weight may fall at any time, but must not rise without `reweigh`. */
+  get maxWeight(): number {
+    return this.root.maxWeight;
+  }
+
+  /**
+   * Offers to `take` each item of the heaviest leaf that has at least `minWeight`. If that returns true, the item leaves the queue,
+   * but not the list. `add` puts it back, and it may also be offered again without that.
+   */
+  takeHeaviest(minWeight: number, take: (item: T) => boolean): void {
+    const heaviest = ({ children }: Branch<T>): TreeNode<T> =>
+      children.reduce((best, child) => (child.maxWeight > best.maxWeight ? child : best));
+    update(this.root, heaviest, (leaf) => {
+      leaf.maxWeight = -Infinity;
+      for (let index = 0; index < leaf.size; index++) {
+        const weight = leaf.weightAt(index, this.schema);
+        const isTaken = weight >= minWeight && take(leaf.itemAt(index, this.schema.format));
+        if (!isTaken) leaf.maxWeight = Math.max(leaf.maxWeight, weight);
+      }
+    });
+  }
+
+  /** Weighs the items in the leaf of `key` again. Returns a key of the next leaf, or undefined after the last. */
+  reweigh(key: string): string | undefined {
+    let next: string | undefined;
+    const childOfKey = (branch: Branch<T>): TreeNode<T> => {
+      const index = branch.indexOf(key);
+      next = branch.bounds[index + 1] ?? next;
+      return branch.childAt(index);
+    };
+    update(this.root, childOfKey, (leaf) => leaf.summarize(this.schema));
+    return next;
+  }
+}
+
+/** Changes the weight of the leaf to which `choose` leads, and then those of the branches above it. */
+function update<T extends MapItem>(
+  node: TreeNode<T>,
+  choose: (branch: Branch<T>) => TreeNode<T>,
+  change: (leaf: Leaf<T>) => void,
+): void {
+  if (!(node instanceof Branch)) return change(node);
+  update(choose(node), choose, change);
+  node.summarize();
+}

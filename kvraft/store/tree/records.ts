@@ -1,0 +1,174 @@
+// The encoding of one item as a record in a page.
+//
+// A record begins with its own size and the length of its key, as two little-endian bytes each. The key follows, one byte for each
+// character, and then the fields that a `RecordFormat` writes. Snapshots of cluster version 4 hold records, so this encoding must
+// not change.
+
+import { BytePool, InvariantError } from "../../../runtime/index.js";
+
+export const HEADER_BYTES = 4;
+/** An item with a longer key stays an object. Replicas count their memory with this limit, so it must never change. */
+export const MAX_PACKED_KEY = 512;
+/** No format may write a longer record. */
+export const MAX_RECORD_BYTES = 2048;
+
+export interface Keyed {
+  readonly key: string;
+}
+
+/** Converts between an item and the fields that follow its key. */
+export interface RecordFormat<T> {
+  /** Whether the item can become a record. If not, its page keeps the object. */
+  fits(item: T): boolean;
+  write(item: T, output: RecordWriter): void;
+  read(key: string, input: RecordReader): T;
+}
+
+/** A Buffer, with the methods that convert text without parsing the name of an encoding. */
+export interface PageBytes extends Uint8Array {
+  latin1Slice(start: number, end: number): string;
+  utf8Slice(start: number, end: number): string;
+  utf8Write(text: string, offset: number): number;
+}
+
+export function asPageBytes({ buffer, byteOffset, length }: Uint8Array): PageBytes {
+  return Buffer.from(buffer, byteOffset, length) as unknown as PageBytes;
+}
+
+export function allocate(length: number): PageBytes {
+  return asPageBytes(BytePool.allocate(length));
+}
+
+export const NO_BYTES = allocate(0);
+
+export function sizeAt(bytes: Uint8Array, offset: number): number {
+  return (bytes[offset] as number) | ((bytes[offset + 1] as number) << 8);
+}
+
+export function keyLengthAt(bytes: Uint8Array, offset: number): number {
+  return sizeAt(bytes, offset + 2);
+}
+
+export function keyAt(bytes: PageBytes, offset: number): string {
+  const start = offset + HEADER_BYTES;
+  return bytes.latin1Slice(start, start + keyLengthAt(bytes, offset));
+}
+
+export function damagedPage(problem: string): InvariantError {
+  return new InvariantError(`a page of keys is damaged: ${problem}; restore this node from its peers or a backup`);
+}
+
+export class RecordWriter {
+  readonly #bytes = allocate(MAX_RECORD_BYTES);
+  /** Views of the record by its size, because creating a view takes longer than copying it. */
+  readonly #views: (Uint8Array | undefined)[] = new Array(MAX_RECORD_BYTES + 1).fill(undefined);
+  #at = 0;
+  /** Whether the record can represent all that was written to it. */
+  #isExact = true;
+
+  /** Returns an item's record, which is valid until the next call, or null if the item must stay an object. */
+  encode<T extends Keyed>(item: T, format: RecordFormat<T> | null): Uint8Array | null {
+    const { key } = item;
+    if (format === null || key.length > MAX_PACKED_KEY || !format.fits(item)) return null;
+    this.#at = HEADER_BYTES;
+    this.#isExact = true;
+    this.latin1(key);
+    format.write(item, this);
+    if (!this.#isExact) return null;
+    const bytes = this.#bytes;
+    const size = this.#at;
+    bytes[0] = size;
+    bytes[1] = size >>> 8;
+    bytes[2] = key.length;
+    bytes[3] = key.length >>> 8;
+    return (this.#views[size] ??= bytes.subarray(0, size));
+  }
+
+  /** Writes a non-negative safe integer as a varint (LEB128). */
+  number(value: number): void {
+    if (!Number.isSafeInteger(value) || value < 0) return void (this.#isExact = false);
+    const bytes = this.#bytes;
+    let rest = value;
+    for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes[this.#at++] = rest | 0x80;
+    bytes[this.#at++] = rest;
+  }
+
+  // Each of the following has no length of its own, so it must be the last field.
+
+  latin1(text: string): void {
+    const bytes = this.#bytes;
+    const start = this.#at;
+    let bits = 0;
+    for (let i = 0; i < text.length; i++) bits |= bytes[start + i] = text.charCodeAt(i);
+    this.#at += text.length;
+    if (bits > 0xff) this.#isExact = false;
+  }
+
+  utf8(text: string): void {
+    this.#at += this.#bytes.utf8Write(text, this.#at);
+  }
+
+  bytes(bytes: Uint8Array): void {
+    this.#bytes.set(bytes, this.#at);
+    this.#at += bytes.length;
+  }
+}
+
+/** Reads the fields of a record. It never reads beyond the record's end, and all that it returns is a copy. */
+export class RecordReader {
+  #bytes = NO_BYTES;
+  #at = 0;
+  #end = 0;
+
+  /** Moves to the first field of the record at `offset`. */
+  open(bytes: PageBytes, offset: number): this {
+    this.#bytes = bytes;
+    this.#at = offset + HEADER_BYTES + keyLengthAt(bytes, offset);
+    this.#end = offset + sizeAt(bytes, offset);
+    return this;
+  }
+
+  get bytesLeft(): number {
+    return this.#end - this.#at;
+  }
+
+  number(): number {
+    const bytes = this.#bytes;
+    let value = 0;
+    // Four bytes fit integer arithmetic, whose results V8 need not box.
+    for (let shift = 0; shift < 28 && this.#at < this.#end; shift += 7) {
+      const byte = bytes[this.#at++] as number;
+      value |= (byte & 0x7f) << shift;
+      if (byte < 0x80) return value;
+    }
+    return this.#largeNumber(value);
+  }
+
+  #largeNumber(lowBits: number): number {
+    let value = lowBits;
+    for (let scale = 2 ** 28; this.#at < this.#end; scale *= 0x80) {
+      const byte = this.#bytes[this.#at++] as number;
+      value += (byte & 0x7f) * scale;
+      if (!Number.isSafeInteger(value)) break;
+      if (byte < 0x80) return value;
+    }
+    throw damagedPage("a number is cut off or too large");
+  }
+
+  latin1(): string {
+    return this.#bytes.latin1Slice(this.#at, this.#end);
+  }
+
+  utf8(): string {
+    return this.#bytes.utf8Slice(this.#at, this.#end);
+  }
+
+  bytes(): Uint8Array {
+    const { buffer, byteOffset } = this.#bytes;
+    return new Uint8Array(new Uint8Array(buffer, byteOffset + this.#at, this.bytesLeft));
+  }
+}
+
+/** All pages share these two, because no use of them spans a pause. */
+export const writer = new RecordWriter();
+export const reader = new RecordReader();

@@ -1,0 +1,150 @@
+// The reads of a B+tree. Ranges are half-open, and an empty upper bound means unbounded. Every method charges the work meter.
+
+import { charge } from "../../../runtime/index.js";
+import { Branch, leavesOf, type TreeNode } from "./branch.js";
+import type { Leaf, MapItem, Schema } from "./leaf.js";
+import type { RecordFormat } from "./records.js";
+
+/** The number of keys that `boundAfter` and `boundBefore` take for a block. */
+const BLOCK_KEYS = 128;
+
+/** Charges the search for a key. Each comparison may read all of it. */
+export function chargeSearch(key: string): void {
+  charge(2 + (key.length >>> 6));
+}
+
+/** Items in the order of their keys, compared as JavaScript compares strings. Each read of a packed item returns a new object. */
+export class SortedItems<T extends MapItem> {
+  /** @internal */
+  protected root: TreeNode<T>;
+  /** @internal */
+  protected readonly schema: Schema<T>;
+
+  /** @internal */
+  constructor(root: TreeNode<T>, schema: Schema<T>) {
+    this.root = root;
+    this.schema = schema;
+  }
+
+  get size(): number {
+    return this.root.size;
+  }
+
+  /** The item with the largest key. */
+  get last(): T | undefined {
+    return this.below("").next().value ?? undefined;
+  }
+
+  /** The highest version of any item, if the items are weighed by their versions. */
+  get maxVersion(): number {
+    return Math.max(0, this.root.maxWeight);
+  }
+
+  find(key: string): T | undefined {
+    chargeSearch(key);
+    let node = this.root;
+    while (node instanceof Branch) node = node.childAt(node.indexOf(key));
+    const index = node.search(key);
+    return index < 0 ? undefined : node.itemAt(index, this.schema.format, key);
+  }
+
+  /** Yields the items with keys >= `key`, in order. The list must not change during the iteration; a frozen one never does. */
+  from(key = ""): Generator<T, void, undefined> {
+    chargeSearch(key);
+    return itemsOf(leavesOf(this.root, { from: key }), key, this.schema.format);
+  }
+
+  /** Like `from`, for the items with keys < `to`, in descending order. */
+  *below(to: string): Generator<T, void, undefined> {
+    chargeSearch(to);
+    for (const leaf of leavesOf(this.root, { to, isReverse: true })) {
+      for (let index = (to === "" ? leaf.size : leaf.lowerBound(to)) - 1; index >= 0; index--) {
+        charge(1);
+        yield leaf.itemAt(index, this.schema.format);
+      }
+    }
+  }
+
+  /** Counts the keys in [from, to) in O(log n). */
+  countIn(from: string, to: string): number {
+    return Math.max(0, (to === "" ? this.size : this.#rankOf(to)) - this.#rankOf(from));
+  }
+
+  /** Yields the items in [from, to) that were modified after `time`. It skips the leaves that are known to have none. */
+  *modifiedAfter(time: number, from: string, to: string): Generator<T, void, undefined> {
+    for (const items of this.blocksModifiedAfter(time, from, to)) yield* items;
+  }
+
+  /** Like `modifiedAfter`, with one list for each leaf that it has to read, so that the caller can pause between leaves. */
+  *blocksModifiedAfter(time: number, from: string, to: string): Generator<T[], void, undefined> {
+    chargeSearch(from);
+    chargeSearch(to);
+    for (const leaf of leavesOf(this.root, { from, to, after: time })) {
+      const items: T[] = [];
+      const end = to === "" ? leaf.size : leaf.lowerBound(to);
+      for (let index = leaf.lowerBound(from); index < end; index++)
+        if (leaf.modifiedAt(index) > time) items.push(leaf.itemAt(index, this.schema.format));
+      charge(Math.max(leaf.size >>> 2, items.length));
+      yield items;
+    }
+  }
+
+  /** Returns the key that lies `count` blocks of keys after `key`, or "" if there is none. */
+  boundAfter(key: string, count: number): string {
+    const rank = this.#rankOf(key) + count * BLOCK_KEYS;
+    return rank < this.size ? this.#keyAt(rank) : "";
+  }
+
+  /** Returns the key that lies `count` blocks of keys before `key`, or "" if no key lies before that one. */
+  boundBefore(key: string, count: number): string {
+    const rank = this.#rankOf(key) - count * BLOCK_KEYS;
+    return rank > 0 && rank < this.size ? this.#keyAt(rank) : "";
+  }
+
+  /** @deprecated Use `from`. This returns all items at once, leaf by leaf. */
+  chunks(): (readonly T[])[] {
+    return [...this.blocksModifiedAfter(-Infinity, "", "")];
+  }
+
+  /** @internal Like `from`, the iterator does not keep the leaves behind it alive. */
+  leaves(): Generator<Leaf<T>, void> {
+    return leavesOf(this.root);
+  }
+
+  /** Returns the number of keys that are smaller than `key`. */
+  #rankOf(key: string): number {
+    chargeSearch(key);
+    let rank = 0;
+    let node = this.root;
+    while (node instanceof Branch) {
+      const index = node.indexOf(key);
+      for (let i = 0; i < index; i++) rank += node.childAt(i).size;
+      node = node.childAt(index);
+    }
+    return rank + node.lowerBound(key);
+  }
+
+  #keyAt(rank: number): string {
+    let left = rank;
+    let node = this.root;
+    while (node instanceof Branch) {
+      let index = 0;
+      while (left >= node.childAt(index).size) left -= node.childAt(index++).size;
+      node = node.childAt(index);
+    }
+    return node.keyAt(left);
+  }
+}
+
+function* itemsOf<T extends MapItem>(
+  leaves: Iterable<Leaf<T>>,
+  from: string,
+  format: RecordFormat<T> | null,
+): Generator<T, void, undefined> {
+  for (const leaf of leaves) {
+    for (let index = leaf.lowerBound(from); index < leaf.size; index++) {
+      charge(1);
+      yield leaf.itemAt(index, format);
+    }
+  }
+}

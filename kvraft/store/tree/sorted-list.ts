@@ -1,0 +1,186 @@
+// A copy-on-write B+tree whose leaves are byte pages, so that the garbage collector finds no object for a key.
+//
+// `freeze` returns a view in O(1), after which a write copies the nodes on its path. A node that is too full or too thin is rebuilt
+// together with its two neighbours, as in SQLite. That one operation splits and merges, and keeps pages about four fifths full.
+// Replicas may divide the same items differently, so no result may depend on the layout.
+
+import { charge } from "../../../runtime/index.js";
+import { Branch, leavesOf, type TreeNode } from "./branch.js";
+import { evenShareOf, FULL_SHARE, Leaf, loadOf, type MapItem, type Schema } from "./leaf.js";
+import { Packer, type Page } from "./page.js";
+import { damagedPage, type PageBytes, type RecordFormat } from "./records.js";
+import { chargeSearch, SortedItems } from "./sorted-items.js";
+
+const CHANGE_WORK = 2;
+const SLOT_BYTES = 8;
+
+const byVersion = (version: number): number => version;
+
+/** Sorted items that can change. */
+export class SortedList<T extends MapItem> extends SortedItems<T> {
+  /** @internal The bytes that were copied because a view may share them. A view keeps alive at most what this gains meanwhile. */
+  copiedBytes = 0;
+  /** The ownership token. Each view replaces it, which marks all existing nodes as shared. */
+  #owner: object;
+
+  constructor();
+  /** @internal */
+  constructor(format: RecordFormat<T>, weigh?: Schema<T>["weigh"]);
+  constructor(format: RecordFormat<T> | null = null, weigh: Schema<T>["weigh"] = byVersion) {
+    const owner = {};
+    super(new Leaf(owner), { format, weigh });
+    this.#owner = owner;
+  }
+
+  /** Inserts an item, or replaces the one with its key, whose version must not be higher. */
+  add(item: T): void {
+    this.#write(item.key, item);
+  }
+
+  /** @deprecated Use `add`. */
+  replace(_item: T, next: T): void {
+    this.add(next);
+  }
+
+  /** Removes the item with this one's key, if there is one. */
+  delete(item: Pick<T, "key">): void {
+    this.#write(item.key, null);
+  }
+
+  /** Removes the keys in [from, to) in O(log n), and returns them. The range must not be empty. */
+  cut(from: string, to: string): SortedItems<T> {
+    chargeSearch(from);
+    const removed = this.#cutFrom((this.root = this.#own(this.root)), from, to);
+    this.#balanceRoot();
+    return new SortedItems(removed, this.schema);
+  }
+
+  /** Removes the last leaf, and returns its items. */
+  pop(): readonly T[] {
+    const [leaf] = leavesOf(this.root, { isReverse: true });
+    return leaf === undefined ? [] : [...this.cut(leaf.keyAt(0), "").from()];
+  }
+
+  /** Returns a view in O(1). Later changes to the list do not affect it. */
+  freeze(): SortedItems<T> {
+    this.#owner = {};
+    return new SortedItems(this.root, this.schema);
+  }
+
+  /** @internal Copies the items of a sorted page without gaps. @throws InvariantError unless they follow all keys of the list. */
+  append(page: Page<T>): void {
+    if (page.slots.length === 0) return;
+    if (this.countIn(page.keyAt(0), "") > 0) throw damagedPage("its keys are not above those of the page before");
+    let load = 0;
+    for (let index = 0; index < page.slots.length; index++) load += loadOf(page.sizeAt(index));
+    for (const leaf of this.#divide(page, evenShareOf(load), [])) {
+      if (this.size === 0) this.root = leaf;
+      else {
+        const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : (this.#own(this.root) as Branch<T>);
+        this.#appendTo((this.root = root), leaf);
+        this.#balanceRoot();
+      }
+    }
+  }
+
+  #appendTo(branch: Branch<T>, leaf: Leaf<T>): void {
+    const last = branch.children.length - 1;
+    branch.size += leaf.size;
+    branch.include(leaf);
+    if (branch.childAt(last) instanceof Leaf) return branch.replace(last + 1, 0, [leaf]);
+    this.#appendTo(this.#ownChild(branch, last) as Branch<T>, leaf);
+    this.#balance(branch, last);
+  }
+
+  /** Puts an item, or deletes the key if `item` is null. */
+  #write(key: string, item: T | null): void {
+    chargeSearch(key);
+    charge(CHANGE_WORK);
+    this.#writeTo((this.root = this.#own(this.root)), key, item);
+    this.#balanceRoot();
+  }
+
+  #writeTo(node: TreeNode<T>, key: string, item: T | null): void {
+    if (node instanceof Leaf) return item === null ? node.delete(key, this.schema) : node.put(item, this.schema);
+    const index = node.indexOf(key);
+    const child = this.#ownChild(node, index);
+    const { size, maxWeight } = child;
+    this.#writeTo(child, key, item);
+    node.size += child.size - size;
+    if (child.maxWeight < maxWeight && maxWeight === node.maxWeight) node.summarize();
+    else node.include(child);
+    this.#balance(node, index);
+  }
+
+  /** Removes a range below a node, and returns it as a node of the same height. */
+  #cutFrom(node: TreeNode<T>, from: string, to: string): TreeNode<T> {
+    charge(CHANGE_WORK);
+    if (node instanceof Leaf) return node.cut(from, to, this.schema);
+    const first = node.indexOf(from);
+    const last = node.lastIndexFor(to);
+    const bounds = node.bounds.slice(first, last + 1);
+    const removed = [this.#cutFrom(this.#ownChild(node, first), from, to)];
+    if (last > first) {
+      removed.push(...node.children.slice(first + 1, last), this.#cutFrom(this.#ownChild(node, last), from, to));
+      node.replace(first + 1, last - first - 1, []);
+    }
+    // The empty children go first, so that none is rebuilt as a neighbour.
+    for (const index of [first + 1, first]) if (node.children[index]?.size === 0) node.replace(index, 1, []);
+    for (const index of [first + 1, first]) if (index < node.children.length) this.#balance(node, index);
+    node.summarize();
+    return new Branch(null, removed, bounds);
+  }
+
+  #own(node: TreeNode<T>): TreeNode<T> {
+    if (node.owner === this.#owner) return node;
+    if (node instanceof Leaf) this.copiedBytes += node.size * SLOT_BYTES;
+    return node.copyFor(this.#owner);
+  }
+
+  #ownChild(branch: Branch<T>, index: number): TreeNode<T> {
+    return (branch.children[index] = this.#own(branch.childAt(index)));
+  }
+
+  #branchAbove(node: TreeNode<T>): Branch<T> {
+    return new Branch(this.#owner, [node], [""]);
+  }
+
+  #balanceRoot(): void {
+    if (this.size === 0) this.root = new Leaf(this.#owner);
+    if (this.root.needsRebuild) this.#balance((this.root = this.#branchAbove(this.root)), 0);
+    while (this.root instanceof Branch && this.root.children.length === 1) this.root = this.root.childAt(0);
+  }
+
+  /** Removes or rebuilds a child, if a change has made that necessary. */
+  #balance(parent: Branch<T>, index: number): void {
+    const child = parent.childAt(index);
+    if (child.size === 0) return parent.replace(index, 1, []);
+    if (!child.needsRebuild) return;
+    const count = parent.children.length;
+    const start = Math.max(0, Math.min(index - 1, count - 3));
+    const end = Math.min(start + 3, count);
+    if (child instanceof Branch) parent.replace(start, end - start, parent.regroup(start, end));
+    else if (!child.isFull && !child.isThin) this.#repack(parent, index, index + 1, Infinity);
+    else if (child.isFull && child.isAscending && index === count - 1) this.#repack(parent, index, count, FULL_SHARE);
+    else this.#repack(parent, start, end);
+  }
+
+  /** Replaces the leaves in [start, end) with new ones that have the load `share`, or by default equal loads. */
+  #repack(parent: Branch<T>, start: number, end: number, share?: number): void {
+    const packer = new Packer(this.schema.format);
+    const spare: PageBytes[] = [];
+    let load = 0;
+    for (const leaf of parent.children.slice(start, end) as Leaf<T>[]) {
+      charge(leaf.size >>> 4);
+      packer.add(leaf);
+      load += leaf.load;
+      if (leaf.owner === this.#owner && !leaf.isShared) spare.push(leaf.bytes);
+      else this.copiedBytes += leaf.bytes.length;
+    }
+    parent.replace(start, end - start, this.#divide(packer.page, share ?? evenShareOf(load), spare));
+  }
+
+  #divide(page: Page<T>, share: number, spare: PageBytes[]): Leaf<T>[] {
+    return Leaf.divide(page, share, { owner: this.#owner, schema: this.schema, spare });
+  }
+}

@@ -1,0 +1,173 @@
+// The leases of keys with a TTL, as records in a tree by id. There may be one for every key, so none has an object.
+//
+// A lease weighs more the sooner it ends on the TTL clock, so the same tree is the queue from which the leader takes those that are
+// due. Every replica maintains that queue, and a new leader need not build one.
+
+import type { Int64 } from "../etcd-commands.js";
+import type { ConfirmedTime } from "../stamps.js";
+import { Granted } from "./granted.js";
+import type { Lookup } from "./items.js";
+import type { Leaf } from "./tree/leaf.js";
+import { PriorityList } from "./tree/priority-list.js";
+import { MAX_PACKED_KEY, type RecordFormat, type RecordReader, type RecordWriter } from "./tree/records.js";
+import { readPage } from "./tree/saved-pages.js";
+import { ttlEpochAt, ttlStartOf, type TtlClock } from "./ttl-clock.js";
+
+/** A lease under the names that the tree gives the first three fields. Snapshots of cluster version 4 hold these records. */
+export interface TtlRecord {
+  /** The id, as `ID_BYTES` big-endian bytes. */
+  readonly key: string;
+  /** The TTL in milliseconds, and its start on the TTL clock. */
+  readonly version: number;
+  readonly modified: number;
+  /** The lease's key, or null if it has none or several. */
+  readonly attached: string | null;
+}
+
+const ID_BYTES = 7;
+
+function keyOfId(id: number): string {
+  const high = Math.floor(id / 2 ** 32);
+  const low = id >>> 0;
+  return String.fromCharCode(
+    high >>> 16,
+    byte(high >>> 8),
+    byte(high),
+    low >>> 24,
+    byte(low >>> 16),
+    byte(low >>> 8),
+    byte(low),
+  );
+}
+
+const byte = (bits: number): number => bits & 0xff;
+
+function idOfKey(key: string): number {
+  let id = 0;
+  for (let i = 0; i < key.length; i++) id = id * 256 + key.charCodeAt(i);
+  return id;
+}
+
+const isPackedId = (id: Int64): id is number => Number.isSafeInteger(id) && id > 0;
+
+const TTL_RECORD: RecordFormat<TtlRecord> = {
+  fits({ key, attached }: TtlRecord): boolean {
+    return key.length === ID_BYTES && isPackedId(idOfKey(key)) && (attached?.length ?? 0) <= MAX_PACKED_KEY;
+  },
+  write({ version, modified, attached }: TtlRecord, output: RecordWriter): void {
+    output.number(version);
+    output.number(modified);
+    output.number(Number(attached !== null));
+    output.latin1(attached ?? "");
+  },
+  read(key: string, input: RecordReader): TtlRecord {
+    const version = input.number();
+    const modified = input.number();
+    return { key, version, modified, attached: input.number() === 0 ? null : input.latin1() };
+  },
+};
+
+/** Whether a lease belongs in `TtlLeases`. That never changes, because a renewal replaces the lease. */
+export function isTtlLease({ id, isOwn, owner, epoch, ttlMs }: Granted): boolean {
+  const hasWholeTimes = Number.isSafeInteger(ttlStartOf(epoch)) && Number.isSafeInteger(ttlMs) && ttlMs >= 0;
+  return isOwn && hasWholeTimes && owner === undefined && isPackedId(id);
+}
+
+export class TtlLeases {
+  readonly #clock: TtlClock;
+  readonly #lookup: Lookup;
+  readonly #records = new PriorityList(TTL_RECORD, (ttlMs, startMs) => -this.#endOf(startMs, ttlMs));
+  /** The rare leases to which a client has attached further keys. */
+  readonly #withSeveralKeys = new Map<Int64, Granted>();
+  /** The downtime that this replica has counted as the leader. It affects only the queue. */
+  confirmed: ConfirmedTime | undefined;
+
+  constructor(clock: TtlClock, lookup: Lookup) {
+    this.#clock = clock;
+    this.#lookup = lookup;
+  }
+
+  get size(): number {
+    return this.#records.size;
+  }
+
+  /** Returns a copy of a lease. The caller must `save` it after a change of its keys. */
+  get(id: Int64): Granted | undefined {
+    const record = this.size > 0 && isPackedId(id) ? this.#records.find(keyOfId(id)) : undefined;
+    return record && this.leaseOf(record);
+  }
+
+  leaseOf({ key, version: ttlMs, modified: startMs, attached }: TtlRecord): Granted {
+    const id = idOfKey(key);
+    const known = attached === null ? this.#withSeveralKeys.get(id) : undefined;
+    if (known?.ttlMs === ttlMs && ttlStartOf(known.epoch) === startMs) return known;
+    const terms = { id, ttlMs, isOwn: true, owner: undefined };
+    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, attached ?? undefined);
+  }
+
+  /** Adds or updates a lease, and puts it into the queue. */
+  save(lease: Granted): void {
+    const { id, ttlMs, epoch, keyCount } = lease;
+    if (keyCount > 1) this.#withSeveralKeys.set(id, lease);
+    else this.#withSeveralKeys.delete(id);
+    const attached = keyCount === 1 ? (lease.keyFrom("") as string) : null;
+    this.#records.add({ key: keyOfId(id as number), version: ttlMs, modified: ttlStartOf(epoch) as number, attached });
+  }
+
+  delete({ id }: Granted): void {
+    this.#withSeveralKeys.delete(id);
+    this.#records.delete({ key: keyOfId(id as number) });
+  }
+
+  /** Iterates over the leases as they are now, whatever changes later. With `startedAfterMs` it skips the earlier ones cheaply. */
+  all(startedAfterMs?: number): Generator<Granted> {
+    const records = this.#records.freeze();
+    return this.#leasesOf(
+      startedAfterMs === undefined ? records.from() : records.modifiedAfter(startedAfterMs, "", ""),
+    );
+  }
+
+  *#leasesOf(records: Iterable<TtlRecord>): Generator<Granted> {
+    for (const record of records) yield this.leaseOf(record);
+  }
+
+  // ---- the queue: all times are on the TTL clock --------------------------------------------------------------------------
+
+  /** No lease in the queue ends before this. */
+  get nextEndMs(): number {
+    return -this.#records.maxWeight;
+  }
+
+  endOf({ epoch, ttlMs }: Granted): number {
+    return this.#endOf(ttlStartOf(epoch) as number, ttlMs);
+  }
+
+  #endOf(startMs: number, ttlMs: number): number {
+    return startMs + ttlMs - this.#clock.extraMs(startMs, this.confirmed);
+  }
+
+  /** Offers to `take` the leases that have ended by `clockMs`, in the page that has the earliest; see `takeHeaviest`. */
+  takeEnded(clockMs: number, take: (lease: Granted) => boolean): void {
+    this.#records.takeHeaviest(-clockMs, (record) => take(this.leaseOf(record)));
+  }
+
+  /** Orders the queue again after downtime was counted. It yields after each page, and the leases may change meanwhile. */
+  *reorder(): Generator<void> {
+    if (!this.#clock.hasExtra(this.confirmed)) return;
+    for (let key = this.#records.reweigh(""); key !== undefined; key = this.#records.reweigh(key)) yield;
+  }
+
+  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+
+  /** Returns the leaves as they are now, or null if their records do not name all keys. */
+  leaves(): Iterable<Leaf<TtlRecord>> | null {
+    return this.#withSeveralKeys.size > 0 ? null : this.#records.freeze().leaves();
+  }
+
+  /** Adds the leases of a saved page. @throws InvariantError */
+  restorePage(records: unknown): void {
+    const page = readPage(records, TTL_RECORD, () => {});
+    this.#records.append(page);
+    this.#clock.leases += page.slots.length;
+  }
+}

@@ -1,0 +1,9 @@
+import { sizeOf, type Item } from "../../kvraft/store/items.js";
+import type { KvStore } from "../../kvraft/store/kv-store.js";
+
+/** Changes an item in one replica without a command, as a bug or bad memory would. */
+export function corruptItem(store: Pick<KvStore, "view">, key: string, change: Partial<Item>): void {
+  const { items } = store.view;
+  const item = items.get(key)!;
+  items.replace(item, { ...item, ...change, bytes: sizeOf(change.value ?? item.value) });
+}
