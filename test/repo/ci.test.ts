@@ -1,4 +1,5 @@
 import { spawnSync } from "node:child_process";
+import { readdirSync } from "node:fs";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
@@ -19,6 +20,18 @@ describe("the stages", () => {
     expect(called.toSorted()).toEqual(stages.toSorted());
     const defined = [...(script + readText(".ci/sweeps.sh")).matchAll(/^stage_(\w+)\(\)/gm)].map(([, name]) => name);
     expect(defined.toSorted()).toEqual(stages.toSorted());
+  });
+
+  test("check the releases' API and data every day, and the rest of them within four days", () => {
+    const definitions = script.match(/^RELEASE_TURNS=.*|^todays_releases\(\) \{$[^]*?^\}$/gm).join("\n");
+    const days = [0, 1, 2, 3].map((day) => {
+      const program = `DAY=${day}\n${definitions}\ntodays_releases`;
+      return spawnSync("bash", ["-c", program], { cwd: ROOT, encoding: "utf8" }).stdout.match(/[\w-]+\.release\.ts/g);
+    });
+    const all = readdirSync(`${ROOT}test/releases`).filter((file) => file.endsWith(".release.ts"));
+    expect(new Set(days.flat())).toEqual(new Set(all));
+    const daily = all.filter((file) => days.every((files) => files.includes(file)));
+    expect(daily).toEqual(["backup", "data", "options", "programs", "surface"].map((name) => `${name}.release.ts`));
   });
 
   test("each have a job in the workflow", () => {
