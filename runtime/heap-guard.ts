@@ -10,8 +10,12 @@ import { flaggedOldBytes, HeapTooSmallError, oldGenerationBytes } from "./heap.j
 
 /** The heap that is left for one more step of loading, and for reporting the error. */
 const MARGIN_BYTES = 2 << 20;
-/** A load that has less than this to go is never refused, because the margin and the young generation may hold the rest. */
+/** A load that has less than this to go may just fit, so it gets the narrow margin. */
 const MAX_LAST_BYTES = 3 << 20;
+/** Two of V8's pages. Some margin must remain, because the estimate can be wrong. */
+const NARROW_MARGIN_BYTES = 512 << 10;
+/** The commands of a log are decoded in batches of this size, with no check in between. */
+const MAX_STEP_BYTES = 1 << 20;
 /** V8 begins to count futile collections a little above this fraction of the heap. */
 const NEAR_FRACTION = 3 / 4;
 /** A collection must leave this fraction of the heap for further loading, or the next one would follow at once. */
@@ -35,9 +39,10 @@ export function heapBytesOfProcess(): number {
 
 /**
  * Returns the check to call between the steps of one load. It throws HeapTooSmallError if the heap is full of live objects.
- * `progress` returns the fraction of the load that is done. With it, a load that is likely to end within the margin goes on.
+ * `progress` returns the fraction of the load that is done. With it, a load that is about to end may use most of the margin.
+ * `followingBytes` returns the size of the log that is replayed after this load, whose first step must fit too.
  */
-export function guardHeap(progress?: () => number): () => void {
+export function guardHeap(progress?: () => number, followingBytes?: () => number): () => void {
   let leastUsed = Infinity;
   const expectedGrowth = (): number => {
     if (progress === undefined) return Infinity;
@@ -46,19 +51,25 @@ export function guardHeap(progress?: () => number): () => void {
     const done = progress();
     return done > 0 ? ((used - leastUsed) * (1 - done)) / done : 0;
   };
+  const mayFit = (): boolean => {
+    const growth = expectedGrowth();
+    if (growth >= MAX_LAST_BYTES) return false;
+    const nextStep = Math.min(MAX_STEP_BYTES, growth + (followingBytes?.() ?? 0));
+    const { taken, limit } = measure();
+    return taken + nextStep < limit - NARROW_MARGIN_BYTES;
+  };
   return () => {
     const { used_heap_size: used, total_heap_size: total } = getHeapStatistics();
     leastUsed = Math.min(leastUsed, used);
-    if (total >= (leastLimit ??= heapBytesOfProcess()) / 2) makeRoom(expectedGrowth);
+    if (total >= (leastLimit ??= heapBytesOfProcess()) / 2) makeRoom(mayFit);
   };
 }
 
 /** Collects garbage if the heap is full, the cheapest way first. @throws HeapTooSmallError */
-function makeRoom(expectedGrowth: () => number): void {
+function makeRoom(mayFit: () => boolean): void {
   const { taken, limit } = measure();
   if (taken < limit * NEAR_FRACTION) return;
   collect ??= exposeCollector();
-  const mayFit = (): boolean => expectedGrowth() < MAX_LAST_BYTES;
   if (taken < limit - MARGIN_BYTES || mayFit()) return;
 
   const hasRoom = (): boolean => measure().taken < limit * (1 - MIN_FREE_FRACTION) - MARGIN_BYTES || mayFit();

@@ -97,7 +97,7 @@ export interface Runtime {
   /** Optional. The maximum heap size for this process's objects and strings, in bytes. */
   readonly heapBytes?: number;
   /** @internal See heap-guard.ts. */
-  readonly [Internal.guardHeap]?: (progress?: () => number) => () => void;
+  readonly [Internal.guardHeap]?: (progress?: () => number, followingBytes?: () => number) => () => void;
   /** Optional. The memory of the machine, or the lower limit of the container, in bytes. */
   readonly memoryBytes?: number;
   /**

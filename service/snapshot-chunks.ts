@@ -147,9 +147,9 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     if (!this.isOld) this.#bytes.take(MAGIC.length);
   }
 
-  /** @internal Has the heap checked before each step of the restore. */
-  [Internal.guardHeap](guardHeap: Runtime[typeof Internal.guardHeap]): void {
-    this.#checkHeap = guardHeap?.(() => 1 - this.#bytes.left / this.#bytes.length);
+  /** @internal Has the heap checked before each step of the restore. `logBytes` is the size of the log after the snapshot. */
+  [Internal.guardHeap](guardHeap: Runtime[typeof Internal.guardHeap], logBytes?: () => number): void {
+    this.#checkHeap = guardHeap?.(() => 1 - this.#bytes.left / this.#bytes.length, logBytes);
   }
 
   /** @internal Whether all remaining chunks are in memory, so that `for` can read them. */

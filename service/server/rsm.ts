@@ -333,7 +333,8 @@ export class Rsm<E, R> {
     this.#slices.beginLoad(index);
     this.#compaction.onRestore(index, data.length);
     const restore = (chunks: SnapshotChunks): void | Promise<void> => {
-      chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap]);
+      // The first restore begins before the log exists.
+      chunks[Internal.guardHeap](this.#runtime[Internal.guardHeap], () => this.log?.stateSize() ?? 0);
       return this.#machine.restore(chunks, index);
     };
     if (!data.isInMemory) {

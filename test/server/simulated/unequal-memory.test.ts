@@ -11,7 +11,8 @@ const HEAP_PER_BYTE = 12;
 const SMALL = 30_000;
 const MEDIUM = 60_000;
 const LARGE = 120_000;
-const VALUE = "x".repeat(840);
+/** Keys of more than 512 bytes are held on the heap. */
+const PADDING = "x".repeat(840);
 const SETTLE_MS = 1500;
 const settings = { maxMemoryBytes: 1 << 30 };
 
@@ -34,7 +35,7 @@ async function lead(cluster: NodeCluster, id: number): Promise<void> {
 
 /** Writes keys of about 1,000 bytes. */
 async function fill(cluster: NodeCluster, count: number): Promise<void> {
-  await Promise.all(Array.from({ length: count }, (_, i) => cluster.node(1).clerk.put(`k${i}`, VALUE)));
+  await Promise.all(Array.from({ length: count }, (_, i) => cluster.node(1).clerk.put(`k${i}${PADDING}`, "")));
   await cluster.runtime.clock.sleep(500);
 }
 
