@@ -128,6 +128,7 @@ const FOLDERS = [
   "storage",
   "server",
   "tools/sweep",
+  "tools/timeout",
   "tools/inspector",
   "test/storage",
   "test/paxos/registers-sweep",

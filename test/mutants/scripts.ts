@@ -1,4 +1,4 @@
-import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 
 import type { Plugin } from "vitest/config";
 import { BaseSequencer, startVitest, type TestCase, type TestSpecification, type Vitest } from "vitest/node";
@@ -28,7 +28,7 @@ export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told>
       watch: false,
       pool: "forks",
       maxWorkers: 1,
-      runner: join(job.root, "test/harness/runner/low-priority.ts"),
+      runner: fileURLToPath(new URL("../harness/runner/low-priority.js", import.meta.url)),
       testTimeout: 0,
       // The parent process ends a hook that hangs.
       hookTimeout: 0,
