@@ -24,6 +24,7 @@ export { GroupStore } from "./server/group-store.js";
 export { highestNumberIn, outlineOf, SavedStore, type NewStore, type SavedGroup } from "./server/rebase.js";
 export { ShardServer as NodeShardServer } from "./server/server.js";
 export { isRefusal } from "./server/usage.js";
+export { countedBy, sizesOf, type ShardSizes } from "./sizes.js";
 export type { Slot } from "./server/slot.js";
 export { AdminCommandAt, ExportPartAt, resumedEpoch } from "./protocol.js";
 export { DropAt, EnrollAt, ExportQueryAt, FreezeAt, InstallAt, RoutedAt, ShardMemberAt } from "./protocol.js";

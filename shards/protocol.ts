@@ -178,6 +178,8 @@ export interface ShardReport {
   readonly bytes: number;
   /** The part of `bytes` that lies on V8's heap. Default: all. */
   readonly heapBytes?: number;
+  /** Both sizes in a group at cluster version 4 or later. If this is set, the two above are those at earlier versions. */
+  readonly packed?: { readonly bytes: number; readonly heapBytes: number };
   /** The size of the history, which moves with the shard. Releases before 0.4.0 omit it. */
   readonly historyBytes?: number;
   /** The shard's revision. It rises by one with each write, so two reports give the write rate. */

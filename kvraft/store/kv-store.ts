@@ -114,6 +114,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return Math.min(this.#keys.heapBytesIn(this.#clusterVersion), this.bytes);
   }
 
+  /** @internal Returns `bytes` and `heapBytes` as a group at any cluster version would count them. */
+  memoryIn(clusterVersion: number): { readonly bytes: number; readonly heapBytes: number } {
+    const bytes = this.#keys.bytesIn(clusterVersion);
+    return { bytes, heapBytes: Math.min(this.#keys.heapBytesIn(clusterVersion), bytes) };
+  }
+
   get historyBytes(): number {
     return this.#history.bytes;
   }

@@ -3,8 +3,16 @@
 
 import type { KvStore } from "../../kvraft/internal.js";
 import { InvariantError } from "../../runtime/index.js";
-import { groupName, highestNumberIn, MAP_SHARD, outlineOf, SavedStore, ShardMemberAt } from "../../shards/internal.js";
-import type { SavedGroup } from "../../shards/internal.js";
+import {
+  groupName,
+  highestNumberIn,
+  MAP_SHARD,
+  outlineOf,
+  SavedStore,
+  ShardMemberAt,
+  sizesOf,
+} from "../../shards/internal.js";
+import type { SavedGroup, ShardSizes } from "../../shards/internal.js";
 import { USERS_GROUP } from "../config/settings.js";
 import { BackupFileError } from "./errors.js";
 import { visitBackup, type BackupBytes, type BackupGroup, type BackupHeader, type GroupKind } from "./format.js";
@@ -45,11 +53,8 @@ export interface ReplayedCluster {
 }
 
 /** The contents of a plain store, of a shard, or of all that a restore keeps of a key/value group. */
-export interface StoreContents {
+export interface StoreContents extends ShardSizes {
   readonly keys: number;
-  readonly bytes: number;
-  /** The part of `bytes` that lies on V8's heap. It is left out of a sum. */
-  readonly heapBytes?: number;
   readonly leases: number;
   /** In a group with shards, the highest of their revisions. */
   readonly revision: number;
@@ -118,8 +123,8 @@ function summarize({ store, clusterVersion }: LoadedStore): Omit<ReplayedStore, 
 }
 
 function measure(store: KvStore): StoreContents {
-  const { size: keys, bytes, heapBytes, leases, revision } = store;
-  return { keys, bytes, heapBytes, leases: leases.size, revision, jobs: jobsOf(store) };
+  const { size: keys, leases, revision } = store;
+  return { keys, ...sizesOf(store), leases: leases.size, revision, jobs: jobsOf(store) };
 }
 
 export class Replayed {

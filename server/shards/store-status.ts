@@ -1,6 +1,6 @@
 // Pure functions that combine the shard map and two rounds of the groups' reports into the status of a sharded store.
 
-import { ifLost, isHalfAbandoned, targetOf } from "../../shards/internal.js";
+import { countedBy, ifLost, isHalfAbandoned, targetOf } from "../../shards/internal.js";
 import type { GroupSample, ShardMapState, ShardReport } from "../../shards/internal.js";
 
 /** Sizes and rates. Each is null if the group has not replied, and the rates are also null without a sample. */
@@ -60,7 +60,10 @@ export function statusOf(
   const figures = state.placements.map(({ shard, owner, epoch }): ShardFigures => {
     const find = (samples: readonly GroupSample[] | null): ShardReport | undefined => {
       const { report } = samples?.find(({ group }) => group.name === owner?.name) ?? {};
-      return report?.shards.find((each) => each.shard === shard && each.epoch === epoch && each.state !== "gone");
+      const found = report?.shards.find(
+        (each) => each.shard === shard && each.epoch === epoch && each.state !== "gone",
+      );
+      return found && countedBy(report ?? undefined, found);
     };
     const before = find(first);
     const after = find(later);

@@ -5,11 +5,12 @@ import { leaveGroups, type ShardConfig } from "../config.js";
 import { MoveBlockedError } from "../errors.js";
 import type { Placement, ShardMapState } from "../map.js";
 import type { GroupReport, ShardReport } from "../protocol.js";
+import { countedBy } from "../sizes.js";
 
 /** The reports of the other groups that reply, by name. */
 export type Reports = ReadonlyMap<string, GroupReport>;
 
-export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "historyBytes">;
+export type Size = Pick<ShardReport, "keys" | "bytes" | "heapBytes" | "packed" | "historyBytes">;
 
 export type Fate =
   /** Only the lost group had the shard. Another group gets it empty, or from a backup. */
@@ -134,13 +135,16 @@ class Targets {
   }
 
   /** Prefers the shard's group in the configuration, and then the one with the fewest shards. @throws MoveBlockedError */
-  choose(shard: number, { keys, bytes, heapBytes = bytes, historyBytes = 0 }: Size, except: string | null): string {
+  choose(shard: number, size: Size, except: string | null): string {
+    const { keys, historyBytes = 0 } = size;
+    const sizeAt = (name: string): Size => countedBy(this.#reports.get(name), size);
     const others = this.#groups.filter(({ name }) => name !== except);
     // An install also frees the disk space of the parts that an interrupted one has left.
     const diskBytesAt = (name: string): number =>
-      bytes + historyBytes - (this.#reports.get(name)?.shards.find((each) => each.shard === shard)?.bytes ?? 0);
+      sizeAt(name).bytes + historyBytes - (this.#reportAt(name, shard)?.bytes ?? 0);
     const roomy = others.filter((group) => {
       if (this.#reports.get(group.name)?.isDiskFull || diskBytesAt(group.name) > group.diskBytes) return false;
+      const { bytes, heapBytes = bytes } = sizeAt(group.name);
       const old = this.#copyAt(group.name, shard);
       const fitsHeap = heapBytes <= Math.max(0, group.heapBytes + (old.heapBytes ?? 0));
       return fitsHeap && keys <= Math.max(0, group.keys + old.keys) && bytes <= Math.max(0, group.bytes + old.bytes);
@@ -148,6 +152,7 @@ class Targets {
     const wanted = roomy.find(({ name }) => name === this.#config.shards[shard]);
     const target = wanted ?? roomy.toSorted((a, b) => a.shards - b.shards)[0];
     if (target !== undefined) {
+      const { bytes, heapBytes = bytes } = sizeAt(target.name);
       const old = this.#copyAt(target.name, shard);
       const report = this.#reports.get(target.name) as GroupReport;
       this.claims.push({ shard, bytes: bytes + historyBytes, to: target.name, report });
@@ -160,7 +165,7 @@ class Targets {
     }
     const join = 'join another group, with "kvraft shards join NAME HOST:PORT,... --no-wait"';
     if (others.length > 0) {
-      const what = `shard ${shard} has ${keys} keys and ${bytes} bytes, and no group has capacity for it`;
+      const what = `shard ${shard} has ${keys} keys and ${size.bytes} bytes, and no group has capacity for it`;
       throw new MoveBlockedError(`${what}; raise maxKeys or maxStateBytes, free disk space, or ${join}`);
     }
     const why = except === null ? "" : `, which cannot return to group ${except} below cluster version 3`;
@@ -169,7 +174,13 @@ class Targets {
 
   /** Returns the size of the copy that an install would replace, such as one that an interrupted command has left. */
   #copyAt(name: string, shard: number): Size {
-    const copy = this.#reports.get(name)?.shards.find((each) => each.shard === shard);
+    const copy = this.#reportAt(name, shard);
     return copy === undefined || copy.state === "arriving" ? NOTHING : copy;
+  }
+
+  #reportAt(name: string, shard: number): ShardReport | undefined {
+    const group = this.#reports.get(name);
+    const copy = group?.shards.find((each) => each.shard === shard);
+    return copy && countedBy(group, copy);
   }
 }

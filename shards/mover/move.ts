@@ -12,6 +12,7 @@ import type { Placement, ShardMap, ShardMapState } from "../map.js";
 import { Outcome, ShardKind } from "../protocol.js";
 import type { ExportPart, GroupReport, InstallResult, Member, ShardReport } from "../protocol.js";
 import { emptySnapshot, Export } from "../server/transfer.js";
+import { countedBy } from "../sizes.js";
 import { Copy } from "./copy.js";
 import type { Groups } from "./groups.js";
 
@@ -124,7 +125,7 @@ export class Move {
     const target = await this.#enroll();
     if (size !== null) {
       this.#reserve(size, target);
-      const claim = { shard, epoch: size.epoch + 1, bytes: size.bytes + (size.historyBytes ?? 0) };
+      const claim = { shard, epoch: size.epoch + 1, bytes: countedBy(target, size).bytes + (size.historyBytes ?? 0) };
       await this.#at(this.#to, this.#context.groups.claim(this.#to, target, claim, options));
     }
     const isLive =
@@ -259,7 +260,8 @@ export class Move {
   }
 
   /** Checks the target's capacity. It must be done before the freeze, because an install ignores the target's limits. */
-  #reserve({ shard, bytes, heapBytes = bytes, historyBytes = 0, keys }: ShardReport, target: GroupReport): void {
+  #reserve(size: ShardReport, target: GroupReport): void {
+    const { shard, bytes, heapBytes = bytes, historyBytes = 0, keys } = countedBy(target, size);
     const { reservations } = this.#context;
     const to = this.#to.name;
     if (target.isDiskFull)

@@ -7,6 +7,7 @@ import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, savedHistoryOf } from
 import type { KVServerOptions, KVServerStatus } from "../../kvraft/internal.js";
 import type { ShardOf } from "../folders.js";
 import { isShardCommand, isShardQuery, MAP_SHARD, type GroupReport, type ShardReport } from "../protocol.js";
+import { sizesOf } from "../sizes.js";
 import type { DiskClaims } from "./disk-claims.js";
 import { GroupStore } from "./group-store.js";
 import { withShards } from "./guard.js";
@@ -156,7 +157,10 @@ export class ShardServer extends KVServerBase {
       hasPlainData,
       partBytes: this.#host.partBytes,
       clusterVersion: this.versions.cluster,
-      shards: this.shards(),
+      shards: this.shards().map((report) => {
+        const store = this.group.slots.get(report.shard)?.store;
+        return store === undefined ? report : { ...report, ...sizesOf(store) };
+      }),
       freeBytes: free(limits.stateBytes, usage.bytes),
       freeKeys: free(limits.keys, usage.keys),
       ...(limits.heapBytes !== undefined && { freeHeapBytes: limits.heapBytes - usage.heapBytes }),
