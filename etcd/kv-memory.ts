@@ -1,6 +1,7 @@
 // Estimates the heap that the response of a KV call takes, so that the call can reserve it first.
 //
-// A local read refers to the store's items, so it takes a pointer for each key. The result of a write is a copy from the leader.
+// A local read copies its first keys, and takes at most a pointer for each further one. The result of a write is a
+// copy from the leader.
 
 import {
   boundsOfRange,
@@ -16,6 +17,8 @@ import type { ByteString, DeleteStep, KvStore, PutStep, RangeStep } from "../kvr
 const STEP_BYTES = 256;
 const ROW_BYTES = 200;
 const POINTER_BYTES = 12;
+/** A read copies a key and a value of up to this size together. It shares longer ones with the store. */
+const MAX_COPIED_BYTES = 1536;
 /** The history counts at least this many bytes for a deleted key. */
 export const MIN_CHANGE_BYTES = 100;
 /** Counting takes time in proportion to the store, so further ranges of one call are assumed to hold all keys. */
@@ -38,7 +41,8 @@ export function bytesOfReads(store: KvStore, ranges: readonly RangeStep[]): numb
   };
   let rows = 0;
   for (const step of ranges) if (returnsKeys(step)) rows += rowsOf(step);
-  return ranges.length * STEP_BYTES + Math.min(rows, MAX_COPIED_ROWS) * ROW_BYTES + rows * POINTER_BYTES;
+  const copyBytes = Math.min(MAX_COPIED_BYTES, Math.ceil(store.bytes / Math.max(1, store.size)));
+  return ranges.length * STEP_BYTES + Math.min(rows, MAX_COPIED_ROWS) * (ROW_BYTES + copyBytes) + rows * POINTER_BYTES;
 }
 
 /** Estimates the results of a logged transaction's steps from this replica's keys, which may change before it is applied. */
@@ -46,7 +50,7 @@ export function bytesOfWrites(store: KvStore, steps: readonly (RangeStep | PutSt
   let bytes = 0;
   let visited = 0;
   const add = (key: ByteString, rangeEnd: ByteString): void => {
-    const { items } = store.view;
+    const items = store.view.items.lazy();
     if (rangeEnd === "") return void (bytes += ROW_BYTES + key.length + (items.get(key)?.bytes ?? 0));
     const [from, to] = boundsOfRange(key, rangeEnd);
     for (const item of items.scanFrom(from)) {

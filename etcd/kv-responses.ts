@@ -1,8 +1,16 @@
 // Converts the store's results to the responses of the KV service.
 
-import { branchesOf, etcdRowOf, EtcdRowAt, undecoded, StepKind } from "../kvraft/internal.js";
+import { borrowValue, branchesOf, etcdRowOf, EtcdRowAt, undecoded, StepKind } from "../kvraft/internal.js";
 import type { Branches, DeleteResult, EtcdRow, EtcdStep, EtcdTxnResult, FoundItems } from "../kvraft/internal.js";
-import type { Item, LocalRangeResult, PutResult, RangeResult, RangeStep, StepResult } from "../kvraft/internal.js";
+import type {
+  Item,
+  ItemRefs,
+  LocalRangeResult,
+  PutResult,
+  RangeResult,
+  RangeStep,
+  StepResult,
+} from "../kvraft/internal.js";
 import type * as M from "./messages.js";
 
 export function keyValueOf(row: EtcdRow): M.KeyValue {
@@ -16,10 +24,37 @@ export function keyValueOf(row: EtcdRow): M.KeyValue {
   };
 }
 
+/** An item for the encoder, whose first pass does not read the value. */
+class BorrowedKeyValue implements M.KeyValue {
+  readonly key: string;
+  readonly createRevision: number;
+  readonly modRevision: number;
+  readonly version: number;
+  readonly lease: Item["lease"];
+  readonly #valueSource: Item | null;
+
+  constructor(item: Item, keysOnly: boolean) {
+    const row = etcdRowOf(item, true);
+    this.key = row[EtcdRowAt.key];
+    this.createRevision = row[EtcdRowAt.created];
+    this.modRevision = row[EtcdRowAt.modified];
+    this.version = row[EtcdRowAt.version];
+    this.lease = row[EtcdRowAt.lease];
+    this.#valueSource = keysOnly ? null : item;
+  }
+
+  get value(): string | Uint8Array {
+    return this.#valueSource === null ? "" : undecoded(borrowValue(this.#valueSource));
+  }
+}
+
 /** The keys of a large range. They stay in the store's form, and each is converted only when it is encoded. */
 class FoundKeyValues implements M.LazyKeyValues {
-  readonly #items: readonly Item[];
+  readonly #items: ItemRefs;
   readonly #keysOnly: boolean;
+  /** The item that was read last, because the encoder asks for its size next. */
+  #item: Item | undefined;
+  #index = -1;
 
   constructor({ items, keysOnly }: FoundItems) {
     this.#items = items;
@@ -30,16 +65,23 @@ class FoundKeyValues implements M.LazyKeyValues {
     return this.#items.length;
   }
 
+  /** The value may be a view of a page, so only an encoder may call this. The iterator returns copies. */
   at(index: number): M.KeyValue {
-    return keyValueOf(etcdRowOf(this.#items[index] as Item, this.#keysOnly));
+    return new BorrowedKeyValue(this.#itemAt(index), this.#keysOnly);
   }
 
   valueBytesAt(index: number): number {
-    return this.#keysOnly ? 0 : (this.#items[index] as Item).bytes;
+    return this.#keysOnly ? 0 : this.#itemAt(index).bytes;
+  }
+
+  #itemAt(index: number): Item {
+    if (index !== this.#index) this.#item = this.#items.at((this.#index = index));
+    return this.#item as Item;
   }
 
   *[Symbol.iterator](): Generator<M.KeyValue> {
-    for (let index = 0; index < this.length; index++) yield this.at(index);
+    for (let index = 0; index < this.length; index++)
+      yield keyValueOf(etcdRowOf(this.#items.at(index), this.#keysOnly));
   }
 }
 

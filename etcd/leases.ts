@@ -5,7 +5,7 @@ import { Queue } from "../runtime/index.js";
 import { LeaseTtlResultAt, MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
 import { untilConfirmed } from "./confirmed-calls.js";
-import { etcdError, isEtcdError } from "./errors.js";
+import { etcdError, EtcdError, isEtcdError, Status } from "./errors.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
 import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";
@@ -18,7 +18,9 @@ export const MAX_KEEP_ALIVES_IN_FLIGHT = 256;
 /** Estimates of the heap that an unanswered keep-alive takes, and a lease or a key in a list. */
 const KEEP_ALIVE_BYTES = 1536;
 const LISTED_LEASE_BYTES = 64;
-const LISTED_KEY_BYTES = 12;
+const LISTED_KEY_BYTES = 32;
+/** A list may take this fraction of the heap. Keys and their TTLs lie outside the heap, so there may be far more. */
+const MAX_LIST_FRACTION = 1 / 3;
 /** One slice lists this many keys or leases, which takes a few milliseconds. */
 const SLICE = 4096;
 
@@ -62,7 +64,10 @@ export function leaseService(replica: Replica): LeaseService {
 
     async leaseLeases(_request, call) {
       await replica.linearize();
-      await call.memory.reserveResponse(replica.store.leases.size * LISTED_LEASE_BYTES);
+      const { leases } = replica.store;
+      const count = call.rights.user === "" ? leases.size : leases.objects.length;
+      checkListFits(replica, count * LISTED_LEASE_BYTES, `${count} leases`);
+      await call.memory.reserveResponse(count * LISTED_LEASE_BYTES);
       return replica.whenReadable(async () => ({ header: replica.header(), leases: await leasesOf(replica, call) }));
     },
   };
@@ -73,13 +78,23 @@ function secondsOf(ttlMs: number): number {
   return ttlMs === 0 ? 0 : Math.max(1, Math.floor(ttlMs / 1000));
 }
 
+function checkListFits({ runtime }: Replica, bytes: number, what: string): void {
+  if (bytes <= (runtime.heapBytes ?? Infinity) * MAX_LIST_FRACTION) return;
+  const advice = "read the keys with their leases in pages, or raise --max-old-space-size";
+  throw new EtcdError(Status.resourceExhausted, `kvraft: a list of ${what} does not fit this node's heap; ${advice}`);
+}
+
 /** Lists the keys of a lease in order, or returns null if it has ended. A key that changes between two slices may be left out. */
 async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: Call): Promise<ByteString[] | null> {
-  await memory.reserveResponse((replica.store.leases.get(id)?.keyCount ?? 0) * LISTED_KEY_BYTES);
+  const granted = replica.store.leases.get(id);
+  // Each listed key is a copy. The estimate assumes that all are as long as the first.
+  const estimate = (granted?.keyCount ?? 0) * (LISTED_KEY_BYTES + (granted?.keyFrom("")?.length ?? 0));
+  await memory.reserveResponse(estimate);
+  let bytes = 0;
   const keys: ByteString[] = [];
   let from = "";
   const readOn = async (): Promise<ByteString[] | null> => {
-    const { items } = replica.store.view;
+    const items = replica.store.view.items.lazy();
     const lease = replica.store.leaseOf(id);
     if (lease === undefined) return null;
     let visited = 0;
@@ -91,7 +106,10 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
       // The key may have been attached since the check of the whole lease.
       rights.check("read", key, "");
       keys.push(key);
+      bytes += LISTED_KEY_BYTES + key.length;
     }
+    checkListFits(replica, bytes, `the ${lease.keyCount} keys of lease ${id}`);
+    if (bytes > 2 * estimate && !memory.correctResponse(bytes)) throw etcdError("tooManyRequests");
     if (visited <= SLICE) return keys;
     await replica.pause(holder);
     return replica.whenReadable(readOn);
@@ -102,11 +120,14 @@ async function keysOf(replica: Replica, id: Int64, { holder, memory, rights }: C
 /** A user sees only the leases that it has granted, because the id of a lease without keys is enough to revoke it. */
 async function leasesOf(replica: Replica, { holder, rights: { user } }: Call): Promise<M.LeaseRequest[]> {
   const leases: M.LeaseRequest[] = [];
-  const all = replica.store.leases.list();
-  for (let at = 0; at < all.length; at += SLICE) {
+  const table = replica.store.leases;
+  const all = user === "" ? table.each() : table.objects.slice().values();
+  let next = all.next();
+  for (let at = 0; next.done !== true; at += SLICE) {
     if (at > 0) await replica.pause(holder);
     await replica.whenReadable(() => {
-      for (const { id, isOwn, owner } of all.slice(at, at + SLICE)) {
+      for (let left = SLICE; left > 0 && next.done !== true; left--, next = all.next()) {
+        const { id, isOwn, owner } = next.value;
         // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
         if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
       }

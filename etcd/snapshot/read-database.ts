@@ -8,7 +8,7 @@ import type { Int64, Item, Past, SnapshotHeader, TimedLeaseRow, Value } from "..
 import { MAX_KEY_BYTES } from "../kv-requests.js";
 import { Bucket, COMPACTION_KEYS } from "./format.js";
 import { damage, DatabaseFile, type OnProgress, type ReadableFile } from "./read-file.js";
-import { KeyIndex, type HistoryBudget, type IndexedItem, type Memory } from "./read-keys.js";
+import { KeyIndex, memoryInNode, type HistoryBudget, type IndexedItem, type Memory } from "./read-keys.js";
 import { keyValueOf, leaseOf, revisionOf, roleOf, userOf, type LeaseRow, type Permission } from "./read-rows.js";
 import { Trees, type Row } from "./read-tree.js";
 
@@ -94,6 +94,8 @@ export class EtcdDatabase {
   /** The number of keys whose lease is not in the file. They never expire in etcd, and get no lease here. */
   readonly keysWithLostLease: number = 0;
   readonly largestValueBytes: number = 0;
+  /** The memory that the keys and leases take in a node. */
+  readonly state: Memory;
   readonly #index: KeyIndex;
   readonly #leases: Contents["leases"];
   readonly #items: IndexedItem[];
@@ -128,6 +130,7 @@ export class EtcdDatabase {
       index.state.count(-1, null, Surcharge.leasedKey);
       item.lease = 0;
     }
+    this.state = memoryInNode(this.#items, leases.size);
   }
 
   get revision(): number {
@@ -150,10 +153,6 @@ export class EtcdDatabase {
 
   get counts(): { readonly keys: number; readonly leases: number } {
     return { keys: this.#items.length, leases: this.#leases.size };
-  }
-
-  get state(): Memory {
-    return this.#index.state;
   }
 
   get history(): Memory {

@@ -1,9 +1,19 @@
 // Replays the rows of the `key` bucket into an index of the live keys and an undo log. Both hold the position of a row instead of
 // its value, so their memory depends on the number of keys and not on the size of the file.
 
-import { ITEM_BYTES, offHeapBytesOf, pastOf, Surcharge, surchargeOf } from "../../kvraft/internal.js";
+import {
+  bytesOf,
+  heapBytesOf,
+  isShort,
+  ITEM_BYTES,
+  offHeapBytesOf,
+  pastOf,
+  Surcharge,
+  surchargeOf,
+} from "../../kvraft/internal.js";
 import type { ByteString, Item } from "../../kvraft/internal.js";
 import { ChunkedArray, KeyMap, KeySet, utf8Length } from "../../runtime/index.js";
+import { SINCE } from "../../service/internal.js";
 import { MARK_SENTINEL } from "./format.js";
 import { damage } from "./read-file.js";
 import { isTombstone, keyValueOf, MAX_NUMBER, revisionOf } from "./read-rows.js";
@@ -59,8 +69,25 @@ class Tally implements Memory {
   }
 }
 
+/** Returns the memory of keys and leases in a node, which packs the short items into pages. */
+export function memoryInNode(items: readonly IndexedItem[], leaseCount: number): Memory {
+  const tally = new Tally();
+  tally.count(1, null, leaseCount * Surcharge.lease);
+  for (const item of items) {
+    const { key, bytes, lease } = item;
+    if (isShort(key, bytes)) {
+      // A record counts the same for text and bytes.
+      const record = { key, value: "", bytes, lease };
+      tally.bytes += bytesOf(record, SINCE.packedPages);
+      tally.heapBytes += heapBytesOf(record, SINCE.packedPages);
+    } else tally.countItem(1, item);
+  }
+  return tally;
+}
+
 export class KeyIndex {
   readonly items = new KeyMap<IndexedItem>();
+  /** This counts every item as an object, which it is in this index, so that the history leaves room for the index. */
   readonly state = new Tally();
   readonly history = new Tally();
   revision: number;

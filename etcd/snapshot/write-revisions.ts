@@ -3,7 +3,7 @@
 // The undo log is walked backwards from the current keys. What it leaves is the state at the compaction mark. etcd lets a watch start
 // at the mark itself, so the mark is a revision whose changes are all known, and its deletes are kept too.
 
-import { beforeAppend, SortedList, SortTarget, sortItems } from "../../kvraft/internal.js";
+import { byNumber, ItemRefs, lazyItemBefore, NumberList, PackedMap, sortRefs } from "../../kvraft/internal.js";
 import type { ByteString, Item, KvStore, Past, PastChanges } from "../../kvraft/internal.js";
 import { MARK_SENTINEL } from "./format.js";
 
@@ -21,11 +21,27 @@ export interface Revisions {
   versions(): Iterable<KeyVersion>;
 }
 
-/** The state at the mark of each key that has changed since. Unlike a `Map`, it grows without long pauses. */
-type AtMark = SortedList<{ readonly key: ByteString; modified: number; item: Item | null }>;
+/** The changes that have been undone. It refers to their items by number, so that none is copied to the heap. */
+class Undone {
+  /** The number of each changed key's state at the mark. */
+  readonly atMark = new PackedMap();
+  /** Two numbers for each version, newest first: the index of its change, and the number of its item. */
+  readonly versions = new NumberList();
+  readonly #items = new ItemRefs();
+
+  /** Returns the item's number, which is 0 for an absent key. */
+  keep(item: Item | null): number {
+    return item === null ? 0 : this.#items.push(item);
+  }
+
+  itemOf(number: number): Item | null {
+    return number === 0 ? null : this.#items.at(number - 1);
+  }
+}
 
 /** A slice handles this many keys or changes, which takes about a millisecond. */
 export const SLICE_ROWS = 2048;
+const SLICE_CHANGES = 256;
 /**
  * The undo log holds an append without its value, while the file repeats the whole value. The history in the file ends once it is
  * this much larger than the store and its undo log together.
@@ -53,7 +69,7 @@ export class FrozenKeys {
     this.#oldest = this.#restoredMark ?? Math.max(1, compacted, history.oldest);
     // If the history lacks the last revision, a watch from there must be "compacted". That takes a revision without changes.
     this.revision = Math.max(revision, this.#oldest);
-    this.#items = items.copy();
+    this.#items = items.copy().lazy();
     this.#changes = hasSentinel ? fromMark.slice(1) : history.after(this.#oldest - 1);
     this.#maxHistoryBytes = store.bytes + store.historyBytes + MAX_GROWTH_BYTES;
   }
@@ -64,56 +80,66 @@ export class FrozenKeys {
 
   /** Sorts the versions. It yields between slices. */
   *revisions(): Generator<void, Revisions> {
-    const { mark, newestFirst, atMark } = yield* this.#undo();
-    const unsorted: Item[] = [];
-    let visited = 0;
+    const undone = new Undone();
+    const mark = yield* this.#undo(undone);
+    const state = new ItemRefs();
+    const revisions = new NumberList();
+    const add = (item: Item): void => {
+      state.push(item);
+      revisions.push(item.modified || 1);
+    };
+    let work = 0;
     for (const item of this.#items.scan()) {
-      if (item !== null && atMark.find(item.key) === undefined) unsorted.push(item);
-      if (++visited % SLICE_ROWS === 0) yield;
+      if (item !== null && undone.atMark.get(item.key) === undefined) add(item);
+      if (++work % SLICE_ROWS === 0) yield;
     }
-    for (const { item } of atMark.from()) {
-      if (item !== null) unsorted.push(item);
-      if (++visited % SLICE_ROWS === 0) yield;
+    for (const { value } of undone.atMark.from()) {
+      const item = undone.itemOf(value);
+      if (item !== null) add(item);
+      if (++work % SLICE_ROWS === 0) yield;
     }
-    const sorting = sortItems(unsorted, SortTarget.modified, 1, Infinity);
-    let step = sorting.next();
-    for (let work = 0; step.done !== true; step = sorting.next()) {
-      if ((work += step.value) < SLICE_ROWS) continue;
+    for (const lump of sortRefs(state, byNumber(revisions))) {
+      if ((work += lump) < SLICE_ROWS) continue;
       work = 0;
       yield;
     }
-    const state = step.value;
-    return { mark, versions: () => inOrder(state, newestFirst) };
+    return { mark, versions: () => inOrder(state, undone, this.#changes) };
   }
 
-  /** Returns the versions after the mark and the deletes at it. */
-  *#undo(): Generator<void, { mark: number; newestFirst: KeyVersion[]; atMark: AtMark }> {
+  /** Collects the versions after the mark and the deletes at it, and returns the mark. */
+  *#undo(undone: Undone): Generator<void, number> {
     const changes = this.#changes;
-    const newestFirst: KeyVersion[] = [];
-    const atMark: AtMark = new SortedList();
     let bytes = 0;
     for (let end = changes.length; end > 0;) {
       const { revision } = changes.at(end - 1);
-      const undone: [Past, after: Item | null][] = [];
+      const ofRevision: [index: number, after: number][] = [];
       let isMark = revision === this.#oldest;
-      for (; end > 0 && changes.at(end - 1).revision === revision; end--) {
+      for (; end > 0; end--) {
         const past = changes.at(end - 1);
-        const changed = atMark.find(past.key);
-        const after = changed === undefined ? (this.#items.get(past.key) ?? null) : changed.item;
+        if (past.revision !== revision) break;
+        const number = undone.atMark.get(past.key) ?? undone.keep(this.#items.get(past.key) ?? null);
+        const after = undone.itemOf(number);
         // A key that one revision has created and deleted again has not changed. At a restored mark, `before` is unknown.
-        if (past.before !== null || after !== null || revision === this.#restoredMark) undone.push([past, after]);
+        if (past.before !== null || after !== null || revision === this.#restoredMark)
+          ofRevision.push([end - 1, number]);
         bytes += after?.bytes ?? 0;
         isMark ||= bytes > this.#maxHistoryBytes || !isOneWrite(past, after);
-        if (end % SLICE_ROWS === 0) yield;
+        if (end % SLICE_CHANGES === 0) yield;
       }
-      for (const [i, [past, item]] of undone.entries()) {
-        if (!isMark) remember(atMark, past.key, itemBefore(past, item));
-        if (!isMark || item === null) newestFirst.push({ revision, key: past.key, item });
-        if (i % SLICE_ROWS === SLICE_ROWS - 1) yield;
+      for (const [i, [index, after]] of ofRevision.entries()) {
+        if (!isMark) {
+          const before = lazyItemBefore(changes, index, () => undone.itemOf(after) as Item);
+          undone.atMark.set(changes.keyAt(index), undone.keep(before));
+        }
+        if (!isMark || after === 0) {
+          undone.versions.push(index);
+          undone.versions.push(after);
+        }
+        if (i % SLICE_CHANGES === SLICE_CHANGES - 1) yield;
       }
-      if (isMark) return { mark: revision, newestFirst, atMark };
+      if (isMark) return revision;
     }
-    return { mark: this.#oldest, newestFirst, atMark };
+    return this.#oldest;
   }
 }
 
@@ -128,19 +154,14 @@ function isOneWrite({ before, revision }: Past, after: Item | null): boolean {
   return version === before.version - before.base + 1 && after.created === before.created;
 }
 
-function remember(atMark: AtMark, key: ByteString, item: Item | null): void {
-  const known = atMark.find(key);
-  if (known === undefined) atMark.add({ key, modified: 0, item });
-  else known.item = item;
-}
-
-function itemBefore({ before, appendedAt }: Past, after: Item | null): Item | null {
-  if (before === null || appendedAt < 0) return before;
-  return { ...before, value: beforeAppend((after as Item).value, appendedAt) };
-}
-
-/** A key of release 0.1 has revision 0, at which etcd would drop it. */
-function* inOrder(state: readonly Item[], newestFirst: readonly KeyVersion[]): Generator<KeyVersion> {
-  for (const item of state) yield { revision: item.modified || 1, key: item.key, item };
-  for (let i = newestFirst.length - 1; i >= 0; i--) yield newestFirst[i] as KeyVersion;
+function* inOrder(state: ItemRefs, undone: Undone, changes: PastChanges): Generator<KeyVersion> {
+  for (let index = 0; index < state.length; index++) {
+    const item = state.at(index);
+    // A key of release 0.1 has revision 0, at which etcd would drop it.
+    yield { revision: item.modified || 1, key: item.key, item };
+  }
+  for (let at = undone.versions.length - 2; at >= 0; at -= 2) {
+    const { revision, key } = changes.at(undone.versions.at(at));
+    yield { revision, key, item: undone.itemOf(undone.versions.at(at + 1)) };
+  }
 }

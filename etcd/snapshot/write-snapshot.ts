@@ -3,7 +3,7 @@
 
 import { createHash } from "node:crypto";
 
-import { etcdRowOf, fromByteString, SortedList, toByteString } from "../../kvraft/internal.js";
+import { borrowValue, etcdRowOf, fromByteString, PackedMap, toByteString, undecoded } from "../../kvraft/internal.js";
 import type { ByteString, KvStore } from "../../kvraft/internal.js";
 import { supports } from "../../service/internal.js";
 import { keyValueOf } from "../kv-responses.js";
@@ -17,13 +17,16 @@ import { FrozenKeys, SLICE_ROWS, type KeyVersion } from "./write-revisions.js";
 /** Estimates of the heap that the writer takes for a key, a change in the history, and a lease. */
 const KEY_HEAP_BYTES = 24;
 const CHANGE_HEAP_BYTES = 192;
-const LEASE_HEAP_BYTES = 96;
+const LEASE_HEAP_BYTES = 16;
+/** A key in a page needs no pointer of its own, so all keys take at most this fraction of the heap that the store counts. */
+const KEYS_HEAP_FRACTION = 1 / 8;
 const LEASE_ID_BYTES = 8;
 const EMPTY = Buffer.alloc(0);
 
 /** Estimates the heap that writing a store takes. Before the store is frozen, each revision of its history counts as one change. */
 export function heapToWrite(store: KvStore, changes = store.revision + 1 - store.history.oldest): number {
-  return store.size * KEY_HEAP_BYTES + changes * CHANGE_HEAP_BYTES + store.leases.size * LEASE_HEAP_BYTES;
+  const keyBytes = Math.min(store.size * KEY_HEAP_BYTES, Math.ceil(store.heapBytes * KEYS_HEAP_FRACTION));
+  return keyBytes + changes * CHANGE_HEAP_BYTES + store.leases.size * LEASE_HEAP_BYTES;
 }
 
 /** A store at one moment, which is encoded lazily. The store may change meanwhile. */
@@ -39,7 +42,7 @@ export class SnapshotWriter {
   /** `nowMs` is the time of day, from which keys with a TTL get the time that they have left. */
   constructor(store: KvStore, nowMs: number) {
     this.#keys = new FrozenKeys(store);
-    this.#leases = leaseRows(store.leases, store.leases.list(), nowMs);
+    this.#leases = leaseRows(store.leases, store.leases.each(), nowMs);
     const hasByteKeys = supports(store.view.clusterVersion, "byteKeys");
     this.#bytesOfKey = hasByteKeys ? (key) => key : (key) => toByteString(fromByteString(key));
     this.revision = this.#keys.revision;
@@ -73,7 +76,10 @@ export class SnapshotWriter {
       last = revision;
       const key = this.#bytesOfKey(stored);
       if (item === null) yield rowOf(revisionKey(revision, sub, true), encode(TYPES.KeyValue, { key }));
-      else yield keyValueRow(revisionKey(revision, sub), { ...keyValueOf(etcdRowOf(item)), key });
+      else {
+        const value = undecoded(borrowValue(item));
+        yield keyValueRow(revisionKey(revision, sub), { ...keyValueOf(etcdRowOf(item, true)), key, value });
+      }
     }
     // etcd continues at the revision of the last row. A row without a key only raises that.
     if (last < this.revision) yield rowOf(revisionKey(this.revision, 0), EMPTY);
@@ -94,21 +100,22 @@ function* pausing<T>(steps: Generator<void, T>): Generator<Buffer, T> {
  */
 function* leaseRows(
   leases: KvStore["leases"],
-  granted: ReturnType<KvStore["leases"]["list"]>,
+  granted: ReturnType<KvStore["leases"]["each"]>,
   nowMs: number,
 ): Generator<void, Rows> {
-  const sorted = new SortedList<{ key: ByteString; modified: number; ttl: number }>();
+  const sorted = new PackedMap();
   const idBytes = Buffer.alloc(LEASE_ID_BYTES);
   const ttlClockMs = leases.ttlClock.readAt(nowMs);
   const confirmed = [nowMs - ttlClockMs, ttlClockMs] as const;
-  for (const [i, lease] of granted.entries()) {
+  let count = 0;
+  for (const lease of granted) {
     const ttlMs = lease.isOwn ? leases.remainingMs(lease, leases.clockMs, ttlClockMs, confirmed) : lease.ttlMs;
     idBytes.writeBigInt64BE(BigInt(lease.id));
-    sorted.add({ key: idBytes.toString("latin1"), modified: 0, ttl: Math.max(1, Math.ceil(ttlMs / 1000)) });
-    if (i % SLICE_ROWS === SLICE_ROWS - 1) yield;
+    sorted.set(idBytes.toString("latin1"), Math.max(1, Math.ceil(ttlMs / 1000)));
+    if (++count % SLICE_ROWS === 0) yield;
   }
   return function* () {
-    for (const { key, ttl } of sorted.from()) {
+    for (const { key, value: ttl } of sorted.from()) {
       const id = Buffer.from(key, "latin1");
       yield rowOf(id, encode(TYPES.StoredLease, { id: id.readBigInt64BE(), ttl }));
     }

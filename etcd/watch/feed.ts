@@ -7,6 +7,7 @@
 import { chargeBytes, Internal, mustPause, type Steps, type WorkBudget } from "../../runtime/index.js";
 import {
   Dispatcher,
+  heapBytesOf,
   type ByteString,
   type Changeset,
   type Item,
@@ -16,6 +17,7 @@ import {
   type StoreListener,
   type WatchGroup,
 } from "../../kvraft/internal.js";
+import { SINCE } from "../../service/internal.js";
 import type { ResponseHeader } from "../messages.js";
 import type { Replica } from "../replica.js";
 import type { MemoryShare } from "./budgets.js";
@@ -52,6 +54,8 @@ const OBJECT_BYTES = 200;
 const REFERENCE_BYTES = 8;
 /** A range may collect this many changes of a revision even if the memory share is used up. */
 const GUARANTEED_CHANGES = 16;
+/** The items of a bulk delete may fill this fraction of the heap once they are decoded, as a store of objects may. */
+const DECODED_FRACTION = 1 / 3;
 /** Adding a change to a list takes this fraction of a step. */
 const LIST_STEPS = 1 / 8;
 
@@ -63,6 +67,8 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   readonly #subscribers = new Set<Subscriber>();
   /** The store's revision when the feed last heard from it. */
   #seen = 0;
+  /** The heap that is left for the deleted items of the revision that is being dispatched. */
+  #freeHeapBytes = Infinity;
 
   constructor(replica: Replica, memory: MemoryShare, budget: WorkBudget, onBacklog: () => void) {
     super(budget);
@@ -173,6 +179,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
 
   protected override dispatch(pending: Pending): Generator<void> {
     const { gapEnd, revision } = pending;
+    this.#freeHeapBytes = (this.#replica.runtime.heapBytes ?? Infinity) * DECODED_FRACTION;
     return gapEnd > 0 ? this.reportMissed(this.#subscribers, revision, gapEnd) : super.dispatch(pending);
   }
 
@@ -200,7 +207,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   protected account(pending: Pending, group: Group, bytes: number): boolean {
     this.budget.spend(LIST_STEPS);
     if (group.changes === null || group.changes.length <= GUARANTEED_CHANGES) return true;
-    if (bytes > this.#memory.free) {
+    if (bytes > this.#memory.free || this.#freeHeapBytes < 0) {
       this.#charge(pending, -group.bytes);
       return false;
     }
@@ -237,6 +244,7 @@ export class Feed extends Dispatcher<Subscriber, Change, Pending> implements Sto
   *#withBulk({ pasts, removals, revision }: Changeset, changes: readonly Change[]): Generator<Change | undefined> {
     for (const removal of removals) {
       for (const before of this.#watchedIn(removal)) {
+        this.#freeHeapBytes -= heapBytesOf(before, SINCE.surcharges);
         if (before === undefined || pasts.has(before.key)) yield undefined;
         else yield new Change({ revision, key: before.key, before, appendedAt: -1 }, null);
       }

@@ -3,12 +3,12 @@
 // A snapshot will not do. Replicas keep different amounts of history, and collect deleted items at different times. That changes
 // where a snapshot's chunks end, the order of its leases, and whether it still has the lease of a deleted key.
 
-import { encodeBriefly, getOrMake } from "../../runtime/index.js";
+import { encodeBriefly } from "../../runtime/index.js";
 import { extendChecksum } from "../../service/internal.js";
-import type { Int64 } from "../etcd-commands.js";
 import { costOf, ITEM_BYTES, type Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
-import { SHARDS, type TimedLeaseRow } from "./leases.js";
+import type { TimedLeaseRow } from "./leases.js";
+import { PackedMap } from "./packed-map.js";
 import { fromStored } from "./stored-value.js";
 import { headerOf } from "./store-snapshot.js";
 
@@ -18,22 +18,13 @@ const ROWS_PER_CHUNK = CHUNK_BYTES / ITEM_BYTES;
 /** An empty chunk lets the reader pause, and adds nothing to the bytes. */
 const PAUSE = new Uint8Array(0);
 
-/** A set of lease ids that is sharded to avoid long rehashing pauses. */
-class LeaseIds {
-  readonly #shards = new Map<number, Set<Int64>>();
-
-  of(id: Int64): Set<Int64> {
-    return getOrMake(this.#shards, Number(id) % SHARDS, () => new Set());
-  }
-}
-
 /** Captures the state at the time of the call, and encodes it lazily. */
 export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion: number): Iterable<Uint8Array> {
   const header = headerOf(keys, revision, revision + 1, clusterVersion);
   const items = keys.items.copy().scan();
   const leases = keys.leases.snapshot();
   // Without garbage, each dedicated lease has its key.
-  const used = keys.hasGarbage ? new LeaseIds() : null;
+  const used = keys.hasGarbage ? new PackedMap() : null;
   return (function* () {
     yield encodeBriefly(header);
     yield* itemChunks(items, used);
@@ -42,7 +33,7 @@ export function canonicalChunks(keys: Keyspace, revision: number, clusterVersion
 }
 
 /** Encodes the items, and notes their leases in `used`. A null is a tombstone, which must not move the end of a chunk. */
-function* itemChunks(items: Iterable<Item | null>, used: LeaseIds | null): Generator<Uint8Array> {
+function* itemChunks(items: Iterable<Item | null>, used: PackedMap | null): Generator<Uint8Array> {
   let cells: unknown[] = [];
   let bytes = 0;
   let tombstones = 0;
@@ -53,7 +44,7 @@ function* itemChunks(items: Iterable<Item | null>, used: LeaseIds | null): Gener
     }
     const { key, value, version, base, created, modified, lease } = item;
     cells.push(key, fromStored(value), version, base, created, modified, lease);
-    if (lease !== 0) used?.of(lease).add(lease);
+    if (lease !== 0) used?.set(String(lease), 1);
     bytes += costOf(item);
     if (bytes < CHUNK_BYTES) continue;
     yield encodeBriefly(cells);
@@ -64,12 +55,12 @@ function* itemChunks(items: Iterable<Item | null>, used: LeaseIds | null): Gener
 }
 
 /** Adds up the checksums of the leases, because a sum does not depend on their order. */
-function* leaseChunks(leases: Iterable<TimedLeaseRow>, used: LeaseIds | null): Generator<Uint8Array> {
+function* leaseChunks(leases: Iterable<TimedLeaseRow>, used: PackedMap | null): Generator<Uint8Array> {
   let sum = 0;
   let rows = 0;
   for (const row of leases) {
     const [id, , isOwn] = row;
-    const hasEnded = isOwn && used?.of(id).has(id) === false;
+    const hasEnded = isOwn && used !== null && used.get(String(id)) === undefined;
     if (!hasEnded) sum = (sum + extendChecksum(0, encodeBriefly(row))) >>> 0;
     if (++rows % ROWS_PER_CHUNK === 0) yield PAUSE;
   }

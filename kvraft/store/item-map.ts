@@ -7,10 +7,11 @@
 import { mustPause, type Steps } from "../../runtime/index.js";
 import type { Int64 } from "../etcd-commands.js";
 import type { AttachedKey } from "./granted.js";
-import { isShort, ITEM_RECORD } from "./item-record.js";
+import { ITEM_RECORD } from "./item-record.js";
+import { lazyItemAt } from "./item-refs.js";
 import { costOf, type Item } from "./items.js";
 import type { Page } from "./tree/page.js";
-import type { SortedItems } from "./tree/sorted-items.js";
+import type { ItemReader, SortedItems } from "./tree/sorted-items.js";
 import { SortedList } from "./tree/sorted-list.js";
 
 /** After this many tombstoned items in a row, a reader finds the end of the run by block counts instead of item by item. */
@@ -29,10 +30,18 @@ export class VisibleItems {
   /** All items, including the hidden (tombstoned) ones. */
   readonly all: SortedItems<Item>;
   readonly #hidden: Hidden;
+  #read: ItemReader<Item> | undefined;
 
   constructor(all: SortedItems<Item>, hidden: Hidden = new Map()) {
     this.all = all;
     this.#hidden = hidden;
+  }
+
+  /** Returns a view of the same items whose lookups and ascending scans return lazy items (item-refs.ts). */
+  lazy(): VisibleItems {
+    const view = new VisibleItems(this.all, this.#hidden);
+    view.#read = lazyItemAt;
+    return view;
   }
 
   /** Counts the visible keys in [from, to) in O(log n). An empty `to` means unbounded. */
@@ -41,7 +50,7 @@ export class VisibleItems {
   }
 
   get(key: string): Item | undefined {
-    const item = this.all.find(key);
+    const item = this.all.find(key, this.#read);
     return item !== undefined && this.isHidden(item) ? undefined : item;
   }
 
@@ -63,7 +72,7 @@ export class VisibleItems {
   /** Yields the visible items with keys >= `key`. The map must not change during the iteration; snapshots never do. */
   from(key = ""): Generator<Item, void, undefined> {
     return this.#hidden.size === 0
-      ? this.all.from(key)
+      ? this.all.from(key, this.#read)
       : (this.#visibleFrom(key, false) as Generator<Item, void, undefined>);
   }
 
@@ -83,16 +92,16 @@ export class VisibleItems {
 
   /** Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must not use it. */
   scanFrom(key: string): Generator<Item | null, void, undefined> {
-    return this.#hidden.size === 0 ? this.all.from(key) : this.#visibleFrom(key, true);
+    return this.#hidden.size === 0 ? this.all.from(key, this.#read) : this.#visibleFrom(key, true);
   }
 
   /** Yields all items, and null for each hidden one, so that a reader can pause within a long run of them. */
   scan(): Generator<Item | null> {
-    return this.#hidden.size === 0 ? this.all.from() : this.#scanWithNulls();
+    return this.#hidden.size === 0 ? this.all.from("", this.#read) : this.#scanWithNulls();
   }
 
   *#scanWithNulls(): Generator<Item | null> {
-    for (const item of this.all.from()) yield this.isHidden(item) ? null : item;
+    for (const item of this.all.from("", this.#read)) yield this.isHidden(item) ? null : item;
   }
 
   protected isHidden(item: Item): boolean {
@@ -100,7 +109,7 @@ export class VisibleItems {
   }
 
   *#visibleFrom(key: string, yieldsNulls: boolean): Generator<Item | null, void, undefined> {
-    let items = this.all.from(key);
+    let items = this.all.from(key, this.#read);
     for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
       run = this.isHidden(item) ? run + 1 : 0;
       if (run === 0) yield item;
@@ -108,7 +117,7 @@ export class VisibleItems {
       if (run < MAX_RUN) continue;
       const next = this.#skipHiddenBlocks(item.key);
       if (next === null) return;
-      if (next !== item.key) items = this.all.from(next);
+      if (next !== item.key) items = this.all.from(next, this.#read);
       run = 0;
     }
   }
@@ -194,7 +203,8 @@ export class ItemMap extends VisibleItems {
   }
 
   replace(item: Item, next: Item): void {
-    if (!isShort(item.key, item.bytes)) this.#replacedBytes += costOf(item);
+    // A record that is overwritten in place counts too, because a reader may hold its copy in the history.
+    this.#replacedBytes += costOf(item);
     this.#map.add(next);
   }
 

@@ -16,7 +16,7 @@ function headerOf(store: KvStore): SnapshotHeader {
 export function highestNumberOf(store: KvStore): number {
   const [, revision, deletedVersion] = headerOf(store);
   let highest = Math.max(revision, deletedVersion);
-  for (const { version } of store.view.items.from()) highest = Math.max(highest, version);
+  for (const { version } of store.view.items.lazy().from()) highest = Math.max(highest, version);
   return highest;
 }
 

@@ -51,6 +51,9 @@ export type QuickWrite = KeyWrite | EtcdPut;
 type DeleteRange = Extract<SimpleOp, { readonly 0: typeof OpKind.deleteRange }>;
 type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
 
+/** The undo log copies each item to the heap. Beyond this many, a transaction deletes even its small ranges lazily. */
+const MAX_COPIED_STEPS = 8192;
+
 export interface WriterListener {
   /** Called when a bulk delete has left items for `Keyspace.collect`. */
   onGarbage(): void;
@@ -287,7 +290,9 @@ export class Writer {
   *#deleteRange(span: Span, context: WriteContext): Steps<number> {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
-    if (size > MAX_EAGER_DELETES) this.#deleteLazily(yield* this.#keys.cut(from, to, context.rules));
+    const isUndoLogFull = this.#steps.length > MAX_COPIED_STEPS && supports(context.rules, "packedPages");
+    if (size > (isUndoLogFull ? 1 : MAX_EAGER_DELETES))
+      this.#deleteLazily(yield* this.#keys.cut(from, to, context.rules));
     else if (size > 0) {
       // The map must not change during an iteration.
       const items: Item[] = [];

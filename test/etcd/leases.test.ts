@@ -131,7 +131,7 @@ describe("the Lease service", () => {
     expect(out.sent).toMatchObject([{ id: 1, ttl: 5 }]);
   });
 
-  test("lists many leases and keys in slices", async () => {
+  test("lists many leases and keys in slices, unless the list exceeds the heap", async () => {
     const store = new KvStore();
     const count = 40_000;
     const pause = vi.fn<Replica["pause"]>(() => Promise.resolve());
@@ -141,6 +141,7 @@ describe("the Lease service", () => {
       store.apply([OpKind.etcdTxn, [], [[StepKind.put, `k${id}`, "", 1, 0]], []], context);
     }
     const stubs = {
+      runtime: { heapBytes: 16 << 20 },
       whenReadable: (read) => read(),
       header: () => ({}),
       linearize: () => {},
@@ -151,5 +152,8 @@ describe("the Lease service", () => {
     const { keys = [] } = await leases.leaseTimeToLive({ id: 1, keys: true }, call);
     expect([keys.length, new Set(keys).size]).toEqual([count, count]);
     expect(pause).toHaveBeenCalledTimes(2 * Math.floor(count / 4096));
+    stubs.runtime.heapBytes = 4 << 20;
+    await expect(leases.leaseLeases({}, call)).rejects.toThrow("40000 leases does not fit");
+    await expect(leases.leaseTimeToLive({ id: 1, keys: true }, call)).rejects.toThrow("keys of lease 1 does not fit");
   });
 });

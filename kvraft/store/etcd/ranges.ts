@@ -18,8 +18,11 @@ import {
 import type { Branches, ByteString, EtcdCompare, EtcdRow, RangeStep } from "../../etcd-commands.js";
 import { dependsOnOrder } from "../../keys.js";
 import type { Value } from "../../values.js";
+import { borrowValue, compareInPages, isBelow, ItemRefs } from "../item-refs.js";
 import type { Item } from "../items.js";
+import { NumberList } from "../number-list.js";
 import { undecoded, type StoredValue } from "../stored-value.js";
+import { byNumber, LUMP, sortIndexes, sortRefs, type Comparator } from "./merge-sort.js";
 
 export type Work<T> = Generator<number, T, void>;
 
@@ -34,8 +37,6 @@ export interface Keys {
 /** Counting this many keys by blocks, or comparing this many bytes, takes about as long as visiting one key. */
 const COUNTED_PER_WORK = 1024;
 const BYTES_PER_WORK = 256;
-/** Work is yielded in lumps of about this size, because each yield passes through every calling generator. */
-const LUMP = 256;
 
 /** Converts etcd's form of a range to a half-open one. An empty `to` means unbounded. */
 export function boundsOfRange(key: ByteString, rangeEnd: ByteString): [from: ByteString, to: ByteString] {
@@ -43,8 +44,9 @@ export function boundsOfRange(key: ByteString, rangeEnd: ByteString): [from: Byt
 }
 
 /** A key of release 0.1 has revision 0, which means "absent" to etcd's clients, so it shows 1. */
-export function etcdRowOf({ key, value, created, modified, version, base, lease }: Item, keysOnly = false): EtcdRow {
-  return [key, keysOnly ? "" : value, created || 1, modified || 1, version - base, lease];
+export function etcdRowOf(item: Item, keysOnly = false): EtcdRow {
+  const { key, created, modified, version, base, lease } = item;
+  return [key, keysOnly ? "" : item.value, created || 1, modified || 1, version - base, lease];
 }
 
 function itemsIn(keys: Keys, key: ByteString, rangeEnd: ByteString): Iterable<Item | null> {
@@ -55,7 +57,7 @@ function itemsIn(keys: Keys, key: ByteString, rangeEnd: ByteString): Iterable<It
 
 function* upTo(items: Iterable<Item | null>, rangeEnd: ByteString): Generator<Item | null> {
   for (const item of items) {
-    if (item !== null && rangeEnd !== "\0" && item.key >= rangeEnd) return;
+    if (item !== null && rangeEnd !== "\0" && !isBelow(item, rangeEnd)) return;
     yield item;
   }
 }
@@ -115,35 +117,48 @@ function satisfies(order: number, result: number): boolean {
 
 // ---- ranges -----------------------------------------------------------------------------------------------------------------------
 
-/** Like `findRange`, and returns the keys as rows. */
-export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], more: boolean, count: number]> {
-  const [items, more, count] = yield* findRange(keys, step);
-  return [items.map((item) => etcdRowOf(item, isKeysOnly(step))), more, count];
-}
-
 export const isKeysOnly = (step: RangeStep): boolean => (step[RangeStepAt.flags] & RangeFlag.keysOnly) !== 0;
 
 /** Filters, sorts and then limits the keys of a range. `count` is the size of the range, whatever the limit and filters. */
-export function* findRange(keys: Keys, step: RangeStep): Work<[items: Item[], more: boolean, count: number]> {
+export function* findRange(keys: Keys, step: RangeStep): Work<[items: ItemRefs, more: boolean, count: number]> {
   const [, key, rangeEnd, limit, , order, target, flags] = step;
   const count = rangeEnd === "" ? Number(keys.get(key) !== undefined) : keys.countIn(...boundsOfRange(key, rangeEnd));
   if (count > COUNTED_PER_WORK) yield count / COUNTED_PER_WORK;
-  if ((flags & RangeFlag.countOnly) !== 0 || count === 0) return [[], false, count];
+  const items = new ItemRefs();
+  if ((flags & RangeFlag.countOnly) !== 0 || count === 0) return [items, false, count];
   const isDescending = order === SortOrder.descend;
   const needsSort = count > 1 && (isDescending || target !== SortTarget.key);
-  const wanted = needsSort || limit === 0 ? Infinity : limit + 1;
-  let items: Item[] = [];
+  const wanted = needsSort || limit === 0 ? Infinity : limit;
+  const numbers = new NumberList();
+  let more = false;
   let work = 0;
   for (const item of itemsIn(keys, key, rangeEnd)) {
-    if (item !== null && passes(item, step) && items.push(item) === wanted) break;
+    if (item !== null && passes(item, step)) {
+      more = items.length === wanted;
+      if (more) break;
+      items.push(item);
+      if (needsSort && target !== SortTarget.key) numbers.push(sortNumberOf(item, target));
+    }
     if (++work % LUMP === 0) yield LUMP;
     // The tombstones between two keys take time, but must not count, because replicas differ in them.
     else if (mustPause()) yield 0;
   }
   if (work > 1) yield work % LUMP;
-  const more = limit > 0 && items.length > limit;
-  if (needsSort) items = yield* sortItems(items, target, isDescending ? -1 : 1, limit || Infinity);
-  return [more ? items.slice(0, limit) : items, more, count];
+  if (!needsSort) return [items, more, count];
+  const { length } = items;
+  if (target === SortTarget.key) items.reorder((index) => length - 1 - index);
+  else {
+    const comparator = target === SortTarget.value ? byValue(items, numbers) : byNumber(numbers);
+    yield* sortRefs(items, comparator, isDescending ? -1 : 1, limit || Infinity);
+  }
+  return limit > 0 && length > limit ? [yield* firstOf(items, limit), true, count] : [items, false, count];
+}
+
+/** Copies the start of a list, so that the rest can be freed. Its work is counted already, but a reader must be able to pause. */
+function* firstOf(items: ItemRefs, count: number): Work<ItemRefs> {
+  const first = new ItemRefs();
+  while (first.push(items.at(first.length)) < count) yield 0;
+  return first;
 }
 
 function passes(item: Item, step: RangeStep): boolean {
@@ -162,38 +177,25 @@ const SORT_NUMBERS: Record<number, number> = {
   [SortTarget.modified]: CompareTarget.modified,
 };
 
-/**
- * Bottom-up merge sort, which can pause unlike `Array.sort`. It is stable, so ties stay in key order. Each merge keeps only the
- * first `limit` items, so a small limit takes linear time. The result's items beyond `limit` have no meaning.
- */
-export function* sortItems(items: Item[], target: number, sign: number, limit: number): Work<Item[]> {
-  if (target === SortTarget.key) return items.reverse();
-  const number = SORT_NUMBERS[target] as number;
-  let work = 0;
-  const compare = (a: Item, b: Item): number => {
-    const isValue = target === SortTarget.value;
-    // A comparison takes about a quarter of the time of a visit.
-    work += isValue ? 1 + (a.value.length + b.value.length) / BYTES_PER_WORK : 1 / 4;
-    return (
-      sign * (isValue ? compareValues(a.value, b.value) : compareOrdered(numberOf(a, number), numberOf(b, number)))
-    );
+/** Returns what a sort reads of an item in each comparison: its number, or the length of its value. */
+function sortNumberOf(item: Item, target: number): number {
+  return target === SortTarget.value ? item.value.length : (numberOf(item, SORT_NUMBERS[target] as number) as number);
+}
+
+function byValue(items: ItemRefs, lengths: NumberList): Comparator {
+  return {
+    compare(a, b) {
+      const one = items.at(a);
+      const other = items.at(b);
+      return compareInPages(one, other) ?? compareValues(borrowValue(one), borrowValue(other));
+    },
+    workOf: (a, b) => 1 + (lengths.at(a) + lengths.at(b)) / BYTES_PER_WORK,
   };
-  const { length } = items;
-  let runs = items;
-  let merged = items.slice();
-  for (let width = 1; width < length; width *= 2, [runs, merged] = [merged, runs]) {
-    const kept = Math.min(width, limit);
-    for (let start = 0; start < length; start += 2 * width) {
-      const leftEnd = Math.min(start + kept, length);
-      const rightEnd = Math.min(start + width + kept, length);
-      for (let i = start, j = start + width, at = start; at - start < limit && (i < leftEnd || j < rightEnd); at++) {
-        const isRight = i === leftEnd || (j < rightEnd && compare(runs[j] as Item, runs[i] as Item) < 0);
-        merged[at] = runs[isRight ? j++ : i++] as Item;
-        if (work < LUMP) continue;
-        yield work;
-        work = 0;
-      }
-    }
-  }
-  return runs;
+}
+
+/** Sorts items by one of the numeric `SortTarget`s, and returns the first `limit`. */
+export function* sortItems(items: readonly Item[], target: number, sign: number, limit: number): Work<Item[]> {
+  const comparator = byNumber({ at: (index) => sortNumberOf(items[index] as Item, target) });
+  const order = yield* sortIndexes(items.length, comparator, sign, limit);
+  return items.slice(0, limit).map((_, index) => items[order[index] as number] as Item);
 }

@@ -4,7 +4,7 @@
 // sees one revision however long it takes. An earlier revision is that state with an overlay of the keys that have changed since.
 // A result of many keys is not copied: it refers to the items of such a snapshot.
 
-import { KeyMap, type WorkBudget } from "../../../runtime/index.js";
+import type { WorkBudget } from "../../../runtime/index.js";
 import { BranchesAt, branchesOf, Failure, RangeFlag, RangeStepAt, StepKind, TxnStepAt } from "../../etcd-commands.js";
 import type {
   Branches,
@@ -18,10 +18,10 @@ import type {
 } from "../../etcd-commands.js";
 import { PastChanges } from "../change-log.js";
 import type { VisibleItems } from "../item-map.js";
+import { lazyItemBefore, type ItemRefs } from "../item-refs.js";
 import type { Item } from "../items.js";
-import { SortedList } from "../tree/sorted-list.js";
+import { PackedMap } from "../packed-map.js";
 import type { StoreView } from "../reads.js";
-import { beforeAppend } from "../stored-value.js";
 import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
 
 /** One slice visits this many keys, which takes a few milliseconds. */
@@ -34,9 +34,9 @@ export const MAX_COPIED_ROWS = 128;
 
 const NO_CHANGES = new PastChanges();
 
-/** The store's own items, which no later write changes. */
+/** References to the store's items, which no later write changes. */
 export interface FoundItems {
-  readonly items: readonly Item[];
+  readonly items: ItemRefs;
   readonly keysOnly: boolean;
 }
 
@@ -77,8 +77,10 @@ export function* readTxn(
   const source = { keys: keysOf(items), revision, oldest, changes, found: 0 };
   budget?.spend(source.changes.length * SCAN_WORK);
   const quick = isSurelyLarge(items, txn) ? undefined : slice(run(source, txn), budget);
-  if (quick !== undefined) return quick;
+  if (quick !== undefined && source.found <= MAX_COPIED_ROWS) return quick;
+  // The snapshot also keeps later writes from changing the pages to which a quick result refers.
   const snapshot = items.copy();
+  if (quick !== undefined) return quick;
   for (const work = run({ ...source, keys: keysOf(snapshot), found: 0 }, txn); ;) {
     yield;
     const result = slice(work);
@@ -94,8 +96,9 @@ function isSurelyLarge(items: VisibleItems, [compares, [step, ...others]]: Branc
   return items.countIn(...boundsOfRange(key, rangeEnd)) > SLICE_WORK;
 }
 
-/** Returns a view in which skipping the tombstones of a revoked lease counts as work. */
-function keysOf(items: VisibleItems): Keys {
+/** Returns a view of lazy items, in which skipping the tombstones of a revoked lease counts as work. */
+function keysOf(visible: VisibleItems): Keys {
+  const items = visible.lazy();
   return {
     get: (key) => items.get(key),
     from: (key) => items.scanFrom(key),
@@ -164,52 +167,50 @@ function* runBranch(source: Source, [, success, failure]: Branches, path: boolea
   return [revision, succeeded, results];
 }
 
-/** A key that has changed since the revision that is read. */
+/** A key that has changed since the revision that is read, with the index of its first change since then. */
 interface Changed {
   readonly key: ByteString;
-  readonly modified: 0;
-  /** The key at that revision, or null if it was absent. */
-  item: Item | null;
-  /** If the next change was an append, the length of the value, until a later change or the store supplies the text. Else -1. */
-  length: number;
+  readonly value: number;
 }
 
 /** Returns the keys in [from, to) as they were at `revision`. The result knows no other range. */
 function* keysAt({ keys, changes }: Source, revision: number, from: ByteString, to: ByteString): Work<Keys> {
-  const byKey = new KeyMap<Changed>();
-  const sorted = new SortedList<Changed>();
+  const firstChanges = new PackedMap();
+  // An append records only the old length. If a key's first change is one, this has the index of its next change that holds the
+  // whole text, or `inStore`.
+  const wholeTexts = new PackedMap();
+  const inStore = changes.length;
   let count = keys.countIn(from, to);
   for (let i = 0; i < changes.length; i++) {
     if (i % SCAN_LUMP === SCAN_LUMP - 1) yield SCAN_LUMP * SCAN_WORK;
     const key = changes.keyAt(i);
     if (key < from || (to !== "" && key >= to)) continue;
+    yield 0;
+    const isKnown = firstChanges.get(key) !== undefined;
+    if (isKnown && wholeTexts.get(key) !== inStore) continue;
     const { before, appendedAt, revision: changedAt } = changes.at(i);
     if (changedAt <= revision) continue;
-    const known = byKey.get(key);
-    if (known === undefined) {
-      const changed: Changed = { key, modified: 0, item: before, length: appendedAt };
-      byKey.set(key, changed);
-      sorted.add(changed);
+    if (!isKnown) {
+      firstChanges.set(key, i);
+      if (appendedAt >= 0) wholeTexts.set(key, inStore);
       count += Number(before !== null) - Number(keys.get(key) !== undefined);
-      yield 4;
-    } else if (appendedAt < 0 && before !== null) completeText(known, before);
+      yield 3;
+    } else if (appendedAt < 0 && before !== null) wholeTexts.set(key, i);
   }
-  const itemOf = (changed: Changed): Item | undefined => {
-    if (changed.length >= 0) completeText(changed, keys.get(changed.key) as Item);
-    return changed.item ?? undefined;
+  const wholeItemOf = (key: ByteString): Item => {
+    const index = wholeTexts.get(key) as number;
+    return (index === inStore ? keys.get(key) : lazyItemBefore(changes, index)) as Item;
   };
+  const itemOf = ({ key, value: index }: Changed): Item | undefined =>
+    lazyItemBefore(changes, index, () => wholeItemOf(key)) ?? undefined;
   return {
-    get: (key) => (byKey.has(key) ? itemOf(byKey.get(key) as Changed) : keys.get(key)),
+    get(key) {
+      const value = firstChanges.get(key);
+      return value === undefined ? keys.get(key) : itemOf({ key, value });
+    },
     countIn: () => count,
-    from: (key) => merge(keys.from(key), sorted.from(key), itemOf),
+    from: (key) => merge(keys.from(key), firstChanges.from(key), itemOf),
   };
-}
-
-/** An append records only the old length, so the old text is a prefix of the key's next value that is stored whole. */
-function completeText(changed: Changed, later: Item): void {
-  if (changed.length < 0) return;
-  changed.item = { ...(changed.item as Item), value: beforeAppend(later.value, changed.length) };
-  changed.length = -1;
 }
 
 /** Merges the present items with the changed keys, which replace them. Yields null for a key that did not exist yet. */

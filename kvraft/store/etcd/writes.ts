@@ -4,7 +4,7 @@
 // chosen steps, puts before ranges as etcd does, and runs them. A failure undoes everything. Its reads have a budget of keys and
 // bytes, so that no command holds up the log for long or fills the sessions.
 
-import { KeyMap, mustPause, someInSteps, type Steps } from "../../../runtime/index.js";
+import { charge, KeyMap, mustPause, someInSteps, type Steps } from "../../../runtime/index.js";
 import { Refused, type Refusal } from "../../commands.js";
 import {
   branchesOf,
@@ -29,7 +29,7 @@ import { maxGrowthOf } from "../footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "../keyspace.js";
 import type { WriteContext } from "../refusals.js";
 import { fromStored, type StoredValue } from "../stored-value.js";
-import { boundsOfRange, choosePath, etcdRowOf, readRange, type Keys, type Work } from "./ranges.js";
+import { boundsOfRange, choosePath, etcdRowOf, findRange, isKeysOnly, type Keys, type Work } from "./ranges.js";
 import { UntouchedKeys } from "./untouched-keys.js";
 
 /** The store, as an etcd command sees it. */
@@ -138,7 +138,7 @@ class Txn {
     this.#keys.leases.beginTransaction();
     let result: EtcdTxnResult | Failed;
     try {
-      yield* this.#spend(choosePath(this.#keys.items, txn, this.#path));
+      yield* this.#spend(choosePath(this.#keys.items.lazy(), txn, this.#path));
       const steps = flatten(txn, this.#path.toReversed(), []);
       for (const step of steps) {
         if (step[0] === StepKind.put) this.#checkPut(step);
@@ -184,7 +184,7 @@ class Txn {
     if (!(yield* someInSteps(steps, makesLarge))) return;
     const work = this.#work;
     const bytes = this.#bytes;
-    const untouched = new UntouchedKeys(items, () => this.#charge(WRITE_WORK, 0));
+    const untouched = new UntouchedKeys(items.lazy(), () => this.#charge(WRITE_WORK, 0));
     const written = new KeyMap<Written>();
     const chargeWritten = (step: RangeStep): void => {
       this.#charge(written.size / 16, 0);
@@ -282,10 +282,21 @@ class Txn {
     this.#charge(DELETE_WORK * Math.min(this.#count(keys.countIn(...bounds)), MAX_EAGER_DELETES), 0);
   }
 
-  *#rows(step: RangeStep, keys: Keys = this.#keys.items): Steps<[rows: EtcdRow[], more: boolean, count: number]> {
-    const [rows, more, count] = yield* this.#spend(readRange(keys, step));
-    for (const [key, value] of rows) this.#charge(0, bytesOfRow(key, value));
-    return [rows.map(plainRowOf), more, count];
+  *#rows(
+    step: RangeStep,
+    keys: Keys = this.#keys.items.lazy(),
+  ): Steps<[rows: EtcdRow[], more: boolean, count: number]> {
+    const [items, more, count] = yield* this.#spend(findRange(keys, step));
+    // Each row is charged as it is copied, so that a result beyond the limit never reaches the heap.
+    const rows = new Array<EtcdRow>(items.length);
+    for (let index = 0; index < rows.length; index++) {
+      const row = etcdRowOf(items.at(index), isKeysOnly(step));
+      this.#charge(0, bytesOfRow(row[EtcdRowAt.key], row[EtcdRowAt.value]));
+      rows[index] = plainRowOf(row);
+      charge(1);
+      if (mustPause()) yield;
+    }
+    return [rows, more, count];
   }
 
   /** Charges the work of counting this many keys by blocks. */

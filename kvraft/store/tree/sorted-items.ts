@@ -13,6 +13,9 @@ export function chargeSearch(key: string): void {
   charge(2 + (key.length >>> 6));
 }
 
+/** @internal Reads an item of a leaf in place of the tree's format. It gets the key if that is known. */
+export type ItemReader<T extends MapItem> = (leaf: Leaf<T>, index: number, key?: string) => T;
+
 /** Items in the order of their keys, compared as JavaScript compares strings. Each read of a packed item returns a new object. */
 export class SortedItems<T extends MapItem> {
   /** @internal */
@@ -40,18 +43,24 @@ export class SortedItems<T extends MapItem> {
     return Math.max(0, this.root.maxWeight);
   }
 
-  find(key: string): T | undefined {
+  find(key: string): T | undefined;
+  /** @internal */
+  find(key: string, read: ItemReader<T> | undefined): T | undefined;
+  find(key: string, read?: ItemReader<T>): T | undefined {
     chargeSearch(key);
     let node = this.root;
     while (node instanceof Branch) node = node.childAt(node.indexOf(key));
     const index = node.search(key);
-    return index < 0 ? undefined : node.itemAt(index, this.schema.format, key);
+    return index < 0 ? undefined : (read?.(node, index, key) ?? node.itemAt(index, this.schema.format, key));
   }
 
   /** Yields the items with keys >= `key`, in order. The list must not change during the iteration; a frozen one never does. */
-  from(key = ""): Generator<T, void, undefined> {
+  from(key?: string): Generator<T, void, undefined>;
+  /** @internal */
+  from(key: string, read: ItemReader<T> | undefined): Generator<T, void, undefined>;
+  from(key = "", read?: ItemReader<T>): Generator<T, void, undefined> {
     chargeSearch(key);
-    return itemsOf(leavesOf(this.root, { from: key }), key, this.schema.format);
+    return itemsOf(leavesOf(this.root, { from: key }), key, this.schema.format, read);
   }
 
   /** Like `from`, for the items with keys < `to`, in descending order. */
@@ -140,11 +149,12 @@ function* itemsOf<T extends MapItem>(
   leaves: Iterable<Leaf<T>>,
   from: string,
   format: RecordFormat<T> | null,
+  read: ItemReader<T> | undefined,
 ): Generator<T, void, undefined> {
   for (const leaf of leaves) {
     for (let index = leaf.lowerBound(from); index < leaf.size; index++) {
       charge(1);
-      yield leaf.itemAt(index, format);
+      yield read?.(leaf, index) ?? leaf.itemAt(index, format);
     }
   }
 }

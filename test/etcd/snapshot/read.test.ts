@@ -68,6 +68,7 @@ test("the store has etcd's keys at every revision from the compaction on, and th
     const { history, items } = store.view;
     expect([store.revision, history.oldest]).toEqual([model.revision, model.compacted + 1]);
     expect(keysOf(store)).toEqual(model.states.at(-1));
+    store.onRules(4);
     expect([store.bytes, store.heapBytes]).toEqual([database.state.bytes, database.state.heapBytes]);
     for (const key of KEYS) {
       const past = model.states

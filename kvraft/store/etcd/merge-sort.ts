@@ -1,0 +1,66 @@
+// Bottom-up merge sort, which can pause unlike `Array.sort`. It sorts indexes outside V8's heap, and yields its work as ranges.ts
+// does. Replicas refuse transactions by that work, so its amounts must not change.
+
+import type { ItemRefs } from "../item-refs.js";
+import type { NumberList } from "../number-list.js";
+
+/** Work is yielded in lumps of about this size, because each yield passes through every calling generator. */
+export const LUMP = 256;
+
+/** Compares two elements of a list, given their indexes. */
+export interface Comparator {
+  compare(a: number, b: number): number;
+  workOf(a: number, b: number): number;
+}
+
+/** A comparison of numbers takes about a quarter of the time of visiting a key. */
+export function byNumber(numbers: Pick<NumberList, "at">): Comparator {
+  return { compare: (a, b) => numbers.at(a) - numbers.at(b), workOf: () => 1 / 4 };
+}
+
+/** Like `sortIndexes`, and puts the items into that order. */
+export function* sortRefs(
+  items: ItemRefs,
+  comparator: Comparator,
+  sign = 1,
+  limit = Infinity,
+): Generator<number, void, void> {
+  const order = yield* sortIndexes(items.length, comparator, sign, limit);
+  items.reorder((index) => order[index] as number);
+}
+
+/**
+ * Returns the indexes below `length` in sorted order. The sort is stable. Each merge keeps only the first `limit` indexes, so a
+ * small limit takes linear time, and the result has no meaning beyond it.
+ */
+export function* sortIndexes(
+  length: number,
+  comparator: Comparator,
+  sign: number,
+  limit: number,
+): Generator<number, Uint32Array, void> {
+  let work = 0;
+  let runs = new Uint32Array(length);
+  let merged = new Uint32Array(length);
+  for (let width = 1; width < length; width *= 2, [runs, merged] = [merged, runs]) {
+    const kept = Math.min(width, limit);
+    for (let start = 0; start < length; start += 2 * width) {
+      const leftEnd = Math.min(start + kept, length);
+      const rightEnd = Math.min(start + width + kept, length);
+      // The first pass fills in the indexes, because a loop of its own could not pause.
+      if (width === 1) for (let i = start; i < rightEnd; i++) runs[i] = i;
+      for (let i = start, j = start + width, at = start; at - start < limit && (i < leftEnd || j < rightEnd); at++) {
+        let isRight = i === leftEnd;
+        if (!isRight && j < rightEnd) {
+          work += comparator.workOf(runs[j] as number, runs[i] as number);
+          isRight = sign * comparator.compare(runs[j] as number, runs[i] as number) < 0;
+        }
+        merged[at] = runs[isRight ? j++ : i++] as number;
+        if (work < LUMP) continue;
+        yield work;
+        work = 0;
+      }
+    }
+  }
+  return runs;
+}

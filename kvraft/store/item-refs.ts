@@ -1,0 +1,196 @@
+// References to items, for readers that hold many.
+//
+// Decoding an item copies its key and value to V8's heap, which may be much smaller than the store. A lazy item leaves its value in
+// the page or in the history until it is read, and `ItemRefs` keeps only the place of each lazy item. A reference into a page is
+// valid until the next write, or for good once the map has been frozen. A lazy item has getters, which a spread omits.
+
+import type { Int64 } from "../etcd-commands.js";
+import { PastChanges } from "./change-log.js";
+import { isShort, ITEM_RECORD } from "./item-record.js";
+import type { Item } from "./items.js";
+import { NumberList } from "./number-list.js";
+import { beforeAppend, type StoredValue } from "./stored-value.js";
+import type { Page } from "./tree/page.js";
+import { HEADER_BYTES, keyAt, keyLengthAt, NO_BYTES, RecordReader, sizeAt, type PageBytes } from "./tree/records.js";
+
+/** Reads every value as an empty one of its type. */
+class MetadataReader extends RecordReader {
+  override utf8(): string {
+    return "";
+  }
+
+  override bytes(): Uint8Array {
+    return NO_BYTES;
+  }
+}
+
+const metadataReader = new MetadataReader();
+
+/** A lazy item whose record is at `offset` in a page. */
+class PageItem implements Item {
+  readonly bytes: number;
+  readonly version: number;
+  readonly base: number;
+  readonly created: number;
+  readonly modified: number;
+  readonly lease: Int64;
+  readonly isText: boolean;
+  readonly page: PageBytes;
+  readonly offset: number;
+  readonly valueStart: number;
+  #key: string | undefined;
+
+  constructor(page: PageBytes, offset: number, key?: string) {
+    const item = ITEM_RECORD.read("", metadataReader.open(page, offset));
+    this.#key = key;
+    this.bytes = item.bytes;
+    this.version = item.version;
+    this.base = item.base;
+    this.created = item.created;
+    this.modified = item.modified;
+    this.lease = item.lease;
+    this.isText = item.value === "";
+    this.page = page;
+    this.offset = offset;
+    this.valueStart = offset + sizeAt(page, offset) - item.bytes;
+  }
+
+  get key(): string {
+    return (this.#key ??= keyAt(this.page, this.offset));
+  }
+
+  get value(): StoredValue {
+    return this.isText ? this.page.utf8Slice(this.valueStart, this.valueStart + this.bytes) : this.view().slice();
+  }
+
+  view(): Uint8Array {
+    const { page, valueStart, bytes } = this;
+    return new Uint8Array(page.buffer, page.byteOffset + valueStart, bytes);
+  }
+}
+
+/** A lazy item that is a key's state before the change at `index`. If that is an append, its text is a prefix of `whole`'s. */
+class PastItem implements Item {
+  readonly key: string;
+  readonly bytes: number;
+  readonly version: number;
+  readonly base: number;
+  readonly created: number;
+  readonly modified: number;
+  readonly lease: Int64;
+  readonly changes: PastChanges;
+  readonly index: number;
+  readonly whole: Item | undefined;
+
+  constructor(before: Item, changes: PastChanges, index: number, whole?: Item) {
+    this.key = whole?.key ?? before.key;
+    this.bytes = before.bytes;
+    this.version = before.version;
+    this.base = before.base;
+    this.created = before.created;
+    this.modified = before.modified;
+    this.lease = before.lease;
+    this.changes = changes;
+    this.index = index;
+    this.whole = whole;
+  }
+
+  get value(): StoredValue {
+    const { before, appendedAt } = this.changes.at(this.index);
+    return this.whole === undefined ? (before as Item).value : beforeAppend(this.whole.value, appendedAt);
+  }
+}
+
+/** Like `Page.itemAt`, without copying the value. */
+export function lazyItemAt({ slots, bytes }: Page<Item>, index: number, key?: string): Item {
+  const slot = slots[index] as number | Item;
+  return typeof slot === "number" ? new PageItem(bytes, slot, key) : slot;
+}
+
+/**
+ * Returns a key's state before a change. An append records only the old length, so for one `laterItem` must return the key after
+ * it, or after further appends.
+ */
+export function lazyItemBefore(changes: PastChanges, index: number, laterItem?: () => Item): Item | null {
+  const { before, appendedAt } = changes.at(index);
+  if (before === null) return null;
+  if (appendedAt < 0) return isShort(before.key, before.bytes) ? new PastItem(before, changes, index) : before;
+  const later = laterItem?.() as Item;
+  if (!isShort(later.key, later.bytes)) return { ...before, value: beforeAppend(later.value, appendedAt) };
+  return new PastItem(before, changes, index, later instanceof PastItem ? (later.whole ?? later) : later);
+}
+
+/** Returns a value for an encoder, which must not pass it on: it may be a view of a page, also if it is text. */
+export function borrowValue(item: Item): StoredValue {
+  return item instanceof PageItem ? item.view() : item.value;
+}
+
+/** Like `item.key < bound`, without decoding the key. */
+export function isBelow(item: Item, bound: string): boolean {
+  if (!(item instanceof PageItem)) return item.key < bound;
+  const { page, offset } = item;
+  const length = keyLengthAt(page, offset);
+  for (let i = 0; i < length && i < bound.length; i++) {
+    const order = (page[offset + HEADER_BYTES + i] as number) - bound.charCodeAt(i);
+    if (order !== 0) return order < 0;
+  }
+  return length < bound.length;
+}
+
+/** Compares two values in byte order if both are in pages, and otherwise returns undefined. */
+export function compareInPages(a: Item, b: Item): number | undefined {
+  if (!(a instanceof PageItem && b instanceof PageItem)) return undefined;
+  for (let i = 0; i < a.bytes && i < b.bytes; i++) {
+    const order = (a.page[a.valueStart + i] as number) - (b.page[b.valueStart + i] as number);
+    if (order !== 0) return order;
+  }
+  return a.bytes - b.bytes;
+}
+
+/** A page or a history with the records of many items, or one item that is an object anyway. */
+type Holder = PageBytes | PastChanges | Item;
+
+/** A list of items that takes no room on the heap for a lazy item, and a pointer for any other. */
+export class ItemRefs {
+  readonly #holders: Holder[] = [];
+  /** Two numbers for each item: the index of its holder, and its position in that. */
+  readonly #places = new NumberList();
+  #indexOf: ((index: number) => number) | undefined;
+
+  get length(): number {
+    return this.#places.length >>> 1;
+  }
+
+  /** Returns the new length. */
+  push(item: Item): number {
+    if (item instanceof PageItem) this.#add(item.page, item.offset);
+    else if (item instanceof PastItem && item.whole === undefined) this.#add(item.changes, item.index);
+    else this.#add(item, 0);
+    return this.length;
+  }
+
+  #add(holder: Holder, position: number): void {
+    if (this.#holders.at(-1) !== holder) this.#holders.push(holder);
+    this.#places.push(this.#holders.length - 1);
+    this.#places.push(position);
+  }
+
+  at(index: number): Item {
+    const place = 2 * (this.#indexOf?.(index) ?? index);
+    const holder = this.#holders[this.#places.at(place)] as Holder;
+    const position = this.#places.at(place + 1);
+    if (ArrayBuffer.isView(holder)) return new PageItem(holder, position);
+    return holder instanceof PastChanges ? (lazyItemBefore(holder, position) as Item) : holder;
+  }
+
+  /** Permutes a complete list in O(1). `indexOf` maps each new index to the one at which the item was pushed. */
+  reorder(indexOf: (index: number) => number): void {
+    this.#indexOf = indexOf;
+  }
+
+  map<T>(convert: (item: Item) => T): T[] {
+    const results = new Array<T>(this.length);
+    for (let index = 0; index < results.length; index++) results[index] = convert(this.at(index));
+    return results;
+  }
+}
