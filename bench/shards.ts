@@ -15,6 +15,7 @@ const HELP = `npm run bench -- shards [options]
   --clients 8              scaling: the number of client processes
   --plot FILE              scaling: writes the plot as SVG
   --rounds 9               routing and pause: the number of measurements, of which the median counts
+  --scale 1                pause: multiplies the size of each shard
   --dir build/bench        the folder for the nodes' data, on a disk
 `;
 
@@ -25,6 +26,7 @@ const { values: options } = parseArgs({
     clients: { type: "string", default: "8" },
     plot: { type: "string" },
     rounds: { type: "string", default: "9" },
+    scale: { type: "string", default: "1" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
@@ -37,7 +39,7 @@ const PARTS: Readonly<Record<string, () => Promise<string>>> = {
     return table;
   },
   routing: () => measureRouting(options.dir, Number(options.rounds)),
-  pause: () => measurePause(options.dir, Number(options.rounds)),
+  pause: () => measurePause(options.dir, Number(options.rounds), Number(options.scale)),
 };
 
 const parts = options.parts.split(",");

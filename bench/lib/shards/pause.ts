@@ -22,7 +22,8 @@ type Shape = (typeof SHAPES)[number];
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 const median = (values: readonly number[]): string => grouped(percentile([...values], 0.5));
 
-export async function measurePause(folder: string, rounds: number): Promise<string> {
+/** `scale` multiplies the size of each shard. */
+export async function measurePause(folder: string, rounds: number, scale: number): Promise<string> {
   await using east = await startNodes(folder);
   await using west = await startNodes(folder);
   await using client = east.connect();
@@ -31,7 +32,8 @@ export async function measurePause(folder: string, rounds: number): Promise<stri
   await shards.join("east", addressesOf(east));
   await shards.join("west", addressesOf(west));
   const rows = [["values in the shard", "writers", "puts/s", "move in ms", "pause in ms", "worst", "without a move"]];
-  for (const [i, shape] of SHAPES.entries()) {
+  for (const [i, usual] of SHAPES.entries()) {
+    const shape = { ...usual, megabytes: usual.megabytes * scale };
     const { megabytes, valueBytes, writers } = shape;
     const prefix = `tenant${i}/`;
     const value = "x".repeat(valueBytes);
@@ -68,7 +70,7 @@ interface Sample {
   readonly longestMs: number;
 }
 
-const keysOf = ({ megabytes, valueBytes }: Shape): number => (megabytes * MB) / valueBytes;
+const keysOf = ({ megabytes, valueBytes }: Shape): number => Math.ceil((megabytes * MB) / valueBytes);
 
 /** Overwrites the shard's keys in turn until `work` has ended. */
 async function writeDuring(work: Promise<unknown>, clerk: Clerk, prefix: string, shape: Shape): Promise<Sample> {
