@@ -72,6 +72,9 @@ export async function measureKvraft({ folder, data, overwrites }: Plan): Promise
       () => putEach(client.clerk, data, puts),
       () => untilRested(nodes, 1),
     );
+  // Loading the modules blocks the event loop too, but before the node serves.
+  await client.clerk.entry(keyOf(0), SLOW_CALL);
+  await ask(nodes, 1, "pause");
   const fill = report("filled", await put(data.keys));
   const restBytes = report("at rest", residentOf(pid));
   const overwrite = report("overwritten", await put(overwrites));
