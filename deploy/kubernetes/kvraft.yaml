@@ -100,7 +100,7 @@ spec:
                 fieldRef: { fieldPath: metadata.name }
             - { name: KVRAFT_SECRET_FILE, value: /etc/kvraft/secret }
             - { name: KVRAFT_PREVIOUS_SECRET_FILE, value: /etc/kvraft/previous-secret }
-            # Keys and short values may take a third of the heap. Long values and buffers need the rest of the memory limit.
+            # The store's objects may take a third of the heap. Its pages and buffers need the rest of the memory limit.
             - { name: NODE_OPTIONS, value: --max-old-space-size=1024 }
           ports:
             - { name: kvraft, containerPort: 7001 }

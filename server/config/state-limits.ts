@@ -1,8 +1,8 @@
 // Divides the memory among the groups of a node, so that writes fail with STORE_FULL before the process runs out of it.
 //
 // Keys and history may be in memory twice, because a copy-on-write snapshot in progress retains what has been overwritten since
-// it began. So the state gets two fifths of a group's share of the machine's memory. V8's heap has a limit of its own. Keys and
-// short values get a third of a group's share of it, and the history a sixteenth. The log keeps its bytes outside the heap, but
+// it began. So the state gets two fifths of a group's share of the machine's memory. V8's heap has a limit of its own. The state's
+// objects get a third of a group's share of it, and the history a sixteenth. The log keeps its bytes outside the heap, but
 // each entry has objects in it.
 
 import { DEFAULT_HISTORY_BYTES, type Retention } from "../../kvraft/internal.js";

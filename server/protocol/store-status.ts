@@ -5,7 +5,7 @@ export interface StoreStatus {
   readonly keys: number;
   readonly maxKeys: number | null;
   readonly bytes: number;
-  /** The size at which the store is full. By default it is lower while keys and short values, which take heap, dominate. */
+  /** The size at which the store is full. By default it is lower if the heap will be full before the memory is. */
   readonly maxBytes: number | null;
   /** The part of `bytes` that lies on V8's heap. Release 0.2.0 does not report it. */
   readonly heapBytes?: number;
