@@ -48,7 +48,8 @@ export { maxBytesOf, savedHistoryOf } from "./server/server.js";
 export { StoreHost } from "./server/store-host.js";
 export { StreamHub, withStreams } from "./server/stream-hub.js";
 export type { WriteContext } from "./store/refusals.js";
-export { encodeChunks, FORMAT, RestoredState, type SnapshotHeader } from "./store/store-snapshot.js";
+export { RestoredState } from "./store/restored-state.js";
+export { encodeChunks, FORMAT, type SnapshotHeader } from "./store/store-snapshot.js";
 export { Pending, type TimedLeaseRow } from "./store/leases.js";
 export { isStreamQuery, StreamKind, type StreamQuery } from "./stream-protocol.js";
 export {

@@ -108,7 +108,7 @@ class QueueIndex implements Subscriber {
     this.#missed = [];
     this.next = revision + 1;
     const isLong = keys.length > MAX_KEYS_AT_ONCE;
-    this.loading = this.#read(keys, isLong ? view.items.copy() : view.items, [...this.waiters.keys()]);
+    this.loading = this.#read(keys, isLong ? view.items.copy().lazy() : view.items, [...this.waiters.keys()]);
     if (isLong) this.#onLoading(this);
     else runToEnd(this.loading);
   }

@@ -54,7 +54,7 @@ export function leasesPage(
   return keysPage(view, prefix, cursor, ({ key, lease: id }) => {
     const lease = id === 0 ? undefined : leases.get(id);
     if (lease === undefined || lease.isOwn || lease.keyFrom(start) !== key) return null;
-    return rowOf(lease, lease.keyList?.countIn(start, end) ?? 1, fromByteString(key));
+    return rowOf(lease, lease.countIn(start, end), fromByteString(key));
   });
 }
 

@@ -13,7 +13,7 @@ export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
 
 // Like `ITEM_BYTES`, these may change only with the cluster version.
 /** A record's slot on the heap. Its share of the objects around its page comes on top, as a sixteenth of its size. */
-const SLOT_HEAP_BYTES = 16;
+const SLOT_HEAP_BYTES = 18;
 /** The record that leads from a lease to a key, apart from its copy of that key. */
 const LEASE_RECORD_BYTES = 80;
 
@@ -65,7 +65,7 @@ interface LeaseCounts {
 }
 
 /** A dedicated lease that is an object, such as that of a lock. */
-const LEASE_OBJECT_BYTES = 240;
+const LEASE_OBJECT_BYTES = 280;
 
 /** The sums for all cluster versions at once, so that an upgrade need not visit the items. */
 export class Footprint {

@@ -22,6 +22,13 @@ const ATTACHED_RECORD: RecordFormat<AttachedKey> = {
   read: (key, input) => ({ key, version: input.number(), modified: input.number() }),
 };
 
+/** A tree takes as much heap as an array of this many keys. It becomes an array again at half of that. */
+const MAX_ARRAY_KEYS = 16;
+
+/** The sorted keys of a lease. An array is replaced instead of changed. */
+type Keys = readonly string[] | SortedList<AttachedKey>;
+const NO_KEYS: Keys = [];
+
 /** A granted lease. Snapshots read it lazily, so only its keys and positions are mutable. */
 export class Granted {
   readonly id: Int64;
@@ -35,14 +42,13 @@ export class Granted {
   slot = -1;
   heapIndex = -1;
   readonly #lookup: Lookup;
-  /** The attached keys. Most leases have one, and a list would triple their memory, so a list is used only for two or more. */
-  #keys: string | SortedList<AttachedKey> | undefined;
+  #keys: Keys;
 
   constructor(
     terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">,
     epoch: Epoch,
     lookup: Lookup = () => undefined,
-    keys?: string | SortedList<AttachedKey>,
+    keys: Keys = NO_KEYS,
   ) {
     this.id = terms.id;
     this.ttlMs = terms.ttlMs;
@@ -71,39 +77,48 @@ export class Granted {
     return list;
   }
 
-  /** @internal The list of attached keys, not a copy. Undefined if the lease has fewer than two. */
+  /** @internal The tree of the attached keys, not a copy. Undefined if the lease has few. */
   get keyList(): SortedList<AttachedKey> | undefined {
-    return typeof this.#keys === "object" ? this.#keys : undefined;
+    return this.#keys instanceof SortedList ? this.#keys : undefined;
   }
 
   get keyCount(): number {
-    return this.keyList?.size ?? Number(this.#keys !== undefined);
+    return this.#keys instanceof SortedList ? this.#keys.size : this.#keys.length;
+  }
+
+  /** @internal Counts the attached keys in [from, to). An empty `to` means unbounded. */
+  countIn(from: string, to: string): number {
+    const keys = this.#keys;
+    return keys instanceof SortedList ? keys.countIn(from, to) : keys.filter((key) => isIn(key, from, to)).length;
   }
 
   /** Returns the first attached key that is not less than `from`. */
   keyFrom(from: string): string | undefined {
     const keys = this.#keys;
-    if (typeof keys === "object") return (keys.from(from).next().value ?? undefined)?.key;
-    return keys !== undefined && keys >= from ? keys : undefined;
+    return keys instanceof SortedList
+      ? (keys.from(from).next().value ?? undefined)?.key
+      : keys.find((key) => key >= from);
   }
 
   /** @internal Yields the attached keys that are not less than `from`. They must not change meanwhile. */
   *keysFrom(from: string): Generator<string> {
     const keys = this.#keys;
-    if (typeof keys === "object") for (const { key } of keys.from(from)) yield key;
-    else if (keys !== undefined && keys >= from) yield keys;
+    if (keys instanceof SortedList) for (const { key } of keys.from(from)) yield key;
+    else yield* keys.filter((key) => key >= from);
   }
 
   /** Attaches an item, replacing any earlier item with the same key. */
   attach(item: Item): void {
     this.detach(item.key);
     const keys = this.#keys;
-    if (keys === undefined) return void (this.#keys = item.key);
-    if (typeof keys === "string") {
+    if (keys instanceof SortedList) this.#addToList(item);
+    else if (keys.length < MAX_ARRAY_KEYS)
+      this.#keys = keys.toSpliced(keys.findLastIndex((key) => key < item.key) + 1, 0, item.key);
+    else {
       this.#keys = new SortedList(ATTACHED_RECORD);
-      this.#addToList(this.#itemOf(keys));
+      for (const key of keys) this.#addToList(this.#itemOf(key));
+      this.#addToList(item);
     }
-    this.#addToList(item);
   }
 
   /** Replaces an attached item with its next version. Does nothing if the key is not attached. */
@@ -112,15 +127,17 @@ export class Granted {
   }
 
   detach(key: string): void {
-    if (this.#keys === key) this.#keys = undefined;
-    this.keyList?.delete({ key });
+    const keys = this.#keys;
+    if (keys instanceof SortedList) keys.delete({ key });
+    else if (keys.includes(key)) this.#keys = keys.toSpliced(keys.indexOf(key), 1);
     this.#shrink();
   }
 
-  /** Detaches the keys in [from, to) in O(log n). The lease must have several keys. */
+  /** Detaches the keys in [from, to) in O(log n). */
   detachRange(from: string, to: string): void {
-    const list = this.keyList as SortedList<AttachedKey>;
-    if (list.countIn(from, to) > 0) list.cut(from, to);
+    const keys = this.#keys;
+    if (!(keys instanceof SortedList)) this.#keys = keys.filter((key) => !isIn(key, from, to));
+    else if (keys.countIn(from, to) > 0) keys.cut(from, to);
     this.#shrink();
   }
 
@@ -140,10 +157,11 @@ export class Granted {
   }
 
   #shrink(): void {
-    const list = this.keyList;
-    if (list !== undefined && list.size < 2) this.#keys = list.last?.key;
+    if (this.keyList !== undefined && this.keyCount <= MAX_ARRAY_KEYS / 2) this.#keys = [...this.keysFrom("")];
   }
 }
+
+const isIn = (key: string, from: string, to: string): boolean => key >= from && (to === "" || key < to);
 
 export function bareItemOf(key: string, lease: Int64): Item {
   return { key, value: "", bytes: 0, version: 0, base: 0, created: 0, modified: 0, lease };

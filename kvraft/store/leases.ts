@@ -33,7 +33,7 @@ export const LARGE_LEASE_KEYS = 2048;
  * The number of shards of an index by id. A V8 Map holds at most 2^24 keys, and rehashing a few million blocks the thread for a
  * second, so the ids are spread over many small maps.
  */
-export const SHARDS = 256;
+const SHARDS = 256;
 
 /** The work of adding or removing a lease, including its deadline on the leader. */
 const CHANGE_WORK = 4;
@@ -101,9 +101,9 @@ export class Leases {
     return this.#table;
   }
 
-  /** @internal The number of those that are tied to one key. */
+  /** @internal The number of dedicated leases that have an object. */
   get dedicatedObjects(): number {
-    return this.#table.length - this.#shared;
+    return this.#table.length - this.#shared + this.ttls.objectCount;
   }
 
   /** The number of leases that are not tied to one key. */

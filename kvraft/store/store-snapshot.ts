@@ -3,18 +3,15 @@
 // UTF-8, and otherwise as bytes. From cluster version 4 on, a chunk may instead hold a page of records (tree/saved-pages.ts), which
 // is much faster to write and to load. A shard always moves as rows, because its target may run an earlier release.
 
-import { decode, encodeBriefly, InvariantError, runToEnd } from "../../runtime/index.js";
-import { SINCE, supports } from "../../service/internal.js";
+import { encodeBriefly } from "../../runtime/index.js";
+import { supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
-import { decodeUtf8, isAscii, toVersion1Key, utf8Of } from "../keys.js";
-import { pastOf, type Past } from "./change-log.js";
-import { History } from "./history.js";
-import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
-import { Keyspace } from "./keyspace.js";
-import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
-import { spareBytes, type Retention } from "./retention.js";
-import { fromStored, toStored } from "./stored-value.js";
-import { damagedPage } from "./tree/records.js";
+import { decodeUtf8, isAscii } from "../keys.js";
+import type { Past } from "./change-log.js";
+import { costOf, ITEM_BYTES, type Item } from "./items.js";
+import type { Keyspace } from "./keyspace.js";
+import type { TimedLeaseRow } from "./leases.js";
+import { fromStored } from "./stored-value.js";
 import { savedPages } from "./tree/saved-pages.js";
 import type { CohortRow } from "./wall-deadlines.js";
 
@@ -62,31 +59,26 @@ export const ChunkKind = {
 
 /** The target size of a chunk. A single large item can exceed it. */
 const CHUNK_BYTES = 256 << 10;
+/** The encoder would allocate a new buffer for each page of more than this. */
+const PAGE_CHUNK_BYTES = 224 << 10;
 
-/** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
-const SLICE_LEASES = 4096;
 /** The position of the value in an item's cells, and in those of a past, which begin with its revision. */
-const ITEM_VALUE_AT = 1;
+export const ITEM_VALUE_AT = 1;
 const PAST_VALUE_AT = 2;
 
-type Cell = Value | number | bigint | boolean | null;
+export type Cell = Value | number | bigint | boolean | null;
 export const ITEM_CELLS = 6;
 /**
  * A history row is a revision followed by an item. An absent key has version 0. For an append, the value is the old string's
  * length.
  */
-const PAST_CELLS = 1 + ITEM_CELLS;
-const LEASE_CELLS = 3;
+export const PAST_CELLS = 1 + ITEM_CELLS;
+export const LEASE_CELLS = 3;
 export const TIMED_LEASE_CELLS = 5;
 
 function cellOfKey(key: string): Value {
   if (isAscii(key)) return key;
   return decodeUtf8(key) ?? Buffer.from(key, "latin1");
-}
-
-function keyOfCell(cell: Value, clusterVersion: number): string {
-  if (typeof cell !== "string") return Buffer.from(cell).toString("latin1");
-  return supports(clusterVersion, "byteKeys") ? utf8Of(cell) : toVersion1Key(cell);
 }
 
 const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[] => [
@@ -97,12 +89,6 @@ const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[
   modified,
   lease,
 ];
-
-function itemOf([key, value, version, created, modified, lease, base = 0]: readonly Cell[]): Item {
-  const bytes = sizeOf(value as Value);
-  const numbers = { version, base, created, modified, lease } as Omit<Item, "key" | "value" | "bytes">;
-  return { key: key as string, value: toStored(value as Value, bytes), bytes, ...numbers };
-}
 
 /** Encodes the chunks lazily. A null in `items` is a tombstone. Skipping it takes time too, so a chunk may have no rows. */
 export function* encodeChunks(
@@ -127,11 +113,11 @@ export function encodePages(header: SnapshotHeader, keys: Keyspace, history: Ite
   return (function* () {
     yield encodeBriefly(header);
     yield* leaseRows(otherLeases);
-    for (const { records, objects } of savedPages(ttlLeaves ?? [], CHUNK_BYTES)) {
+    for (const { records, objects } of savedPages(ttlLeaves ?? [], PAGE_CHUNK_BYTES)) {
       yield encodeBriefly([ChunkKind.ttlPage, records]);
       yield* leaseRows(leases.rowsOf(objects.map((record) => leases.ttls.leaseOf(record))));
     }
-    for (const { records, objects } of savedPages(itemLeaves, CHUNK_BYTES)) {
+    for (const { records, objects } of savedPages(itemLeaves, PAGE_CHUNK_BYTES)) {
       yield encodeBriefly([ChunkKind.itemPage, records]);
       yield* itemRows(objects);
     }
@@ -171,12 +157,6 @@ function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
   return appendedAt < 0 ? cells : cells.with(PAST_VALUE_AT, appendedAt);
 }
 
-function pastIn([revision, ...cells]: readonly Cell[]): Past {
-  const [key, value, version] = cells as [string, Cell, number];
-  if (typeof value === "number") return pastOf(revision as number, key, itemOf(cells.with(ITEM_VALUE_AT, "")), value);
-  return pastOf(revision as number, key, version === 0 ? null : itemOf(cells));
-}
-
 function* pack<T>(
   kind: number,
   all: Iterable<T>,
@@ -194,113 +174,4 @@ function* pack<T>(
     bytes = 0;
   }
   if (chunk.length > 1) yield encodeBriefly(chunk);
-}
-
-/** The state of a store while it is read from a snapshot. */
-export class RestoredState {
-  readonly keyspace = new Keyspace();
-  readonly history = new History();
-  revision = 0;
-  /** The cluster version that the snapshot's format implies. */
-  clusterVersion = 1;
-  /** Bounds the history, because the snapshot may come from a node with more memory. */
-  retention: Retention | undefined;
-  /**
-   * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of a
-   * transaction; only a key's first row holds its state before the revision.
-   */
-  #seen = { revision: 0, keys: new Set<string>() };
-  #unchecked: Iterator<Granted, void> | undefined;
-  #hasTtlPages = false;
-
-  add(bytes: Uint8Array): void {
-    const { clusterVersion, keyspace } = this;
-    const chunk = decode(bytes) as readonly Cell[];
-    const rows = function* (cells: number, keyAt?: number): Generator<readonly Cell[]> {
-      for (let at = 1; at < chunk.length; at += cells) {
-        const row = chunk.slice(at, at + cells);
-        if (keyAt !== undefined) row[keyAt] = keyOfCell(row[keyAt] as Value, clusterVersion);
-        yield row;
-      }
-    };
-    switch (chunk[0]) {
-      case FORMAT:
-        return this.#addHeader(chunk as unknown as SnapshotHeader);
-      case ChunkKind.leases:
-        for (const row of rows(LEASE_CELLS)) keyspace.leases.restore(row as unknown as LeaseRow);
-        return;
-      case ChunkKind.timedLeases:
-        for (const row of rows(TIMED_LEASE_CELLS)) keyspace.leases.restore(row as unknown as TimedLeaseRow);
-        return;
-      case ChunkKind.items:
-      case ChunkKind.basedItems:
-        for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) keyspace.add(itemOf(row));
-        return;
-      case ChunkKind.ttlPage:
-        this.#expectPages();
-        this.#hasTtlPages = true;
-        return keyspace.leases.ttls.restorePage(chunk[1]);
-      case ChunkKind.itemPage:
-        this.#expectPages();
-        return keyspace.addPage(chunk[1], this.#hasTtlPages);
-      case ChunkKind.history:
-      case ChunkKind.basedHistory:
-        for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) this.#addPast(pastIn(row));
-        return;
-      default:
-        throw new InvariantError(
-          `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
-        );
-    }
-  }
-
-  #expectPages(): void {
-    if (!this.keyspace.isUpgraded) throw damagedPage("the snapshot's header is missing or too old for it");
-    this.clusterVersion = SINCE.packedPages;
-  }
-
-  #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
-    const { history, keyspace } = this;
-    const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0, deadlines] = later;
-    if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
-    if (supports(this.clusterVersion, "byteKeys")) runToEnd(keyspace.upgradeInSteps());
-    this.revision = revision;
-    keyspace.deletedVersion = deletedVersion;
-    keyspace.floor = floor;
-    keyspace.compacted = compacted;
-    history.oldest = revision + 1 - historyRevisions;
-    Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
-    keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
-  }
-
-  #addPast(past: Past): void {
-    if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new Set() };
-    if (!this.#seen.keys.has(past.key)) this.history.add(past, this.#maxHistoryBytes);
-    this.#seen.keys.add(past.key);
-  }
-
-  /** A snapshot has its history after its keys, so their size is known by then. */
-  get #maxHistoryBytes(): number {
-    const { history, keyspace, retention } = this;
-    if (retention === undefined) return Infinity;
-    const keys = { bytes: keyspace.bytesIn(SINCE.packedPages), heapBytes: keyspace.heapBytesIn(SINCE.packedPages) };
-    return retention.historyBytes + spareBytes(retention, keys, history);
-  }
-
-  /**
-   * Drops the dedicated leases whose key was deleted but not yet garbage-collected when the snapshot was taken, a slice at a
-   * time. Returns whether more are left.
-   */
-  finish(): boolean {
-    const { leases } = this.keyspace;
-    if (!supports(this.clusterVersion, "leaseClock")) return false;
-    // Pages are saved only while there is no garbage.
-    this.#unchecked ??= this.#hasTtlPages ? [].values() : leases.each();
-    for (let left = SLICE_LEASES; left > 0; left--) {
-      const lease = this.#unchecked.next().value;
-      if (lease === undefined) return false;
-      if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
-    }
-    return true;
-  }
 }

@@ -91,6 +91,11 @@ export class TtlLeases {
     return this.#records.size;
   }
 
+  /** The number of leases that need an object after all. */
+  get objectCount(): number {
+    return this.#withSeveralKeys.size;
+  }
+
   /** Returns a copy of a lease. The caller must `save` it after a change of its keys. */
   get(id: Int64): Granted | undefined {
     const record = this.size > 0 && isPackedId(id) ? this.#records.find(keyOfId(id)) : undefined;
@@ -102,7 +107,7 @@ export class TtlLeases {
     const known = attached === null ? this.#withSeveralKeys.get(id) : undefined;
     if (known?.ttlMs === ttlMs && ttlStartOf(known.epoch) === startMs) return known;
     const terms = { id, ttlMs, isOwn: true, owner: undefined };
-    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, attached ?? undefined);
+    return new Granted(terms, ttlEpochAt(startMs), this.#lookup, attached === null ? [] : [attached]);
   }
 
   /** Adds or updates a lease, and puts it into the queue. */

@@ -31,7 +31,8 @@ test("the upgrade keeps dedicated and large leases, wait queues, and a snapshot 
 
 test("the upgrade replaces only the items whose form changes", () => {
   const store = new KvStore();
-  for (const key of ["a", "é", "😀", "，"]) store.apply([OpKind.put, key, ""], V1);
+  for (const key of ["a", "é", "😀", "，"]) store.apply([OpKind.put, key, "x".repeat(1024)], V1);
+  // An item with a long value is an object, and so has an identity.
   const before = new Set(store.view.items.from());
   expect(keysOf(store)).toEqual(["a", "é", "😀", "，"]);
   store.onRules(2);

@@ -13,11 +13,11 @@ let store;
 function fill() {
   store = new KvStore();
   void store.restore([...rebasedSnapshot(new KvStore(), floor, new Set())]);
-  const context = { rules: 2, limits: { ...NO_LIMITS, historyBytes } };
+  const context = { rules: 4, limits: { ...NO_LIMITS, historyBytes } };
   // Each write is decoded by itself, as from the log, so that no two share a value.
   for (const write of writes) store.apply(decode(write), context);
   store.history.index();
-  return { counted: store.heapBytes + store.historyBytes, keys: store.size, revisions: store.revision - floor };
+  return { counted: store.heapBytes + store.historyBytes };
 }
 
 function usedHeap() {

@@ -9,14 +9,11 @@ import { DEFAULT_HISTORY_BYTES, OpKind, type WriteOp } from "../../kvraft/index.
 import { oldGenerationBytes } from "../../runtime/heap.js";
 import { encode } from "../../runtime/index.js";
 import { logLimitsOf, stateLimitsOf } from "../../server/config/state-limits.js";
+import { stamped } from "../harness/stamped-store.js";
 
 const MIB = 1 << 20;
-/**
- * The revisions of a restored store are too large for V8's small integers, so V8 boxes them. Each case measures such a store, and
- * subtracts the boxes to get the figure for an ordinary one.
- */
+/** The revisions of a restored store are too large for V8's small integers, so its items take the most heap. */
 const FLOOR = 1.8e15;
-const BOXED_NUMBER_BYTES = 16;
 
 const COUNT = 5000;
 
@@ -28,7 +25,7 @@ const METER = fileURLToPath(new URL("heap-meter.mjs", import.meta.url));
 const EXACT_HEAP = ["--expose-gc", "--single-threaded", "--no-opt", "--no-sparkplug", "--no-flush-bytecode"];
 
 function measure(writes: readonly WriteOp[], historyBytes: number) {
-  const input = encode([FLOOR, historyBytes, writes.map((write) => new Uint8Array(encode(write)))]);
+  const input = encode([FLOOR, historyBytes, writes.map((write) => new Uint8Array(encode(stamped(write, 1))))]);
   return JSON.parse(execFileSync(process.execPath, [...EXACT_HEAP, METER], { input, encoding: "utf8" }));
 }
 
@@ -63,14 +60,12 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   ["the history of byte values", (i) => [put(i % 10, new Uint8Array(64))], Infinity],
 ])("the store counts the heap of %s", (kind, writes, historyBytes = 0) => {
   const all = Array.from({ length: COUNT }, (_, i) => writes(i + 1)).flat();
-  const { counted, freed, keys, revisions } = measure(all, historyBytes);
-  // An item has three revisions or versions, and a change in the history has one more.
-  const boxes = historyBytes > 0 ? 3 * COUNT + revisions : 3 * keys;
-  const ordinary = (freed - boxes * BOXED_NUMBER_BYTES) / counted;
-  // The limits leave room for twice the count. The count omits the list of a lease's keys and the index of the history.
-  expect(ordinary).toBeGreaterThan(0.3);
-  expect(ordinary).toBeLessThan(kind.includes("share") || historyBytes > 0 ? 1.7 : 1.4);
-  expect(freed / counted).toBeLessThan(2);
+  const { counted, freed } = measure(all, historyBytes);
+  // The history counts as the objects that a reader may decode from it, but it holds none, and neither does its index.
+  if (historyBytes > 0) return expect(freed / counted).toBeLessThan(0.2);
+  // The limits leave room for twice the count.
+  expect(freed / counted).toBeGreaterThan(0.3);
+  expect(freed / counted).toBeLessThan(kind.includes("share") ? 1.7 : 1.4);
 });
 
 test.each([

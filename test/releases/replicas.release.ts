@@ -4,12 +4,13 @@ import { pathToFileURL } from "node:url";
 
 import { expect, test } from "vitest";
 
-import { KvStore } from "../../kvraft/index.js";
+import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { QueryKind, type Query } from "../../kvraft/internal.js";
 import { Internal, SeededRandom } from "../../runtime/index.js";
 import type { Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
+import { stamped } from "../harness/stamped-store.js";
 import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
@@ -84,3 +85,25 @@ test.each([...withSeeds(FORMAT_2, 1, 2), ...withSeeds(RELEASE_0_2, 1, 2), ...wit
     }
   },
 );
+
+test.each([1, 2, 3])("0.3.0 and the current store agree on TTLs, digests and a full heap (seed %i)", async (seed) => {
+  const random = new SeededRandom(seed);
+  const stores = [await releasedStore(RELEASE_0_3), new KvStore()] as const;
+  for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
+  const limits = { valueBytes: 200, stateBytes: 1e9, heapBytes: seed * 110_000, keys: Infinity, historyBytes: 1e6 };
+  const digestOf = (store: KvStore): string =>
+    Array.from(store.canonicalSnapshot(), (chunk) => Buffer.from(chunk).toString("hex")).join("");
+  for (let round = 1; round <= 1500; round++) {
+    const key = `a/${random.int(0, 6)}`;
+    const ttl: WriteOp = [OpKind.putFor, key, "ttl", random.int(1, 12), 1000];
+    for (const op of round % 5 === 0 ? [ttl] : randomWrites(random)) {
+      const [was, is] = stores.map((store) => store.apply(stamped(op, round), { rules: 3, limits }));
+      expect(is, JSON.stringify(op)).toEqual(was);
+    }
+    if (round % 20 === 0) expect(digestOf(stores[1]) === digestOf(stores[0]), `round ${round}`).toBe(true);
+    if (random.next() < 0.05) stores[random.int(0, 1)]!.work();
+    if (round % 300 !== 0) continue;
+    const snapshots = stores.map(copyOf).reverse();
+    for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
+  }
+});

@@ -38,6 +38,18 @@ describe("the state machine of a group with shards", () => {
     expect(copies(stores[1].snapshot())).toEqual(copies(stores[0].snapshot()));
   });
 
+  test("counts all shards by the new cluster version, as a replica does that has restored them", () => {
+    const { group, write } = groupWith();
+    for (const key of ["0/k", "1/k"]) write([OpKind.put, key, Uint8Array.of(1)]);
+    const before = group.usage.heapBytes;
+    group.onRules(4);
+    const copy = new GroupStore();
+    void copy.restore(copies(group.snapshot()));
+    copy.onRules(4);
+    expect(group.usage.heapBytes).toBeLessThan(before / 10);
+    expect([copy.usage.bytes, copy.usage.heapBytes]).toEqual([group.usage.bytes, group.usage.heapBytes]);
+  });
+
   test("applies a write only while the shard serves at the write's epoch", () => {
     const { apply, install, write } = groupWith();
     const put = [OpKind.put, "0/k", "v"];

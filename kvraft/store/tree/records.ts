@@ -45,6 +45,11 @@ export function sizeAt(bytes: Uint8Array, offset: number): number {
   return (bytes[offset] as number) | ((bytes[offset + 1] as number) << 8);
 }
 
+function writeUint16(bytes: Uint8Array, offset: number, value: number): void {
+  bytes[offset] = value;
+  bytes[offset + 1] = value >>> 8;
+}
+
 export function keyLengthAt(bytes: Uint8Array, offset: number): number {
   return sizeAt(bytes, offset + 2);
 }
@@ -77,10 +82,8 @@ export class RecordWriter {
     if (!this.#isExact) return null;
     const bytes = this.#bytes;
     const size = this.#at;
-    bytes[0] = size;
-    bytes[1] = size >>> 8;
-    bytes[2] = key.length;
-    bytes[3] = key.length >>> 8;
+    writeUint16(bytes, 0, size);
+    writeUint16(bytes, 2, key.length);
     return (this.#views[size] ??= bytes.subarray(0, size));
   }
 

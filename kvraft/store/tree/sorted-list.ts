@@ -8,7 +8,7 @@ import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
 import { evenShareOf, FULL_SHARE, Leaf, loadOf, type MapItem, type Schema } from "./leaf.js";
 import { Packer, type Page } from "./page.js";
-import { damagedPage, type PageBytes, type RecordFormat } from "./records.js";
+import { damagedPage, type Keyed, type PageBytes, type RecordFormat } from "./records.js";
 import { chargeSearch, SortedItems } from "./sorted-items.js";
 
 const CHANGE_WORK = 2;
@@ -43,7 +43,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   }
 
   /** Removes the item with this one's key, if there is one. */
-  delete(item: Pick<T, "key">): void {
+  delete(item: Keyed): void {
     this.#write(item.key, null);
   }
 

@@ -59,17 +59,14 @@ const watchMutants: readonly Mutant[] = [
     "history-not-in-the-snapshot",
     "a server that starts from a snapshot lacks history that it claims to have",
     400,
-    [STORE, "items.copy(this.#revision).scan(), changes)", "items.copy(this.#revision).scan(), [])"],
+    [STORE, "items.copy().scan(), changes)", "items.copy().scan(), [])"],
+    [STORE, "this.#keys, changes)", "this.#keys, [])"],
   ),
   seen(
     "half-forgotten-revision",
     "a store counts a revision as available although its first change is compacted",
     1500,
-    [
-      HISTORY,
-      "this.oldest = revision + 1;\n    this.#changes.drop(",
-      "this.oldest = revision;\n    this.#changes.drop(",
-    ],
+    [HISTORY, "this.oldest = summary.revision + 1;", "this.oldest = summary.revision;"],
   ),
 ];
 
@@ -93,13 +90,13 @@ const leaseMutants: readonly Mutant[] = [
     "lease-outlives-its-key",
     "a rewritten key is deleted when its first lease expires",
     400,
-    [KEYSPACE, "      this.leases.detachStored(own.lease, own.key);\n", ""],
+    [KEYSPACE, "      this.leases.detachStored(item.lease, item.key);\n", ""],
     [WRITER, "item?.lease === id", "item !== undefined"],
   ),
   seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [
-    KEYSPACE,
-    "if (own.lease !== lease) {",
-    "if (lease !== 0 && own.lease !== lease) {",
+    WRITER,
+    "this.#change(item, own, bytes, context, lease)",
+    "this.#change(item, own, bytes, context, lease || item.lease)",
   ]),
 ];
 
@@ -112,7 +109,7 @@ const transactionMutants: readonly Mutant[] = [
     "const version = 1;",
   ]),
   seen("versions-come-back-after-a-restart", "a snapshot does not say which versions were deleted", 400, [
-    "kvraft/store/store-snapshot.ts",
+    "kvraft/store/restored-state.ts",
     "[FORMAT, revision, deletedVersion,",
     "[FORMAT, revision, 0,",
   ]),

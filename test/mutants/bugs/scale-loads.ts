@@ -4,6 +4,7 @@ import type { Edit, Mutant } from "../mutant.js";
 const FANOUT = "kvraft/store/fanout.ts";
 const HISTORY = "kvraft/store/history.ts";
 const KEEPER = "kvraft/server/term-expiry.ts";
+const DEADLINES = "kvraft/server/deadlines.ts";
 const LEASES = "kvraft/store/leases.ts";
 const WALL_CLOCKS = "service/server/wall-clocks.ts";
 
@@ -35,9 +36,9 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "for (const epoch of this.#closing) epoch.startMs = Math.max(0, this.clockMs - 1000);",
   ]),
   expiring("expiry-one-by-one", "a leader proposes an entry for each lease that is due", 100, [
-    KEEPER,
-    "capacity -= Math.max(1, lease.keyCount);",
-    "capacity = 0;",
+    DEADLINES,
+    "keysLeft -= Math.max(1, lease.keyCount);",
+    "keysLeft = 0;",
   ]),
   expiring("expiry-beyond-an-entry", "a batch of expiries ignores the largest size of an entry", 100, [
     KEEPER,
@@ -46,13 +47,18 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("expiry-proposed-again", "a leader proposes an expiry again while it is in the log", 200, [
     KEEPER,
-    "this.deadlines.delete(lease);",
-    "this.deadlines.set(lease, nowMs + RETRY_MS);",
+    "this.#batches++;",
+    "this.#batches++;\n    for (const id of ids) this.deadlines.release(id);",
   ]),
   expiring("deadline-heap-never-sifts-up", "a short TTL waits behind the longer ones that were put before it", 200, [
-    "kvraft/server/deadlines.ts",
+    "kvraft/server/deadline-heap.ts",
     "while (hole > 0 && ",
     "while (false && ",
+  ]),
+  expiring("ttl-queue-loses-the-rest", "the TTLs that are not due leave the queue with those that are", 200, [
+    "kvraft/store/tree/priority-list.ts",
+    "if (!isTaken) leaf",
+    "if (!isTaken && weight >= minWeight) leaf",
   ]),
   expiring("downtime-not-counted", "a new leader continues the TTL clock where the last one has left it", 100, [
     KEEPER,

@@ -1,0 +1,159 @@
+// Reads the snapshots of all cluster versions. store-snapshot.ts describes their format.
+
+import { decode, InvariantError, runToEnd } from "../../runtime/index.js";
+import { SINCE, supports } from "../../service/internal.js";
+import type { Value } from "../commands.js";
+import { toVersion1Key, utf8Of } from "../keys.js";
+import { pastOf, type Past } from "./change-log.js";
+import { History } from "./history.js";
+import { sizeOf, type Item } from "./items.js";
+import { Keyspace } from "./keyspace.js";
+import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
+import { spareBytes, type Retention } from "./retention.js";
+import { ChunkKind, FORMAT, ITEM_CELLS, ITEM_VALUE_AT, LEASE_CELLS, PAST_CELLS } from "./store-snapshot.js";
+import { TIMED_LEASE_CELLS, type Cell, type SnapshotHeader } from "./store-snapshot.js";
+import { toStored } from "./stored-value.js";
+import { damagedPage } from "./tree/records.js";
+
+/** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
+const SLICE_LEASES = 4096;
+/** The position of the records in the chunk of a page. */
+const PAGE_AT = 1;
+
+function keyOfCell(cell: Value, clusterVersion: number): string {
+  if (typeof cell !== "string") return Buffer.from(cell).toString("latin1");
+  return supports(clusterVersion, "byteKeys") ? utf8Of(cell) : toVersion1Key(cell);
+}
+
+function itemOf([key, value, version, created, modified, lease, base = 0]: readonly Cell[]): Item {
+  const bytes = sizeOf(value as Value);
+  const numbers = { version, base, created, modified, lease } as Omit<Item, "key" | "value" | "bytes">;
+  return { key: key as string, value: toStored(value as Value, bytes), bytes, ...numbers };
+}
+
+function pastIn([revision, ...cells]: readonly Cell[]): Past {
+  const [key, value, version] = cells as [string, Cell, number];
+  if (typeof value === "number") return pastOf(revision as number, key, itemOf(cells.with(ITEM_VALUE_AT, "")), value);
+  return pastOf(revision as number, key, version === 0 ? null : itemOf(cells));
+}
+
+/** In MessagePack, a chunk with a long page begins with an array of two, the kind, "bin 32" and the length. */
+const PAGE_PREFIX = { array: 0x92, bin32: 0xc6, bytes: 7 } as const;
+
+/** Like `decode`, but a long page is a view of the chunk, which saves a seventh of a restore's time. */
+function decodeChunk(bytes: Uint8Array): readonly Cell[] {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const page = bytes.subarray(PAGE_PREFIX.bytes);
+  const [array, , type] = bytes;
+  const isPage = array === PAGE_PREFIX.array && type === PAGE_PREFIX.bin32 && page.length > 0;
+  return isPage && view.getUint32(3) === page.length ? [view.getInt8(1), page] : (decode(bytes) as readonly Cell[]);
+}
+
+/** The state of a store while it is read from a snapshot. */
+export class RestoredState {
+  readonly keyspace = new Keyspace();
+  readonly history = new History();
+  revision = 0;
+  /** The cluster version that the snapshot's format implies. */
+  clusterVersion = 1;
+  /** Bounds the history, because the snapshot may come from a node with more memory. */
+  retention: Retention | undefined;
+  /**
+   * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of a
+   * transaction; only a key's first row holds its state before the revision.
+   */
+  #seen = { revision: 0, keys: new Set<string>() };
+  #unchecked: Iterator<Granted, void> | undefined;
+  #hasTtlPages = false;
+
+  add(bytes: Uint8Array): void {
+    const { clusterVersion, keyspace } = this;
+    const chunk = decodeChunk(bytes);
+    const rows = function* (cells: number, keyAt?: number): Generator<readonly Cell[]> {
+      for (let at = 1; at < chunk.length; at += cells) {
+        const row = chunk.slice(at, at + cells);
+        if (keyAt !== undefined) row[keyAt] = keyOfCell(row[keyAt] as Value, clusterVersion);
+        yield row;
+      }
+    };
+    switch (chunk[0]) {
+      case FORMAT:
+        return this.#addHeader(chunk as unknown as SnapshotHeader);
+      case ChunkKind.leases:
+        for (const row of rows(LEASE_CELLS)) keyspace.leases.restore(row as unknown as LeaseRow);
+        return;
+      case ChunkKind.timedLeases:
+        for (const row of rows(TIMED_LEASE_CELLS)) keyspace.leases.restore(row as unknown as TimedLeaseRow);
+        return;
+      case ChunkKind.items:
+      case ChunkKind.basedItems:
+        for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) keyspace.add(itemOf(row));
+        return;
+      case ChunkKind.ttlPage:
+        this.#expectPages();
+        this.#hasTtlPages = true;
+        return keyspace.leases.ttls.restorePage(chunk[PAGE_AT]);
+      case ChunkKind.itemPage:
+        this.#expectPages();
+        return keyspace.addPage(chunk[PAGE_AT], this.#hasTtlPages);
+      case ChunkKind.history:
+      case ChunkKind.basedHistory:
+        for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) this.#addPast(pastIn(row));
+        return;
+      default:
+        throw new InvariantError(
+          `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
+        );
+    }
+  }
+
+  #expectPages(): void {
+    if (!this.keyspace.isUpgraded) throw damagedPage("the snapshot's header is missing or too old for it");
+    this.clusterVersion = SINCE.packedPages;
+  }
+
+  #addHeader([, revision, deletedVersion, historyRevisions, clockMs, ...later]: SnapshotHeader): void {
+    const { history, keyspace } = this;
+    const [term = 0, floor = 0, compacted = -1, ttlClockMs = 0, wallMs = 0, deadlines] = later;
+    if (clockMs !== undefined) this.clusterVersion = SINCE.byteKeys;
+    if (supports(this.clusterVersion, "byteKeys")) runToEnd(keyspace.upgradeInSteps());
+    this.revision = revision;
+    keyspace.deletedVersion = deletedVersion;
+    keyspace.floor = floor;
+    keyspace.compacted = compacted;
+    history.oldest = revision + 1 - historyRevisions;
+    Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
+    keyspace.leases.ttlClock.set(ttlClockMs, wallMs, deadlines);
+  }
+
+  #addPast(past: Past): void {
+    if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new Set() };
+    if (!this.#seen.keys.has(past.key)) this.history.add(past, this.#maxHistoryBytes);
+    this.#seen.keys.add(past.key);
+  }
+
+  /** A snapshot has its history after its keys, so their size is known by then. */
+  get #maxHistoryBytes(): number {
+    const { history, keyspace, retention } = this;
+    if (retention === undefined) return Infinity;
+    const keys = { bytes: keyspace.bytesIn(SINCE.packedPages), heapBytes: keyspace.heapBytesIn(SINCE.packedPages) };
+    return retention.historyBytes + spareBytes(retention, keys, history);
+  }
+
+  /**
+   * Drops the dedicated leases whose key was deleted but not yet garbage-collected when the snapshot was taken, a slice at a
+   * time. Returns whether more are left.
+   */
+  finish(): boolean {
+    const { leases } = this.keyspace;
+    if (!supports(this.clusterVersion, "leaseClock")) return false;
+    // Pages are saved only while there is no garbage.
+    this.#unchecked ??= this.#hasTtlPages ? [].values() : leases.each();
+    for (let left = SLICE_LEASES; left > 0; left--) {
+      const lease = this.#unchecked.next().value;
+      if (lease === undefined) return false;
+      if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
+    }
+    return true;
+  }
+}
