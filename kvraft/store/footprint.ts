@@ -7,6 +7,7 @@
 import { supports } from "../../service/internal.js";
 import { isShort } from "./item-record.js";
 import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
+import { isQueueKey } from "./lock-queues.js";
 import type { StoredValue } from "./stored-value.js";
 
 export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
@@ -16,6 +17,8 @@ export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
 const SLOT_HEAP_BYTES = 18;
 /** The record that leads from a lease to a key, apart from its copy of that key. */
 const LEASE_RECORD_BYTES = 80;
+/** An entry in the index of wait queues, apart from its copy of the key. */
+const QUEUE_ENTRY_BYTES = 130;
 
 const plainBytesOf = ({ key, bytes }: Sized): number => ITEM_BYTES + key.length + bytes;
 
@@ -36,7 +39,8 @@ function packedHeapBytesOf(item: Sized): number {
   if (!isShort(key, bytes)) return objectHeapBytesOf(item);
   // Some leases hold their key as a string, and the others in a record.
   const leaseBytes = lease === 0 ? 0 : (SLOT_HEAP_BYTES + key.length) >>> 1;
-  return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes;
+  const queueBytes = isQueueKey(key) ? QUEUE_ENTRY_BYTES + key.length : 0;
+  return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes + queueBytes;
 }
 
 /** Returns what an item counts against `limits.stateBytes`. */
@@ -65,7 +69,7 @@ interface LeaseCounts {
 }
 
 /** A dedicated lease that is an object, such as that of a lock. */
-const LEASE_OBJECT_BYTES = 280;
+export const LEASE_OBJECT_BYTES = 280;
 
 /** The sums for all cluster versions at once, so that an upgrade need not visit the items. */
 export class Footprint {

@@ -4,7 +4,8 @@ import { isInQueue, JOBS, LOCKS } from "../commands.js";
 /** The clerk keeps its wait queues below these prefixes. */
 export const QUEUE_ROOTS = [JOBS, LOCKS] as const;
 
-function isQueueKey(key: string): boolean {
+/** Whether the index may hold a key. Replicas count their heap by this. */
+export function isQueueKey(key: string): boolean {
   return key.startsWith(LOCKS) || key.startsWith(JOBS);
 }
 

@@ -1,6 +1,6 @@
-import type { ApplyContext } from "../../service/internal.js";
+import { supports, type ApplyContext } from "../../service/internal.js";
 import { Refused, type Refusal } from "../commands.js";
-import { bytesOf, heapBytesOf, type Sized } from "./footprint.js";
+import { bytesOf, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./footprint.js";
 import type { Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
 import type { StoredValue } from "./stored-value.js";
@@ -36,6 +36,12 @@ export function heapRefusalOf(keys: Keyspace, growth: number, { limits, rules }:
   if (growth <= 0 || keys.heapBytesIn(rules) + growth <= heapBytes) return null;
   const wanted = (): number => keys.heapBytesIn(rules) + growth;
   return keys.hasCapacity(wanted, heapBytes) ? null : [Refused.stateBytes, wanted(), heapBytes];
+}
+
+/** Checks that an item's lease may be replaced with a dedicated one that is an object. The item itself does not grow by that. */
+export function leaseObjectRefusalOf(keys: Keyspace, item: Item | undefined, context: WriteContext): Refusal | null {
+  if (item === undefined || !supports(context.rules, "packedPages")) return null;
+  return keys.leases.objectOf(item.lease)?.isOwn === true ? null : heapRefusalOf(keys, LEASE_OBJECT_BYTES, context);
 }
 
 /** Adds to the decimal integer in a value. An absent value counts as 0. Both the value and the sum must be safe integers. */

@@ -36,7 +36,14 @@ import { maxGrowthOf } from "./footprint.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
 import { boundsOf } from "./reads.js";
-import { heapRefusalOf, MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
+import {
+  heapRefusalOf,
+  leaseObjectRefusalOf,
+  MAX_VALUE_BYTES,
+  refusalOf,
+  sumOf,
+  type WriteContext,
+} from "./refusals.js";
 import { resultOf } from "./revisions.js";
 import { storedCommand } from "./stored-commands.js";
 import { appended, isStoredText, toStored, type StoredValue } from "./stored-value.js";
@@ -360,8 +367,11 @@ export class Writer {
     const keys = this.#keys;
     const { leases } = keys;
     if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
-    leases.grant(lease, ttlMs, true, isRenewed);
     const item = keys.items.get(key);
+    const isObject = isRenewed || leases.ttlClock.epoch === undefined;
+    const refusal = isObject ? leaseObjectRefusalOf(keys, item, context) : null;
+    if (refusal !== null) return refusal;
+    leases.grant(lease, ttlMs, true, isRenewed);
     const result = this.#put(key, item, value, context, lease);
     if (typeof result !== "number") leases.take(lease);
     if (typeof result !== "number") return result;

@@ -56,6 +56,8 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
     (i) => [[OpKind.putFor, keyOf(i), "value", idOf(i), 1e10], put(-i, "value", idOf(i))],
   ],
   ["locks", (i) => [[OpKind.putFor, `locks/${keyOf(i)}/a`, "", idOf(i), 1000, `locks/${keyOf(i)}/`]]],
+  ["plain keys among the locks", (i) => [[OpKind.put, `locks/${keyOf(i)}/owner`, "value"]]],
+  ["long keys among the jobs", (i) => [[OpKind.put, `every/${keyOf(i).padEnd(500)}`, "value"]]],
   ["the history of deleted keys", (i) => [put(i, "value"), [OpKind.delete, keyOf(i)]], Infinity],
   ["the history of byte values", (i) => [put(i % 10, new Uint8Array(64))], Infinity],
 ])("the store counts the heap of %s", (kind, writes, historyBytes = 0) => {

@@ -1,11 +1,13 @@
 // What packed pages promise beyond the results of commands: memory, privacy of deleted values, and snapshots that are validated.
 import { describe, expect, test } from "vitest";
 
+import { Refused } from "../../kvraft/commands.js";
 import { KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { sizeOf } from "../../kvraft/store/items.js";
 import { ChunkKind } from "../../kvraft/store/store-snapshot.js";
 import { decode, encode, Internal, SeededRandom } from "../../runtime/index.js";
-import { stampedStore } from "../harness/stamped-store.js";
+import { NO_LIMITS } from "../../service/index.js";
+import { stamped, stampedStore } from "../harness/stamped-store.js";
 import { chunksOf, restored } from "./byte-keys.shared.js";
 
 const keyOf = (i: number): string => `key/${(Math.imul(i, 2654435761) >>> 0).toString(16)}`;
@@ -50,6 +52,20 @@ describe("memory", () => {
     for (const { bytes } of items.all.leaves()) held.delete(bytes);
     expect(held.size).toBeGreaterThan(0);
     expect(items.replacedBytes - before).toBeGreaterThanOrEqual(Buffer.concat([...held]).length);
+  });
+
+  test("a full heap refuses to replace a packed TTL with one that is an object", () => {
+    const { store, apply } = stampedStore();
+    for (const i of range(10)) apply([OpKind.putFor, keyOf(i), "session", 100 + i, 1000]);
+    // A leader that ignores downtime does not stamp its writes.
+    const touch = (i: number, lease: number): WriteOp => [OpKind.touch, keyOf(i), lease, 1000];
+    store.apply(touch(0, 1), { rules: 4, limits: NO_LIMITS });
+    const { heapBytes, revision } = store;
+    const full = { rules: 4, limits: { ...NO_LIMITS, heapBytes } };
+    expect(store.apply(touch(1, 2), full)).toEqual([Refused.stateBytes, heapBytes + 280, heapBytes]);
+    expect(store.apply(touch(0, 3), full)).toBe(revision + 1);
+    expect(store.apply(stamped(touch(1, 4), 20), full)).toBe(revision + 2);
+    expect(store.heapBytes).toBe(heapBytes);
   });
 
   test.each(
