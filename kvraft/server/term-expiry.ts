@@ -389,6 +389,11 @@ export class TermExpiry {
       () => void (this.#hasStamped ||= stamp !== undefined && confirmed === time.confirmed),
       (error: unknown) => {
         ignoreExpected(error);
+        // No client asks again for a TTL that has lost its clock, and its deadline is far too late until it is renewed.
+        for (const id of renewed) {
+          const lease = this.#options.leases().ttls.get(id);
+          if (lease !== undefined && time.hasLostClock(lease)) this.#renewals.add(id);
+        }
         return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
       },
     );

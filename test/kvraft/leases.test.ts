@@ -2,14 +2,15 @@ import { describe, expect, test } from "vitest";
 
 import { LockQueue, type LockStore } from "../../kvraft/client/lock.js";
 import { RenewedLeases } from "../../kvraft/client/renewed-leases.js";
-import { KvStore, makeClerk, OpKind, startKVServer } from "../../kvraft/index.js";
+import { KvStore, makeClerk, OpKind, startKVServer, type WriteOp } from "../../kvraft/index.js";
 import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
 import { Leases } from "../../kvraft/store/leases.js";
-import type { Clock } from "../../runtime/index.js";
+import { TimeoutError, type Clock } from "../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { stamped } from "../harness/stamped-store.js";
 import { seed, storyOn } from "./leases.shared.js";
 
 /** A leader of cluster version 1 whose proposals are never committed. */
@@ -50,6 +51,28 @@ test("a leader that restores its state after its election expires the leases in 
     expiry.onReplaced();
     await clock.sleep(1100);
     expect(ended).toEqual([8]);
+  }));
+
+test("a TTL whose shard has lost the TTL clock ends although the leader's first checkpoint is refused", () =>
+  simulate({ seed }, async ({ clock }) => {
+    const store = new KvStore();
+    store.apply(stamped([OpKind.putFor, "session", "", 7, 1000], 86_400_000), { rules: 3, limits: NO_LIMITS });
+    store.leases.ttlClock.set(0, 0);
+    let proposals = 0;
+    const propose = async (op: unknown) => {
+      await clock.sleep(1);
+      if (++proposals === 1) throw new TimeoutError("the leader is overloaded");
+      return store.apply(op as WriteOp, { rules: 2, limits: NO_LIMITS });
+    };
+    const state = { leadingTerm: () => 1, clusterVersion: () => 2, readBarrier: async () => {} };
+    const leases = () => store.leases;
+    const expiry = new LeaseExpiry({ clock, leases, ...state, propose, replica: { isReadable: true } });
+    store.leases.listener = expiry;
+    expiry.check();
+    await clock.sleep(900);
+    expect(store.size).toBe(1);
+    await clock.sleep(600);
+    expect(store.size).toBe(0);
   }));
 
 test("a waiter that is admitted late confirms its lease before it takes the lock", () =>
