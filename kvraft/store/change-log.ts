@@ -1,4 +1,4 @@
-// The changes of the history by position. They lie in segments, each of which becomes a byte page once all its changes are there.
+// The changes of the history by position. They lie in segments, each of which can become a byte page once all its changes are there.
 
 import { ChunkedArray } from "../../runtime/index.js";
 import { utf16LengthOf } from "../keys.js";
@@ -133,15 +133,16 @@ export class ChangeLog {
     return typeof slot === "number" ? readSummary(reader.open(bytes, slot)) : summaryOf(slot);
   }
 
-  /** Sets a position that has no change yet. */
-  set(position: number, past: Past): void {
+  /** Sets a position that has no change yet. `packs` says whether a segment that this completes becomes a page. */
+  set(position: number, past: Past, packs: boolean): void {
     this.last = Math.max(this.last, position);
     const number = segmentOf(position);
     if (this.#segments.at(number) === undefined) this.#segments.set(number, new Page());
     const segment = this.#segmentAt(position);
     const slots: (Past | number | undefined)[] = segment.slots;
     slots[position % SEGMENT_CHANGES] = past;
-    if (slots.length === SEGMENT_CHANGES && !slots.includes(undefined)) this.#segments.set(number, packed(segment));
+    if (packs && slots.length === SEGMENT_CHANGES && !slots.includes(undefined))
+      this.#segments.set(number, packed(segment));
   }
 
   replace(position: number, past: Past): void {

@@ -65,6 +65,8 @@ const MIN_WINDOW = 32_768;
 const MAX_UNINDEXED = 4096;
 /** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
 const MAX_COMPACTED = 65_536;
+/** A history with at most this limit, which is the default, keeps objects. They are too few to cause a pause, and make puts faster. */
+const MAX_UNPACKED_BYTES = 16 << 20;
 
 export class History {
   readonly #changes = new ChangeLog();
@@ -92,7 +94,7 @@ export class History {
   /** Compacts the oldest changes beyond `maxBytes`. */
   add(past: Past, maxBytes: number): void {
     charge(1);
-    this.#changes.set(this.#changes.last + 1, past);
+    this.#changes.set(this.#changes.last + 1, past, maxBytes > MAX_UNPACKED_BYTES);
     this.#count(summaryOf(past), 1);
     this.#maxBytes = maxBytes;
     this.#compact();
@@ -142,7 +144,7 @@ export class History {
       charge(1);
       const item = reserved.items.next().value as Item;
       const past = pastOf(reserved.revision, item.key, item);
-      this.#changes.set(reserved.next, past);
+      this.#changes.set(reserved.next, past, this.#maxBytes > MAX_UNPACKED_BYTES);
       this.#count(summaryOf(past), 1);
     }
     if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);

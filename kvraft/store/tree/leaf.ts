@@ -85,10 +85,9 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return copy;
   }
 
-  /** Inserts an item, or replaces the one with its key, whose weight must not be higher. */
-  put(item: T, schema: Schema<T>): void {
+  /** Inserts an item, or replaces the one with its key, whose weight must not be higher. `index` is the result of `search`. */
+  put(index: number, item: T, schema: Schema<T>): void {
     const { slots } = this;
-    const index = this.search(item.key);
     const record = writer.encode(item, schema.format);
     this.load += loadOf(record?.length ?? 0) - (index < 0 ? 0 : loadOf(this.sizeAt(index)));
     const slot = record === null ? item : (this.#store(record, index) ?? item);
@@ -111,8 +110,7 @@ export class Leaf<T extends MapItem> extends Page<T> {
     return offset;
   }
 
-  delete(key: string, schema: Schema<T>): void {
-    const index = this.search(key);
+  delete(index: number, schema: Schema<T>): void {
     if (index < 0) return;
     const weight = this.weightAt(index, schema);
     this.load -= loadOf(this.sizeAt(index));

@@ -23,6 +23,12 @@ export class SortedItems<T extends MapItem> {
   /** @internal */
   protected readonly schema: Schema<T>;
 
+  /** @internal The key of the last search, until the tree changes. A write usually follows a read of its key. */
+  protected pathKey: string | undefined;
+  /** @internal The index in each branch on the way to that key, and then the result of `Page.search`. */
+  protected readonly path: number[] = [0];
+  #depth = 0;
+
   /** @internal */
   constructor(root: TreeNode<T>, schema: Schema<T>) {
     this.root = root;
@@ -48,10 +54,9 @@ export class SortedItems<T extends MapItem> {
   find(key: string, read: ItemReader<T> | undefined): T | undefined;
   find(key: string, read?: ItemReader<T>): T | undefined {
     chargeSearch(key);
-    let node = this.root;
-    while (node instanceof Branch) node = node.childAt(node.indexOf(key));
-    const index = node.search(key);
-    return index < 0 ? undefined : (read?.(node, index, key) ?? node.itemAt(index, this.schema.format, key));
+    const leaf = this.seek(key);
+    const index = this.path[this.#depth] as number;
+    return index < 0 ? undefined : (read?.(leaf, index, key) ?? leaf.itemAt(index, this.schema.format, key));
   }
 
   /** Yields the items with keys >= `key`, in order. The list must not change during the iteration; a frozen one never does. */
@@ -118,6 +123,18 @@ export class SortedItems<T extends MapItem> {
   /** @internal Like `from`, the iterator does not keep the leaves behind it alive. */
   leaves(): Generator<Leaf<T>, void> {
     return leavesOf(this.root);
+  }
+
+  /** @internal Sets `path`, and returns the key's leaf. */
+  protected seek(key: string): Leaf<T> {
+    const { path } = this;
+    let depth = 0;
+    let node = this.root;
+    while (node instanceof Branch) node = node.childAt((path[depth++] = node.indexOf(key)));
+    path[depth] = node.search(key);
+    this.#depth = depth;
+    this.pathKey = key;
+    return node;
   }
 
   /** Returns the number of keys that are smaller than `key`. */

@@ -78,8 +78,8 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
       else {
         const root = this.root instanceof Leaf ? this.#branchAbove(this.root) : (this.#own(this.root) as Branch<T>);
         this.#appendTo((this.root = root), leaf);
-        this.#balanceRoot();
       }
+      this.#balanceRoot();
     }
   }
 
@@ -96,16 +96,18 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   #write(key: string, item: T | null): void {
     chargeSearch(key);
     charge(CHANGE_WORK);
-    this.#writeTo((this.root = this.#own(this.root)), key, item);
+    if (key !== this.pathKey) this.seek(key);
+    this.#writeTo((this.root = this.#own(this.root)), 0, item);
     this.#balanceRoot();
   }
 
-  #writeTo(node: TreeNode<T>, key: string, item: T | null): void {
-    if (node instanceof Leaf) return item === null ? node.delete(key, this.schema) : node.put(item, this.schema);
-    const index = node.indexOf(key);
+  #writeTo(node: TreeNode<T>, depth: number, item: T | null): void {
+    const index = this.path[depth] as number;
+    if (node instanceof Leaf)
+      return item === null ? node.delete(index, this.schema) : node.put(index, item, this.schema);
     const child = this.#ownChild(node, index);
     const { size, maxWeight } = child;
-    this.#writeTo(child, key, item);
+    this.#writeTo(child, depth + 1, item);
     node.size += child.size - size;
     if (child.maxWeight < maxWeight && maxWeight === node.maxWeight) node.summarize();
     else node.include(child);
@@ -145,7 +147,9 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return new Branch(this.#owner, [node], [""]);
   }
 
+  /** Ends every change. */
   #balanceRoot(): void {
+    this.pathKey = undefined;
     if (this.size === 0) this.root = new Leaf(this.#owner);
     if (this.root.needsRebuild) this.#balance((this.root = this.#branchAbove(this.root)), 0);
     while (this.root instanceof Branch && this.root.children.length === 1) this.root = this.root.childAt(0);
