@@ -19,7 +19,8 @@ export function isShort(key: string, bytes: number): boolean {
 
 export const ITEM_RECORD: RecordFormat<Item> = {
   fits({ key, value, bytes }: Item): boolean {
-    return isShort(key, bytes) && (typeof value === "string" ? isWellFormed(value) : !(value instanceof LongText));
+    if (!isShort(key, bytes)) return false;
+    return typeof value === "string" ? value.length === bytes || isWellFormed(value) : !(value instanceof LongText);
   },
 
   write({ value, version, base, created, modified, lease }: Item, output: RecordWriter): void {
