@@ -42,7 +42,8 @@ export class Granted {
   slot = -1;
   heapIndex = -1;
   readonly #lookup: Lookup;
-  #keys: Keys;
+  /** Most leases have one key, which is stored without an array. */
+  #stored: Keys | string = NO_KEYS;
 
   constructor(
     terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">,
@@ -57,6 +58,14 @@ export class Granted {
     this.epoch = epoch;
     this.#lookup = lookup;
     this.#keys = keys;
+  }
+
+  get #keys(): Keys {
+    return typeof this.#stored === "string" ? [this.#stored] : this.#stored;
+  }
+
+  set #keys(keys: Keys) {
+    this.#stored = keys instanceof SortedList || keys.length !== 1 ? keys : (keys[0] as string);
   }
 
   /** A sorted copy of the attached keys, as the Clerk's text. The other members use stored keys. */

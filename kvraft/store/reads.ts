@@ -129,6 +129,8 @@ export function list(view: StoreView, query: ListQuery, maxPageBytes = Infinity)
   const rows: TimedKeyValue[] = [];
   let bytes = 0;
   const bounds = storedBounds(view, query);
+  // A server has built the history's index in slices. For any other caller, building it must not shorten the page.
+  if (revision < view.revision && view.history.unindexedFor(revision + 1) > 0) view.history.index();
   const maxWork = workDone() + SLICE_WORK;
   for (const item of itemsAt(view, revision, ...bounds, hasFlag(query, ListFlag.reverse))) {
     // Tombstones and newer keys take time, but fill no page. At the limit the search goes on, because `more` must then be exact.

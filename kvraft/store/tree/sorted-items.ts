@@ -53,7 +53,6 @@ export class SortedItems<T extends MapItem> {
   /** @internal */
   find(key: string, read: ItemReader<T> | undefined): T | undefined;
   find(key: string, read?: ItemReader<T>): T | undefined {
-    chargeSearch(key);
     const leaf = this.seek(key);
     const index = this.path[this.#depth] as number;
     return index < 0 ? undefined : (read?.(leaf, index, key) ?? leaf.itemAt(index, this.schema.format, key));
@@ -127,6 +126,7 @@ export class SortedItems<T extends MapItem> {
 
   /** @internal Sets `path`, and returns the key's leaf. */
   protected seek(key: string): Leaf<T> {
+    chargeSearch(key);
     const { path } = this;
     let depth = 0;
     let node = this.root;

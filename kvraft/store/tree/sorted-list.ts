@@ -94,7 +94,6 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
 
   /** Puts an item, or deletes the key if `item` is null. */
   #write(key: string, item: T | null): void {
-    chargeSearch(key);
     charge(CHANGE_WORK);
     if (key !== this.pathKey) this.seek(key);
     this.#writeTo((this.root = this.#own(this.root)), 0, item);
