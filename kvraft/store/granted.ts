@@ -137,7 +137,7 @@ export class Granted {
 
   detach(key: string): void {
     const keys = this.#keys;
-    if (keys instanceof SortedList) keys.delete({ key });
+    if (keys instanceof SortedList) keys.deleteKey(key);
     else if (keys.includes(key)) this.#keys = keys.toSpliced(keys.indexOf(key), 1);
     this.#shrink();
   }

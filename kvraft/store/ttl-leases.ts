@@ -121,7 +121,7 @@ export class TtlLeases {
 
   delete({ id }: Granted): void {
     this.#withSeveralKeys.delete(id);
-    this.#records.delete({ key: keyOfId(id as number) });
+    this.#records.deleteKey(keyOfId(id as number));
   }
 
   /** Iterates over the leases as they are now, whatever changes later. With `startedAfterMs` it skips the earlier ones cheaply. */

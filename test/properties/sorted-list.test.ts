@@ -50,7 +50,7 @@ class Pair {
   delete(key: string): void {
     const [at, old] = this.#find(key);
     if (old) this.model.splice(at, 1);
-    this.list.delete({ key });
+    this.list.deleteKey(key);
   }
 
   cut(from: string, to: string): void {

@@ -79,6 +79,8 @@ test.each([...withSeeds(FORMAT_2, 1, 2), ...withSeeds(RELEASE_0_2, 1, 2), ...wit
       expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
       if (round % 200 !== 199) continue;
       const snapshots = stores.map(copyOf).reverse();
+      // Each replica collects deleted keys at its own pace, and they count until then.
+      for (const store of stores) store.collectAll?.();
       const [was, is] = stores.map((store) => [store.bytes, Array.from(store.entries(), ({ key }) => key)]);
       expect(is).toEqual(was);
       for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);

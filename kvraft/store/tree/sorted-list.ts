@@ -8,7 +8,7 @@ import { charge } from "../../../runtime/index.js";
 import { Branch, leavesOf, type TreeNode } from "./branch.js";
 import { evenShareOf, FULL_SHARE, Leaf, loadOf, type MapItem, type Schema } from "./leaf.js";
 import { Packer, type Page } from "./page.js";
-import { damagedPage, type Keyed, type PageBytes, type RecordFormat } from "./records.js";
+import { damagedPage, type PageBytes, type RecordFormat } from "./records.js";
 import { chargeSearch, SortedItems } from "./sorted-items.js";
 
 const CHANGE_WORK = 2;
@@ -43,8 +43,13 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   }
 
   /** Removes the item with this one's key, if there is one. */
-  delete(item: Keyed): void {
-    this.#write(item.key, null);
+  delete(item: T): void {
+    this.deleteKey(item.key);
+  }
+
+  /** @internal */
+  deleteKey(key: string): void {
+    this.#write(key, null);
   }
 
   /** Removes the keys in [from, to) in O(log n), and returns them. The range must not be empty. */
