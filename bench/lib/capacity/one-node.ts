@@ -8,12 +8,15 @@ import { promisify } from "node:util";
 import { addresses, freePorts, LocalCluster, LOOPBACK } from "../../../tools/launcher/index.js";
 import { compileGo, startLargeEtcd } from "../etcd/cluster.js";
 import { ask } from "../goals.js";
+import { call } from "../many-keys/ipc.js";
 import { cpuMsOf, serving } from "../nodes.js";
 import type { Pause } from "../probe.js";
 import { residentOf, takePeakOf } from "../resident.js";
 import { keyOf } from "../steady-load.js";
 import { prepareNodes, REST_MS, report, SLOW_CALL, untilRested } from "./nodes.js";
 import { callersOf, putEach, type Data } from "./puts.js";
+
+const CONTROL = new URL("../many-keys/control.js", import.meta.url).href;
 
 export interface Plan {
   readonly folder: string;
@@ -62,16 +65,16 @@ async function measurePuts(
 }
 
 export async function measureKvraft({ folder, data, overwrites }: Plan): Promise<Capacity> {
-  await using nodes = await prepareNodes(folder, 1, serving());
+  await using nodes = await prepareNodes(folder, 1, serving(), ["--import", CONTROL]);
   let { pid } = await nodes.start(1);
   await using client = nodes.connect();
-  const put = (puts: number): Promise<Puts> =>
-    measurePuts(
-      pid,
-      puts,
-      () => putEach(client.clerk, data, puts),
-      () => untilRested(nodes, 1),
-    );
+  // A throttled snapshot of 8 GB would go on for a quarter of an hour after the last put.
+  const rest = async (): Promise<void> => {
+    await call(nodes.process(1), "pace", "hurry");
+    await untilRested(nodes, 1);
+    await call(nodes.process(1), "pace", "throttle");
+  };
+  const put = (puts: number): Promise<Puts> => measurePuts(pid, puts, () => putEach(client.clerk, data, puts), rest);
   // Loading the modules blocks the event loop too, but before the node serves.
   await client.clerk.entry(keyOf(0), SLOW_CALL);
   await ask(nodes, 1, "pause");
@@ -86,7 +89,7 @@ export async function measureKvraft({ folder, data, overwrites }: Plan): Promise
   const restartMs = report("restarted", performance.now() - begun);
   const restartPeakBytes = takePeakOf(pid);
   const restartPause = await ask(nodes, 1, "pause");
-  await untilRested(nodes, 1);
+  await rest();
   takePeakOf(pid);
   let backupBytes = 0;
   for await (const { length } of client.backup()) backupBytes += length;

@@ -16,6 +16,7 @@ let isHurried = false;
 const { start } = KvNode.prototype;
 KvNode.prototype.start = function (...args) {
   answer("status", () => this.groupOf("kv").status());
+  answer("pace", (pace: Pace) => void (isHurried = pace === "hurry"));
   answer("snapshot", async (pace: Pace) => {
     isHurried = pace === "hurry";
     await this.snapshot("kv");
