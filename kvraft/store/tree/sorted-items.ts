@@ -23,8 +23,9 @@ export class SortedItems<T extends MapItem> {
   /** @internal */
   protected readonly schema: Schema<T>;
 
-  /** @internal The key of the last search, until the tree changes. A write usually follows a read of its key. */
-  protected pathKey: string | undefined;
+  /** The key of the last search and its leaf, until the tree changes. A command usually reads a key before it writes it. */
+  #pathKey: string | undefined;
+  #leaf: Leaf<T> | undefined;
   /** @internal The index in each branch on the way to that key, and then the result of `Page.search`. */
   protected readonly path: number[] = [0];
   #depth = 0;
@@ -127,14 +128,20 @@ export class SortedItems<T extends MapItem> {
   /** @internal Sets `path`, and returns the key's leaf. */
   protected seek(key: string): Leaf<T> {
     chargeSearch(key);
+    if (key === this.#pathKey) return this.#leaf as Leaf<T>;
     const { path } = this;
     let depth = 0;
     let node = this.root;
     while (node instanceof Branch) node = node.childAt((path[depth++] = node.indexOf(key)));
     path[depth] = node.search(key);
     this.#depth = depth;
-    this.pathKey = key;
-    return node;
+    this.#pathKey = key;
+    return (this.#leaf = node);
+  }
+
+  /** @internal */
+  protected forgetPath(): void {
+    this.#pathKey = this.#leaf = undefined;
   }
 
   /** Returns the number of keys that are smaller than `key`. */

@@ -100,7 +100,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   /** Puts an item, or deletes the key if `item` is null. */
   #write(key: string, item: T | null): void {
     charge(CHANGE_WORK);
-    if (key !== this.pathKey) this.seek(key);
+    this.seek(key);
     this.#writeTo((this.root = this.#own(this.root)), 0, item);
     this.#balanceRoot();
   }
@@ -153,7 +153,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
 
   /** Ends every change. */
   #balanceRoot(): void {
-    this.pathKey = undefined;
+    this.forgetPath();
     if (this.size === 0) this.root = new Leaf(this.#owner);
     if (this.root.needsRebuild) this.#balance((this.root = this.#branchAbove(this.root)), 0);
     while (this.root instanceof Branch && this.root.children.length === 1) this.root = this.root.childAt(0);
