@@ -50,7 +50,7 @@ export class VisibleItems {
   }
 
   get(key: string): Item | undefined {
-    const item = this.all.find(key, this.#read);
+    const item = this.all.findWith(key, this.#read);
     return item !== undefined && this.isHidden(item) ? undefined : item;
   }
 
@@ -72,7 +72,7 @@ export class VisibleItems {
   /** Yields the visible items with keys >= `key`. The map must not change during the iteration; snapshots never do. */
   from(key = ""): Generator<Item, void, undefined> {
     return this.#hidden.size === 0
-      ? this.all.from(key, this.#read)
+      ? this.all.fromWith(key, this.#read)
       : (this.#visibleFrom(key, false) as Generator<Item, void, undefined>);
   }
 
@@ -92,16 +92,16 @@ export class VisibleItems {
 
   /** Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must not use it. */
   scanFrom(key: string): Generator<Item | null, void, undefined> {
-    return this.#hidden.size === 0 ? this.all.from(key, this.#read) : this.#visibleFrom(key, true);
+    return this.#hidden.size === 0 ? this.all.fromWith(key, this.#read) : this.#visibleFrom(key, true);
   }
 
   /** Yields all items, and null for each hidden one, so that a reader can pause within a long run of them. */
   scan(): Generator<Item | null> {
-    return this.#hidden.size === 0 ? this.all.from("", this.#read) : this.#scanWithNulls();
+    return this.#hidden.size === 0 ? this.all.fromWith("", this.#read) : this.#scanWithNulls();
   }
 
   *#scanWithNulls(): Generator<Item | null> {
-    for (const item of this.all.from("", this.#read)) yield this.isHidden(item) ? null : item;
+    for (const item of this.all.fromWith("", this.#read)) yield this.isHidden(item) ? null : item;
   }
 
   protected isHidden(item: Item): boolean {
@@ -109,7 +109,7 @@ export class VisibleItems {
   }
 
   *#visibleFrom(key: string, yieldsNulls: boolean): Generator<Item | null, void, undefined> {
-    let items = this.all.from(key, this.#read);
+    let items = this.all.fromWith(key, this.#read);
     for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
       run = this.isHidden(item) ? run + 1 : 0;
       if (run === 0) yield item;
@@ -117,7 +117,7 @@ export class VisibleItems {
       if (run < MAX_RUN) continue;
       const next = this.#skipHiddenBlocks(item.key);
       if (next === null) return;
-      if (next !== item.key) items = this.all.from(next, this.#read);
+      if (next !== item.key) items = this.all.fromWith(next, this.#read);
       run = 0;
     }
   }

@@ -50,20 +50,24 @@ export class SortedItems<T extends MapItem> {
     return Math.max(0, this.root.maxWeight);
   }
 
-  find(key: string): T | undefined;
-  /** @internal */
-  find(key: string, read: ItemReader<T> | undefined): T | undefined;
-  find(key: string, read?: ItemReader<T>): T | undefined {
+  find(key: string): T | undefined {
+    return this.findWith(key);
+  }
+
+  /** @internal Like `find`, with another way to read the item. */
+  findWith(key: string, read?: ItemReader<T>): T | undefined {
     const leaf = this.seek(key);
     const index = this.path[this.#depth] as number;
     return index < 0 ? undefined : (read?.(leaf, index, key) ?? leaf.itemAt(index, this.schema.format, key));
   }
 
   /** Yields the items with keys >= `key`, in order. The list must not change during the iteration; a frozen one never does. */
-  from(key?: string): Generator<T, void, undefined>;
-  /** @internal */
-  from(key: string, read: ItemReader<T> | undefined): Generator<T, void, undefined>;
-  from(key = "", read?: ItemReader<T>): Generator<T, void, undefined> {
+  from(key = ""): Generator<T, void, undefined> {
+    return this.fromWith(key);
+  }
+
+  /** @internal Like `from`, with another way to read the items. */
+  fromWith(key: string, read?: ItemReader<T>): Generator<T, void, undefined> {
     chargeSearch(key);
     return itemsOf(leavesOf(this.root, { from: key }), key, this.schema.format, read);
   }

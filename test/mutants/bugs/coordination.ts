@@ -109,7 +109,7 @@ const transactionMutants: readonly Mutant[] = [
     "const version = 1;",
   ]),
   seen("versions-come-back-after-a-restart", "a snapshot does not say which versions were deleted", 400, [
-    "kvraft/store/restored-state.ts",
+    "kvraft/store/store-snapshot.ts",
     "[FORMAT, revision, deletedVersion,",
     "[FORMAT, revision, 0,",
   ]),
