@@ -302,6 +302,7 @@ export const EXEMPT: readonly string[] = [
   "ShardController.identify",
   "ReplicatedService.whenReadable",
   // The parameter is data, or a runtime.
+  "Leaf.put",
   "SortedList.add",
   "SortedList.replace",
   "SortedList.replace 2",
