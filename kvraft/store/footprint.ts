@@ -8,7 +8,7 @@ import { supports } from "../../service/internal.js";
 import { isShort } from "./item-record.js";
 import { ITEM_BYTES, offHeapBytesOf, Surcharge, surchargeOf, type Item } from "./items.js";
 import { isQueueKey } from "./lock-queues.js";
-import type { StoredValue } from "./stored-value.js";
+import { isStoredText, type StoredValue } from "./stored-value.js";
 
 export type Sized = Pick<Item, "key" | "value" | "bytes" | "lease">;
 
@@ -41,6 +41,14 @@ function packedHeapBytesOf(item: Sized): number {
   const leaseBytes = lease === 0 ? 0 : (SLOT_HEAP_BYTES + key.length) >>> 1;
   const queueBytes = isQueueKey(key) ? QUEUE_ENTRY_BYTES + key.length : 0;
   return SLOT_HEAP_BYTES + ((key.length + bytes) >>> 4) + leaseBytes + queueBytes;
+}
+
+/** Whether two versions of a key are sure to count the same, as they do after most overwrites of a counter or a session. */
+export function countsTheSame(item: Sized, next: Sized): boolean {
+  const hasSameSize = item.bytes === next.bytes && item.value.length === next.value.length;
+  return (
+    hasSameSize && isStoredText(item.value) === isStoredText(next.value) && (item.lease === 0) === (next.lease === 0)
+  );
 }
 
 /** Returns what an item counts against `limits.stateBytes`. */

@@ -12,7 +12,7 @@ import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
 import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
-import { Footprint } from "./footprint.js";
+import { countsTheSame, Footprint } from "./footprint.js";
 import type { AttachedKey } from "./granted.js";
 import { ItemMap, type RemovedItems } from "./item-map.js";
 import { checkText, ITEM_RECORD } from "./item-record.js";
@@ -156,8 +156,10 @@ export class Keyspace {
   /** Replaces an item with its next version. */
   change(item: Item, next: Item): void {
     this.items.replace(item, next);
-    this.#footprint.count(item, -1);
-    this.#footprint.count(next, 1);
+    if (!countsTheSame(item, next)) {
+      this.#footprint.count(item, -1);
+      this.#footprint.count(next, 1);
+    }
     if (item.lease !== next.lease) {
       this.leases.detachStored(item.lease, item.key);
       this.attach(next);

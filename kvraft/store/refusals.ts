@@ -1,6 +1,6 @@
 import { supports, type ApplyContext } from "../../service/internal.js";
 import { Refused, type Refusal } from "../commands.js";
-import { bytesOf, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./footprint.js";
+import { bytesOf, countsTheSame, heapBytesOf, LEASE_OBJECT_BYTES, type Sized } from "./footprint.js";
 import type { Item } from "./items.js";
 import type { Keyspace } from "./keyspace.js";
 import type { StoredValue } from "./stored-value.js";
@@ -18,6 +18,7 @@ export type WriteContext = Pick<ApplyContext, "rules" | "limits">;
  * Checks a write against the limits, and returns null if it is allowed. A write that grows nothing is allowed even above them.
  */
 export function refusalOf(keys: Keyspace, item: Item | undefined, next: Sized, context: WriteContext): Refusal | null {
+  if (item !== undefined && countsTheSame(item, next)) return null;
   const { limits } = context;
   const maxBytes = Math.min(limits.valueBytes, MAX_VALUE_BYTES);
   if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
