@@ -22,6 +22,7 @@ const HELP = `npm run bench -- many-keys [options]
   --sample 100000     single puts over which a CPU time is averaged, after as many to warm up
   --seconds 20        the steady writer overwrites keys for this long, and then until a snapshot is complete
   --hurry             kvraft does not throttle that snapshot, which shortens it up to seven times, and may lower the peak of memory
+  --restarts 1        the time of a restart is the median of this many
   --dir build/bench   where the data are, on a disk; removed afterwards
 `;
 
@@ -33,19 +34,28 @@ const { values: options } = parseArgs({
     sample: { type: "string", default: "100000" },
     seconds: { type: "string", default: "20" },
     hurry: { type: "boolean", default: false },
+    restarts: { type: "string", default: "1" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
 });
 const names = options.systems?.split(",") ?? NAMES.filter((name) => !options.ttl || name !== "etcd");
 const sizes = options.keys.split(",").map(Number);
+const restarts = Number(options.restarts);
 
 /** Returns the figures by their names. If the run fails, they are those up to the failure. */
 async function run(name: keyof typeof SYSTEMS, keys: number): Promise<Map<string, string>> {
   const figures = new Map<string, string>();
   const sample = Math.min(Number(options.sample), Math.floor(keys / 2));
   const steadyPace = options.hurry ? "hurry" : "throttle";
-  const plan: Plan = { keys, sample, hasTtl: options.ttl, steadyMs: Number(options.seconds) * 1000, steadyPace };
+  const plan: Plan = {
+    keys,
+    sample,
+    hasTtl: options.ttl,
+    steadyMs: Number(options.seconds) * 1000,
+    steadyPace,
+    restarts,
+  };
   await using system = await SYSTEMS[name](options.dir);
   try {
     for await (const [what, found] of measure(system, plan)) {
@@ -82,6 +92,7 @@ async function problemWithOptions(): Promise<string | null> {
   if (![...sizes, Number(options.sample)].every((count) => Number.isInteger(count) && count > 1))
     return "--keys and --sample must be whole numbers above 1";
   if (!(Number(options.seconds) >= 0)) return `--seconds must be 0 or more, not "${options.seconds}"`;
+  if (!(Number.isInteger(restarts) && restarts > 0)) return `--restarts must be 1 or more, not "${options.restarts}"`;
   if (names.includes("redis") && !hasRedis()) return "install redis-server, or leave redis out of --systems";
   if (!names.includes("etcd")) return null;
   if (options.ttl) return "etcd has leases instead of a TTL for each key; leave it out of --systems";

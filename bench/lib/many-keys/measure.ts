@@ -1,6 +1,6 @@
 // The steps of the many-keys benchmark, which are the same for each system.
 
-import { grouped } from "../figures.js";
+import { grouped, percentile } from "../figures.js";
 import { cpuMsOf } from "../nodes.js";
 import type { Pause } from "../probe.js";
 import { residentOf, takePeakOf } from "../resident.js";
@@ -43,11 +43,14 @@ export interface Plan {
   readonly steadyMs: number;
   /** The pace of that snapshot. The others only prepare a measurement, and always hurry. */
   readonly steadyPace: Pace;
+  /** The number of restarts whose median is reported. */
+  readonly restarts: number;
 }
 
 type Figure = readonly [what: string, found: string];
 
-const secondsSince = (begun: number): string => `${((performance.now() - begun) / 1000).toFixed(1)} s`;
+const inSeconds = (ms: number): string => `${(ms / 1000).toFixed(1)} s`;
+const secondsSince = (begun: number): string => inSeconds(performance.now() - begun);
 
 /** Yields each figure as soon as it is measured. */
 export async function* measure(system: System, plan: Plan): AsyncIterable<Figure> {
@@ -105,11 +108,15 @@ export async function* measure(system: System, plan: Plan): AsyncIterable<Figure
   await system.snapshot?.("hurry");
   yield ["snapshot at full speed", system.snapshot ? secondsSince(snapshotBegun) : ""];
   await system.rest();
-  await system.kill();
-  const restartBegun = performance.now();
-  pid = await system.start();
-  yield ["restart from a snapshot", secondsSince(restartBegun)];
-  await system.rest();
+  const restartsMs: number[] = [];
+  while (restartsMs.length < plan.restarts) {
+    await system.kill();
+    const restartBegun = performance.now();
+    pid = await system.start();
+    restartsMs.push(performance.now() - restartBegun);
+    await system.rest();
+  }
+  yield ["restart from a snapshot", inSeconds(percentile(restartsMs, 0.5))];
   yield ["resident bytes a key, after the restart", perKey(residentOf(pid))];
   const found = (await system.contents()).keys;
   if (found !== keys) throw new Error(`the store has ${found} keys after the restart, instead of ${keys}`);
