@@ -42,6 +42,22 @@ describe("memory", () => {
     expect(pageBytesOf(store)).toBe(0);
   });
 
+  test.each([2, 3, 4])("an overwritten key counts as much as a new one, at cluster version %i", (rules) => {
+    const countsAfter = (...puts: WriteOp[]): number[] => {
+      const store = new KvStore();
+      for (const op of [[OpKind.grant, 1, 1000] as const, ...puts]) store.apply(op, { rules, limits: NO_LIMITS });
+      return [store.bytes, store.heapBytes];
+    };
+    const puts = [100, 2000]
+      .flatMap((size) => ["x".repeat(size), "€".padEnd(size), "€".padEnd(size - 2), new Uint8Array(size)])
+      .flatMap((value): WriteOp[] => [
+        [OpKind.put, "k", value],
+        [OpKind.put, "k", value, 1],
+      ]);
+    for (const first of puts)
+      for (const second of puts) expect(countsAfter(first, second)).toEqual(countsAfter(second));
+  });
+
   test("replacedBytes bounds the pages that only a view keeps alive", () => {
     const { store, apply } = stampedStore();
     const { items } = store.view;
@@ -82,6 +98,17 @@ describe("memory", () => {
     expect(store.bytes).toBeLessThanOrEqual(bytes);
     expect(store.heapBytes).toBeLessThanOrEqual(heapBytes);
   });
+});
+
+test("a search in a page gives the same result with any hint", () => {
+  const { store, apply } = stampedStore();
+  for (const op of mixedWrites(40)) apply(op);
+  const [leaf] = store.view.items.all.leaves();
+  for (const index of range(40)) {
+    const key = leaf.keyAt(index);
+    const results = range(42).map((hint) => ["", key, `${key}\0`].map((wanted) => leaf.search(wanted, hint)));
+    expect(results).toEqual(range(42).map(() => [~0, index, ~(index + 1)]));
+  }
 });
 
 test("a value that a caller holds is a copy, and no snapshot has a deleted one", () => {
