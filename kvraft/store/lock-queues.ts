@@ -9,13 +9,32 @@ export function isQueueKey(key: string): boolean {
   return key.startsWith(LOCKS) || key.startsWith(JOBS);
 }
 
+/** Most queues are short, and an array takes much less heap than a set. */
+type Members = readonly string[] | KeySet;
+/** A set becomes an array again at half of this. */
+const MAX_ARRAY_KEYS = 16;
+
+const sizeOf = (members: Members): number => (members instanceof KeySet ? members.size : members.length);
+
+function withKey(members: Members, key: string): Members {
+  if (members instanceof KeySet) return members.add(key);
+  if (members.includes(key)) return members;
+  return members.length < MAX_ARRAY_KEYS ? members.concat(key) : new KeySet(members).add(key);
+}
+
+function withoutKey(members: Members, key: string): Members {
+  if (!(members instanceof KeySet)) return members.includes(key) ? members.toSpliced(members.indexOf(key), 1) : members;
+  members.delete(key);
+  return members.size > MAX_ARRAY_KEYS / 2 ? members : [...members.values()];
+}
+
 /**
  * An index of the keys in each wait queue of a lock, semaphore or job, so that reading a queue skips those nested in it. It is
  * derived from the store's keys.
  */
 export class LockQueues {
-  /** The keys of each wait queue, by its prefix. Most queues have one key, which is stored without a Set. */
-  readonly #members = new KeyMap<string | KeySet>();
+  /** The keys of each wait queue, by its prefix. A single key is stored without an array. */
+  readonly #members = new KeyMap<Members | string>();
 
   /** Updates the index. `change` is 1 if the key was created, and -1 if it was deleted. */
   count(key: string, change: number): void {
@@ -23,23 +42,26 @@ export class LockQueues {
     chargeBytes(key.length);
     const queue = key.slice(0, key.lastIndexOf("/") + 1);
     if (!isInQueue(queue, key)) return;
-    const members = this.#members.get(queue);
-    if (change < 0) {
-      if (typeof members !== "object" || (members.delete(key) && members.size === 0)) this.#members.delete(queue);
-    } else if (typeof members === "object") members.add(key);
-    else this.#members.set(queue, members === undefined ? key : new KeySet([members, key]));
+    const members = this.#membersOf(queue);
+    const next = change > 0 ? withKey(members, key) : withoutKey(members, key);
+    if (sizeOf(next) === 0) this.#members.delete(queue);
+    else if (sizeOf(next) === 1) this.#members.set(queue, (next as readonly [string])[0]);
+    else this.#members.set(queue, next);
   }
 
   /** Returns the number of keys in a queue, or undefined if this prefix is not counted. */
   lengthOf(queue: string): number | undefined {
     if (!isQueueKey(queue) || !queue.endsWith("/")) return undefined;
-    const members = this.#members.get(queue);
-    return typeof members === "string" ? 1 : (members?.size ?? 0);
+    return sizeOf(this.#membersOf(queue));
   }
 
   /** Returns the keys of a queue, in no particular order. */
   keysOf(queue: string): string[] {
-    const members = this.#members.get(queue);
-    return typeof members === "string" ? [members] : [...(members?.values() ?? [])];
+    return [...this.#membersOf(queue).values()];
+  }
+
+  #membersOf(queue: string): Members {
+    const stored = this.#members.get(queue) ?? [];
+    return typeof stored === "string" ? [stored] : stored;
   }
 }

@@ -57,6 +57,7 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   ],
   ["locks", (i) => [[OpKind.putFor, `locks/${keyOf(i)}/a`, "", idOf(i), 1000, `locks/${keyOf(i)}/`]]],
   ["plain keys among the locks", (i) => [[OpKind.put, `locks/${keyOf(i)}/owner`, "value"]]],
+  ["wait queues of two keys", (i) => ["a", "b"].map((name) => [OpKind.put, `locks/${keyOf(i)}/${name}`, ""])],
   ["long keys among the jobs", (i) => [[OpKind.put, `every/${keyOf(i).padEnd(500)}`, "value"]]],
   ["the history of deleted keys", (i) => [put(i, "value"), [OpKind.delete, keyOf(i)]], Infinity],
   ["the history of byte values", (i) => [put(i % 10, new Uint8Array(64))], Infinity],
