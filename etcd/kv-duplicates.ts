@@ -13,16 +13,17 @@ import {
   type DeleteStep,
   type EtcdStep,
 } from "../kvraft/internal.js";
+import { KeySet } from "../runtime/index.js";
 import { etcdError } from "./errors.js";
 
 interface Writes {
-  readonly puts: ReadonlySet<ByteString>;
+  readonly puts: KeySet;
   readonly deletes: readonly DeleteStep[];
 }
 
 /** Returns the writes of a branch, including nested ones. @throws EtcdError if they conflict. */
 export function checkDuplicates(steps: readonly EtcdStep[]): Writes {
-  const puts = new Set<ByteString>();
+  const puts = new KeySet();
   const deletes: DeleteStep[] = [];
   const deleted = new IntervalSet();
   const addPut = (key: ByteString): void => {
@@ -38,8 +39,8 @@ export function checkDuplicates(steps: readonly EtcdStep[]): Writes {
     if (step[0] !== StepKind.txn) continue;
     const success = checkDuplicates(step[TxnStepAt.success]);
     const failure = checkDuplicates(step[TxnStepAt.failure]);
-    for (const key of success.puts) addPut(key);
-    for (const key of failure.puts) if (!success.puts.has(key)) addPut(key);
+    for (const key of success.puts.values()) addPut(key);
+    for (const key of failure.puts.values()) if (!success.puts.has(key)) addPut(key);
     for (const nested of [...success.deletes, ...failure.deletes]) addDelete(nested);
   }
   for (const step of steps) if (step[0] === StepKind.put) addPut(step[PutStepAt.key]);

@@ -1,6 +1,6 @@
 // Reads the snapshots of all cluster versions. store-snapshot.ts describes their format.
 
-import { decode, InvariantError, runToEnd } from "../../runtime/index.js";
+import { decode, InvariantError, KeySet, runToEnd } from "../../runtime/index.js";
 import { SINCE, supports } from "../../service/internal.js";
 import type { Value } from "../commands.js";
 import { toVersion1Key, utf8Of } from "../keys.js";
@@ -62,7 +62,7 @@ export class RestoredState {
    * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of a
    * transaction; only a key's first row holds its state before the revision.
    */
-  #seen = { revision: 0, keys: new Set<string>() };
+  #seen = { revision: 0, keys: new KeySet() };
   #unchecked: Iterator<Granted, void> | undefined;
   #hasTtlPages = false;
 
@@ -127,7 +127,7 @@ export class RestoredState {
   }
 
   #addPast(past: Past): void {
-    if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new Set() };
+    if (past.revision !== this.#seen.revision) this.#seen = { revision: past.revision, keys: new KeySet() };
     if (!this.#seen.keys.has(past.key)) this.history.add(past, this.#maxHistoryBytes);
     this.#seen.keys.add(past.key);
   }

@@ -19,6 +19,32 @@ test("a KeyMap behaves as a Map, with short and long keys", () => {
   expect([[...map], [...map.keys()], [...map.values()]]).toEqual([[...model], [...model.keys()], [...model.values()]]);
 });
 
+test("a KeyMap behaves as a Map while it grows to thousands of keys and shrinks again", () => {
+  const random = new SeededRandom(2);
+  const map = new KeyMap<number>();
+  const model = new Map<string, number>();
+  for (const setFraction of [0.2, 0.9, 0.3, 0, 0, 0.9]) {
+    for (let i = 0; i < 10_000; i++) {
+      const key = (i % 1000 === 0 ? long : String)(random.int(0, 2000));
+      if (random.next() < setFraction) for (const each of [map, model]) each.set(key, i);
+      else for (const each of [map, model]) each.delete(key);
+    }
+    expect([...map]).toEqual([...model]);
+    expect([...model.keys()].map((key) => map.get(key))).toEqual([...model.values()]);
+  }
+});
+
+test.each([1, 1000])("a transaction of %i keys passes none to a Map or a Set, which would intern it", (count) => {
+  const store = new KvStore();
+  const puts = Array.from({ length: count }, (_, i): TransactionOp => [OpKind.put, `session/${i}`, ""]);
+  const spies = [vi.spyOn(Map.prototype, "get"), vi.spyOn(Map.prototype, "set"), vi.spyOn(Set.prototype, "add")];
+  store.apply([OpKind.transaction, [], [...puts, ...puts], []], { rules: 4, limits: NO_LIMITS });
+  const isKey = ([key]: unknown[]): boolean => typeof key === "string" && key.startsWith("session/");
+  const interned = spies.flatMap((spy) => spy.mock.calls.filter(isKey)).length;
+  vi.restoreAllMocks();
+  expect([interned, store.size]).toEqual([0, count]);
+});
+
 test("a store puts no long key into a Map or a Set", () => {
   const spies = [vi.spyOn(Map.prototype, "set"), vi.spyOn(Set.prototype, "add")];
   const store = new KvStore();
