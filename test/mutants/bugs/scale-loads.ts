@@ -92,8 +92,8 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   queued("queue-length-wraps", "the stored length of a lock queue wraps around at 16", 100, [
     "kvraft/store/lock-queues.ts",
-    "(members?.size ?? 0);",
-    "(members?.size ?? 0) % 16;",
+    "sizeOf(this.#membersOf(queue));",
+    "sizeOf(this.#membersOf(queue)) % 16;",
   ]),
   watched("fanout-wakes-one-watch", "only the first of several watches of a prefix gets a change", 100, [
     FANOUT,
