@@ -2,26 +2,30 @@
 //
 // V8 hashes a long string by its length alone, so in a plain Map all long keys of one length collide. Node 26 also interns every
 // string that a Map looks up. Millions of keys can pass through small maps between two full garbage collections, and cleaning them
-// out of V8's string table is one long pause. So long keys, and all keys of a small map, are boxed: a binary search finds an object
-// that stands for the key, and the Map hashes that object.
+// out of V8's string table is one long pause. So the longest keys, and the short keys of a small map, are boxed: a binary search finds
+// an object that stands for the key, and the Map hashes that object.
 
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
 /** A larger map takes further short keys as they are, because inserting a box takes linear time. */
 const MAX_SMALL_SIZE = 1024;
+/** Each step of a binary search reads the keys' common prefix, so hashing a longer key is cheaper. */
+const MAX_SHORT_LENGTH = 256;
+/** A map that has never been larger has nothing to release when it shrinks. */
+const MIN_PEAK_SIZE = 32;
 
-interface Box {
-  readonly text: string;
-}
+/** What stands for a key in the Map: a box, or the key itself. */
+type Handle = string | { readonly text: string };
 
 /** No map holds this box. */
-const ABSENT: Box = { text: "" };
+const ABSENT: Handle = { text: "" };
 
 /** Like a Map, it iterates in insertion order. */
 export class KeyMap<V> {
-  readonly #map = new Map<string | Box, V>();
-  /** The boxes, sorted by their keys. */
-  #boxes: Box[] = [];
+  readonly #map = new Map<Handle, V>();
+  /** All boxes, and the other handles that were left when the map last shrank, sorted by their keys. */
+  #sorted: Handle[] = [];
+  #peakSize = 0;
 
   constructor(entries?: Iterable<readonly [string, V]>) {
     if (entries !== undefined) for (const [key, value] of entries) this.set(key, value);
@@ -49,13 +53,16 @@ export class KeyMap<V> {
   delete(key: string): boolean {
     const at = this.#positionOf(key);
     const found = this.#find(key, at);
-    if (found === this.#boxes[at]) this.#boxes.splice(at, 1);
-    return this.#map.delete(found);
+    if (!this.#map.delete(found)) return false;
+    if (found === this.#sorted[at]) this.#sorted.splice(at, 1);
+    this.#peakSize = Math.max(this.#peakSize, this.size + 1);
+    if (this.#peakSize > MIN_PEAK_SIZE && this.size <= Math.min(this.#peakSize / 4, MAX_SMALL_SIZE / 2)) this.#shrink();
+    return true;
   }
 
   clear(): void {
     this.#map.clear();
-    this.#boxes = [];
+    this.#shrink();
   }
 
   *keys(): Generator<string, void> {
@@ -70,37 +77,44 @@ export class KeyMap<V> {
     for (const [key, value] of this.#map) yield [textOf(key), value];
   }
 
-  /** Returns the key's box if it has one, the key itself if the Map may hold it so, and otherwise `ABSENT`. */
-  #find(key: string, at = this.#positionOf(key)): string | Box {
-    const box = this.#boxes[at];
-    if (box?.text === key) return box;
-    const hasPlainKeys = this.#map.size > this.#boxes.length;
-    return hasPlainKeys && key.length <= MAX_HASHED_LENGTH ? key : ABSENT;
+  /** Returns the key's handle if the Map may hold it, and otherwise `ABSENT`. */
+  #find(key: string, at = this.#positionOf(key)): Handle {
+    const handle = this.#sorted[at];
+    if (handle !== undefined && textOf(handle) === key) return handle;
+    const hasUnsorted = this.size > this.#sorted.length;
+    return hasUnsorted && key.length <= MAX_HASHED_LENGTH ? key : ABSENT;
   }
 
-  /** Returns what will stand for a new key in the Map. */
-  #admit(key: string, at: number): string | Box {
-    if (this.size >= MAX_SMALL_SIZE && key.length <= MAX_HASHED_LENGTH) return key;
+  /** Returns the handle for a new key. */
+  #admit(key: string, at: number): Handle {
+    const isCheap = this.size < MAX_SMALL_SIZE && key.length <= MAX_SHORT_LENGTH;
+    if (!isCheap && key.length <= MAX_HASHED_LENGTH) return key;
     const box = { text: key };
-    this.#boxes.splice(at, 0, box);
+    this.#sorted.splice(at, 0, box);
     return box;
   }
 
-  /** Binary search: returns the index of the first box whose key is not smaller. */
+  /** Releases the array's spare room, and lets a map that was large box its keys again. */
+  #shrink(): void {
+    this.#sorted = [...this.#map.keys()].sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1));
+    this.#peakSize = 0;
+  }
+
+  /** Binary search: returns the index of the first sorted handle whose key is not smaller. */
   #positionOf(key: string): number {
-    const boxes = this.#boxes;
+    const sorted = this.#sorted;
     let low = 0;
-    for (let high = boxes.length; low < high;) {
+    for (let high = sorted.length; low < high;) {
       const middle = (low + high) >>> 1;
-      if ((boxes[middle] as Box).text < key) low = middle + 1;
+      if (textOf(sorted[middle] as Handle) < key) low = middle + 1;
       else high = middle;
     }
     return low;
   }
 }
 
-function textOf(key: string | Box): string {
-  return typeof key === "string" ? key : key.text;
+function textOf(handle: Handle): string {
+  return typeof handle === "string" ? handle : handle.text;
 }
 
 /** Like a Set, it iterates in insertion order. */

@@ -32,7 +32,7 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
     leaseClockMs === undefined ? common : ttlClock.ms === 0 ? timed : [...timed, -1, ...ttlClock.save()];
   function* items(): Generator<Item> {
     for (const item of store.view.items.from())
-      if (!dropped.has(fromByteString(item.key)))
+      if (dropped.size === 0 || !dropped.has(fromByteString(item.key)))
         yield { ...item, version: floor, base: floor - (item.version - item.base) };
   }
   return encodeChunks(header, store.leases.snapshot(), items(), []);

@@ -25,7 +25,8 @@ test("a KeyMap behaves as a Map while it grows to thousands of keys and shrinks 
   const model = new Map<string, number>();
   for (const setFraction of [0.2, 0.9, 0.3, 0, 0, 0.9]) {
     for (let i = 0; i < 10_000; i++) {
-      const key = (i % 1000 === 0 ? long : String)(random.int(0, 2000));
+      const n = random.int(0, 2000);
+      const key = n % 500 === 0 ? long(n) : String(n).padStart(n % 500 === 1 ? 300 : 0);
       if (random.next() < setFraction) for (const each of [map, model]) each.set(key, i);
       else for (const each of [map, model]) each.delete(key);
     }
@@ -34,15 +35,28 @@ test("a KeyMap behaves as a Map while it grows to thousands of keys and shrinks 
   }
 });
 
-test.each([1, 1000])("a transaction of %i keys passes none to a Map or a Set, which would intern it", (count) => {
+/** Counts how often `work` passes a key under "session/" to a Map or a Set, which Node 26 would intern. */
+function internedBy(work: () => unknown): number {
+  const spies = [vi.spyOn(Map.prototype, "get"), vi.spyOn(Map.prototype, "set"), vi.spyOn(Set.prototype, "add")];
+  work();
+  const isKey = ([key]: unknown[]): boolean => typeof key === "string" && key.startsWith("session/");
+  const count = spies.flatMap((spy) => spy.mock.calls.filter(isKey)).length;
+  vi.restoreAllMocks();
+  return count;
+}
+
+test.each([1, 1000])("a transaction of %i keys interns none", (count) => {
   const store = new KvStore();
   const puts = Array.from({ length: count }, (_, i): TransactionOp => [OpKind.put, `session/${i}`, ""]);
-  const spies = [vi.spyOn(Map.prototype, "get"), vi.spyOn(Map.prototype, "set"), vi.spyOn(Set.prototype, "add")];
-  store.apply([OpKind.transaction, [], [...puts, ...puts], []], { rules: 4, limits: NO_LIMITS });
-  const isKey = ([key]: unknown[]): boolean => typeof key === "string" && key.startsWith("session/");
-  const interned = spies.flatMap((spy) => spy.mock.calls.filter(isKey)).length;
-  vi.restoreAllMocks();
-  expect([interned, store.size]).toEqual([0, count]);
+  const apply = () => store.apply([OpKind.transaction, [], [...puts, ...puts], []], { rules: 4, limits: NO_LIMITS });
+  expect([internedBy(apply), store.size]).toEqual([0, count]);
+});
+
+test("a KeyMap that has shrunk during an iteration interns no further key", () => {
+  const map = new KeyMap(Array.from({ length: 2000 }, (_, i) => [String(i), i] as const));
+  for (const [key, i] of map) if (i < 1999) map.delete(key);
+  expect(internedBy(() => map.set("session/new", 0).get("session/absent"))).toBe(0);
+  expect([[...map.keys()], map.get("1999")]).toEqual([["1999", "session/new"], 1999]);
 });
 
 test("a store puts no long key into a Map or a Set", () => {
