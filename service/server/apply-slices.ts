@@ -8,6 +8,7 @@ import {
   runSlice,
   SLICE_WORK,
   TimeSlicer,
+  WorkBudget,
   type Clock,
   type Runtime,
   type Steps,
@@ -17,6 +18,10 @@ import { StoppedError } from "../errors.js";
 
 /** The loop has a backlog once it has used up its slices for this long. */
 const BACKLOG_MS = 200;
+/** A slice also ends after this time. The same work can take many times as long while V8 is marking a large heap. */
+const MAX_SLICE_MS = 20;
+/** A slice reads the clock after each so much work. */
+const CLOCK_CHECK_WORK = 512;
 
 export class ApplySlices {
   /** Resolves when the entry that has paused is applied, and rejects if the server stops first. Null between two entries. */
@@ -84,7 +89,7 @@ export class ApplySlices {
   /** Applies an entry, and calls `onApplied` in the same step as its last change. Returns a promise only if the entry has paused. */
   run<R>(steps: Steps<R>, onApplied: (result: R) => void): Promise<void> | undefined {
     this.#checkHeap?.();
-    const first = runSlice(steps, this.#slicer);
+    const first = this.#runSlice(steps);
     if (first.done === true) {
       // Renew the budget when half of it is spent, so that a steady load of small entries never waits for that.
       if (this.#slicer.spent >= this.#slicer.left) this.#slicer.defer(doNothing);
@@ -98,13 +103,25 @@ export class ApplySlices {
     for (;;) {
       await this.pause();
       this.#checkHeap?.();
-      const next = runSlice(steps, this.#slicer);
+      const next = this.#runSlice(steps);
       if (next.done !== true) continue;
       this.applying = null;
       // The rest of this turn belongs to the readers that have waited.
       this.#slicer.spend(this.#slicer.left);
       this.#slicer.defer(doNothing);
       return onApplied(next.value);
+    }
+  }
+
+  /** Like `runSlice`, but it charges for time if that costs more. Simulated time stands still meanwhile, so runs stay deterministic. */
+  #runSlice<R>(steps: Steps<R>): IteratorResult<void, R> {
+    for (;;) {
+      const part = new WorkBudget(Math.min(this.#slicer.left, CLOCK_CHECK_WORK));
+      const begunMs = this.#clock.now();
+      const next = runSlice(steps, part);
+      const timeAsWork = Math.floor(((this.#clock.now() - begunMs) / MAX_SLICE_MS) * SLICE_WORK);
+      this.#slicer.spend(Math.max(part.spent, timeAsWork));
+      if (next.done === true || this.#slicer.isSpent || !part.isSpent) return next;
     }
   }
 
