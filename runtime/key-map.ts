@@ -8,7 +8,7 @@
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
 /** A larger map takes further short keys as they are, because inserting a box takes linear time. */
-const MAX_SMALL_SIZE = 1024;
+const MAX_SMALL_SIZE = 128;
 /** Each step of a binary search reads the keys' common prefix, so hashing a longer key is cheaper. */
 const MAX_SHORT_LENGTH = 256;
 /** A map that has never been larger has nothing to release when it shrinks. */

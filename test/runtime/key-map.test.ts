@@ -45,7 +45,7 @@ function internedBy(work: () => unknown): number {
   return count;
 }
 
-test.each([1, 1000])("a transaction of %i keys interns none", (count) => {
+test.each([1, 128])("a transaction of %i keys interns none", (count) => {
   const store = new KvStore();
   const puts = Array.from({ length: count }, (_, i): TransactionOp => [OpKind.put, `session/${i}`, ""]);
   const apply = () => store.apply([OpKind.transaction, [], [...puts, ...puts], []], { rules: 4, limits: NO_LIMITS });
