@@ -130,6 +130,17 @@ describe("logging in", () => {
     }),
   );
 
+  test.each([2, 3])("a user's new secret ends its earlier token, at cluster version %i", (cluster) =>
+    alone(async (start) => {
+      const { logIn, as, add } = start();
+      const token = await logIn("web", add("web"));
+      expect(as(token).user).toBe("web");
+      const secret = add("web");
+      expect(() => as(token)).toThrow(INVALID);
+      expect(as(await logIn("web", secret)).user).toBe("web");
+    }, cluster)(),
+  );
+
   test(
     "a flood of logins is paced, and does not delay a secret that is already verified",
     alone(async (start, now) => {
