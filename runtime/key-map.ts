@@ -1,9 +1,9 @@
-// A Map and a Set for users' keys, which keeps them from V8's hash tables if those would be slow.
+// A Map and a Set for users' keys. They avoid two costs of string keys in V8.
 //
 // V8 hashes a long string by its length alone, so in a plain Map all long keys of one length collide. Node 26 also interns every
 // string that a Map looks up. Millions of keys can pass through small maps between two full garbage collections, and cleaning them
 // out of V8's string table is one long pause. So the longest keys, and the short keys of a small map, are boxed: a binary search finds
-// an object that stands for the key, and the Map hashes that object.
+// an object that wraps the key, and the Map hashes that object.
 
 /** The longest string that V8 hashes by its content. */
 export const MAX_HASHED_LENGTH = 16_383;
@@ -14,7 +14,7 @@ const MAX_SHORT_LENGTH = 256;
 /** A map that has never been larger has nothing to release when it shrinks. */
 const MIN_PEAK_SIZE = 32;
 
-/** What stands for a key in the Map: a box, or the key itself. */
+/** A key of the inner Map: the string itself, or the boxed string. */
 type Handle = string | { readonly text: string };
 
 /** No map holds this box. */

@@ -20,7 +20,7 @@ import { StoppedError } from "../errors.js";
 const BACKLOG_MS = 200;
 /** A slice also ends after this time. The same work can take many times as long while V8 is marking a large heap. */
 const MAX_SLICE_MS = 20;
-/** A slice reads the clock after each so much work. */
+/** The units of work between two readings of the clock. */
 const CLOCK_CHECK_WORK = 512;
 
 export class ApplySlices {
