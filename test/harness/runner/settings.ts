@@ -11,7 +11,7 @@ export interface LabSettings {
 /** Without LAB_SEED every run uses this seed, so that a failure is reproducible on any machine. */
 export const DEFAULT_SEED = 1;
 
-function wholeNumber(name: string, text: string, least: number): number {
+export function wholeNumber(name: string, text: string, least: number): number {
   const value = Number(text);
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(value) || value < least) {
     throw new InvalidArgumentError(`${name} must be a whole number of at least ${least}, not "${text}"`);
