@@ -7,9 +7,9 @@ import { SHARD_COUNT, shardOfKey } from "../tools/labs/shards/contract.js";
 import { groupNamed } from "../tools/labs/shards/groups.js";
 import { RAFT } from "../tools/labs/subjects.js";
 import { suite5A } from "../tools/labs/suites/5a.js";
-import { firstTestOf, runSuite } from "./harness/runner/runner.js";
+import { runLongSuite } from "./harness/runner/runner.js";
 
-runSuite(firstTestOf(suite5A), [RAFT]);
+runLongSuite(suite5A, [RAFT]);
 
 // The course's test of the given code. It is not in the suite, because it calls nothing that a student writes.
 test("configuration join and leave (5A)", () => {

@@ -1,5 +1,5 @@
 import { RAFT } from "../tools/labs/subjects.js";
 import { suiteKv } from "../tools/labs/suites/kv.js";
-import { firstTestOf, runSuite } from "./harness/runner/runner.js";
+import { runLongSuite } from "./harness/runner/runner.js";
 
-runSuite(firstTestOf(suiteKv), [RAFT]);
+runLongSuite(suiteKv, [RAFT]);

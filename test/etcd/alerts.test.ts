@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // Each test causes one fault in a simulated cluster, and evaluates the condition of one of etcd's standard alerts on the nodes'
 // scrapes with and without it.
 import { expect, test } from "vitest";

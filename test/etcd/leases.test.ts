@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test, vi } from "vitest";
 
 import { etcdError } from "../../etcd/errors.js";

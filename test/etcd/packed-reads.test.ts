@@ -13,7 +13,7 @@ import { KvStore, OpKind, readTxn, SortOrder, SortTarget } from "../../kvraft/in
 import type { RangeStep, Value, WriteOp } from "../../kvraft/internal.js";
 import { Internal, runToEnd } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { range } from "../kvraft/etcd-commands.shared.js";
+import { range } from "../kvraft/etcd-store.js";
 import { ALL, deleteStep, nodeStory, put, txn } from "./watch/harness.js";
 
 setFlagsFromString("--expose-gc");

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // No command holds the thread for much longer than a slice, and no result depends on where it pauses.
 import { describe, expect, test } from "vitest";
 

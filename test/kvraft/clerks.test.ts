@@ -1,10 +1,22 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk } from "../../kvraft/index.js";
+import { type Clerk, Clerks } from "../../kvraft/index.js";
 import { RemoteError } from "../../labrpc/index.js";
 import { SESSION_IDLE_MS } from "../../service/server/sessions.js";
+import { clerkStory, type ClerkWorld } from "../harness/sim/clerk-story.js";
 import type { TappedCall } from "../harness/sim/tapped-end.js";
-import { sharedStory } from "./clerks.shared.js";
+
+interface Shared extends ClerkWorld {
+  readonly clerks: Clerks;
+  readonly make: (count: number) => Clerk[];
+}
+
+/** Creates clerks that share a pool of batchers. */
+const sharedStory = (seeds: number, story: (world: Shared) => Promise<void>): Promise<void> =>
+  clerkStory(seeds, {}, async (world) => {
+    const clerks = new Clerks(world.tap.ends, { runtime: world.runtime });
+    await story({ ...world, clerks, make: (count) => Array.from({ length: count }, () => clerks.make()) });
+  });
 
 describe("clients that share their connections", () => {
   test("concurrent calls of many clerks are batched in few sessions", () =>
@@ -94,6 +106,28 @@ describe("clients that share their connections", () => {
       expect(leader.status()).toMatchObject({ keys: 1, sessions: 0 });
       await runtime.clock.sleep(SESSION_IDLE_MS);
     }));
+
+  test("each clerk's calls keep their order through lost replies and a failover", { tags: "slow" }, () =>
+    sharedStory(20, async ({ cluster, make, runtime, tap }) => {
+      const clerks = make(5);
+      const lose = runtime.random.int(2, 9);
+      tap.onReply = (reply) => (runtime.random.int(0, lose) === 0 ? null : reply);
+      const wanted = Array.from({ length: 20 }, (_, i) => `${i},`).join("");
+      const write = async (clerk: Clerk, i: number): Promise<void> => {
+        const writes: Promise<void>[] = [];
+        for (let n = 0; n < 20; n++) {
+          writes.push(clerk.append(`k${i}`, `${n},`));
+          await runtime.clock.sleep(runtime.random.int(0, 3));
+        }
+        await Promise.all(writes);
+      };
+      const all = Promise.all(clerks.map(write));
+      await runtime.clock.sleep(30);
+      cluster.shutdown(await cluster.leader());
+      await all;
+      expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
+    }),
+  );
 });
 
 describe("clients that share their connections, under faults", () => {
@@ -160,6 +194,26 @@ describe("clients that share their connections, under faults", () => {
       const refused = answers.flatMap(({ status }, i) => (status === "rejected" ? [i] : []));
       expect(refused).toEqual([20]);
     }));
+
+  test("without a leader, many clients send hardly more requests than a few", { tags: "slow" }, () =>
+    sharedStory(3, async ({ make, runtime, tap }) => {
+      const clerks = make(300);
+      await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "v")));
+      tap.onCall = async ({ end }) => {
+        await runtime.clock.sleep(1);
+        return [1, end, null];
+      };
+      const size = 4000;
+      const writes = clerks.map((clerk, i) => clerk.put(`k${i}`, "x".repeat(size)));
+      await runtime.clock.sleep(100);
+      tap.calls.length = 0;
+      await runtime.clock.sleep(1000);
+      // Each of a hundred batchers tries three servers, and backs off for about 75 ms.
+      expect(tap.calls.length).toBeLessThan(7500);
+      tap.onCall = () => undefined;
+      await Promise.all(writes);
+    }),
+  );
 });
 
 describe("clients that share their connections, with a backlog", () => {
@@ -180,4 +234,40 @@ describe("clients that share their connections, with a backlog", () => {
       await burst([other, doubter], 50);
       expect(tap.calls.filter(({ method }) => method.endsWith("Register"))).toEqual([]);
     }));
+
+  test.each([
+    [1, 3],
+    [4, 10],
+    [100, 64],
+  ])("%i writes of each take one round trip, in at most %i sessions", { tags: "slow" }, (each, sessions) =>
+    sharedStory(1, async ({ cluster, make, runtime: { clock }, tap }) => {
+      const clerks = make(64);
+      await burst(clerks, each);
+      tap.onReply = (reply) => clock.sleep(100).then(() => reply);
+      const begun = clock.now();
+      await burst(clerks, each);
+      expect(clock.now() - begun).toBeLessThan(200);
+      expect(cluster.node(await cluster.leader()).status().sessions).toBeLessThanOrEqual(sessions);
+    }),
+  );
+
+  test("each clerk's writes keep their order, beside reads and through lost replies", { tags: "slow" }, () =>
+    sharedStory(10, async ({ make, runtime: { clock, random }, tap }) => {
+      tap.onReply = (reply) => (random.int(0, 4) === 0 ? null : clock.sleep(random.int(0, 20)).then(() => reply));
+      const clerks = make(6);
+      const calls: Promise<unknown>[] = [];
+      let wanted = "";
+      for (let n = 0; n < 40; n++) {
+        const before = wanted;
+        wanted += `${n},`;
+        for (const [i, clerk] of clerks.entries()) {
+          if (random.int(0, 9) === 0) calls.push(clerk.get(`k${i}`).then((value) => expect(value).toBe(before)));
+          calls.push(clerk.append(`k${i}`, `${n},`), clerk.put(`weight${i}`, VALUE.repeat(4)));
+        }
+        if (n % 4 === 3) await clock.sleep(random.int(1, 20));
+      }
+      await Promise.all(calls);
+      expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
+    }),
+  );
 });

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // The time without a leader counts toward the TTL of a key, as far as a majority's wall clocks confirm it.
 import { describe, expect, test } from "vitest";
 

@@ -2,11 +2,24 @@ import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 
 import { isWriteOp } from "../../kvraft/command-checks.js";
-import { CompareResult, CompareTarget, Failure, OpKind, PutFlag } from "../../kvraft/internal.js";
-import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortTarget } from "../../kvraft/internal.js";
-import { StepKind, type EtcdStep, type WriteOp } from "../../kvraft/internal.js";
+import {
+  CompareResult,
+  CompareTarget,
+  type EtcdStep,
+  Failure,
+  MAX_TXN_DEPTH,
+  MAX_TXN_STEPS,
+  OpKind,
+  PutFlag,
+  RangeFlag,
+  readTxn,
+  SortOrder,
+  SortTarget,
+  StepKind,
+  type WriteOp,
+} from "../../kvraft/internal.js";
 import { decode, encode, Internal, WorkBudget } from "../../runtime/index.js";
-import { filled, put, range, remove, Store } from "./etcd-commands.shared.js";
+import { filled, put, range, remove, Store } from "./etcd-store.js";
 
 describe("etcd's commands in the store", () => {
   test("a key's version is 1 at each creation, while the Clerk's never repeats, also after a snapshot", () => {
@@ -113,6 +126,39 @@ describe("large ranges", () => {
     expect([largeDeletes, store.size]).toEqual([0, COUNT]);
     expect(store.txn(remove("k", "l"), put("a"))[2][0]).toEqual([COUNT + 1, COUNT, []]);
   });
+
+  test(
+    "a read takes many slices and sees one revision, while its keys are rewritten and deleted",
+    { tags: "slow" },
+    () => {
+      const store = filled(COUNT);
+      store.limits = { ...store.limits, historyBytes: 0 };
+      let slices = 0;
+      const [revision, rows, more, count] = store.read(range("k", "l"), () => {
+        store.txn(put("k059999", "new"), remove(`k0${50 + slices++}`, "k059"));
+      });
+      expect(slices).toBeGreaterThan(COUNT / 10_000);
+      expect([revision, rows.length, more, count]).toEqual([COUNT, COUNT, false, COUNT]);
+      expect(rows.at(-1)[1]).toBe("v");
+    },
+  );
+
+  test(
+    "a page counts its range without a pause, also at an earlier revision, and sorting pauses",
+    { tags: "slow" },
+    () => {
+      const store = filled(COUNT);
+      store.txn(remove("k000001"), put("k000000", "new"), put("ka"), put("kb"));
+      let slices = 0;
+      const read = (options: object) => store.read(range("k", "l", { limit: 2, ...options }), () => void slices++);
+      expect(read({ at: COUNT })).toMatchObject([COUNT + 1, [{ 0: "k000000", 1: "v" }, { 0: "k000001" }], true, COUNT]);
+      expect(read({ flags: RangeFlag.countOnly })).toEqual([COUNT + 1, [], false, COUNT + 1]);
+      expect(slices).toBe(0);
+      const [, rows] = read({ order: SortOrder.descend, target: SortTarget.created, limit: 3 });
+      expect(rows.map(([key]: string[]) => key)).toEqual(["ka", "kb", "k059999"]);
+      expect(slices).toBeGreaterThan(COUNT / 10_000);
+    },
+  );
 });
 
 describe("work that is bounded per step", () => {

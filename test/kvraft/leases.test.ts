@@ -2,16 +2,50 @@ import { describe, expect, test } from "vitest";
 
 import { LockQueue, type LockStore } from "../../kvraft/client/lock.js";
 import { RenewedLeases } from "../../kvraft/client/renewed-leases.js";
-import { KvStore, makeClerk, OpKind, startKVServer, type WriteOp } from "../../kvraft/index.js";
+import {
+  type Clerk,
+  type KVServer,
+  KvStore,
+  makeClerk,
+  OpKind,
+  startKVServer,
+  type WriteOp,
+} from "../../kvraft/index.js";
 import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
 import { Leases } from "../../kvraft/store/leases.js";
-import { TimeoutError, type Clock } from "../../runtime/index.js";
+import { type Clock, TimeoutError } from "../../runtime/index.js";
 import { Client, NO_LIMITS } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import { PAXOS, RAFT, type Subject } from "../../tools/labs/subjects.js";
 import { stamped } from "../harness/stamped-store.js";
-import { seed, storyOn } from "./leases.shared.js";
+
+const seed = 1;
+
+interface LeaseStory {
+  readonly clerk: Clerk;
+  readonly clock: Clock;
+  readonly cluster: ServiceCluster<KVServer>;
+  readonly restart: () => Promise<void>;
+}
+
+const storyOn =
+  (engine: Subject) =>
+  (tell: (story: LeaseStory) => Promise<void>, maxRaftState = -1) =>
+  () =>
+    simulate({ seed, limitMs: 1e12 }, async (runtime) => {
+      const cluster = new ServiceCluster(runtime, 3, (context) =>
+        startKVServer({ ...context, maxRaftState, runtime, engine: (options) => engine.make(options) }),
+      );
+      const newClerk = () => makeClerk(cluster.clientEnds(), { runtime });
+      const restart = async (): Promise<void> => {
+        cluster.shutdownAll();
+        cluster.startAll();
+        cluster.heal();
+        await cluster.leader();
+      };
+      await tell({ clerk: newClerk(), clock: runtime.clock, cluster, restart });
+    });
 
 /** A leader of cluster version 1 whose proposals are never committed. */
 function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry: LeaseExpiry } {
@@ -198,6 +232,26 @@ describe.each([RAFT, PAXOS])("$name", (engine) => {
       }
       await clock.sleep(1000);
       expect(await clerk.entry("k")).toBeNull();
+    }),
+  );
+
+  test(
+    "many equal TTLs expire in a few bounded entries, without an election",
+    { tags: "slow" },
+    story(async ({ clerk, clock, cluster, restart }) => {
+      await Promise.all(Array.from({ length: 20_000 }, (_, i) => clerk.put(`k${i}`, "", { ttlMs: 5000 })));
+      await restart();
+      const leader = cluster.node(await cluster.leader());
+      await clerk.put("stays", "");
+      const before = leader.raft.status();
+      let { keys } = leader.status();
+      for (; keys > 1; { keys } = leader.status()) {
+        await clock.sleep(1);
+        expect(keys - leader.status().keys).toBeLessThanOrEqual(4000);
+      }
+      const after = leader.raft.status();
+      expect(after.term).toBe(before.term);
+      expect(after.lastIndex - before.lastIndex).toBeLessThan(60);
     }),
   );
 });

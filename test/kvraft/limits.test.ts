@@ -1,12 +1,50 @@
+// @module-tag slow
+
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+
 import { describe, expect, test } from "vitest";
 
-import { ITEM_BYTES, KvStore, makeClerk, OpKind, Refused } from "../../kvraft/index.js";
-import type { KVServer } from "../../kvraft/index.js";
+import {
+  ITEM_BYTES,
+  type KVServer,
+  KvStore,
+  makeClerk,
+  OpKind,
+  Refused,
+  type Value,
+  type WriteOp,
+  type WriteResult,
+} from "../../kvraft/index.js";
 import { KVServer as Server } from "../../kvraft/server/server.js";
-import { concatBytes } from "../../runtime/index.js";
+import { concatBytes, decode, encode } from "../../runtime/index.js";
+import { type ApplyContext, NO_LIMITS, type StateLimits } from "../../service/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { forSeeds } from "../harness/sim/seeds.js";
-import { LimitedStore } from "./limits.shared.js";
+
+type Rules = Pick<ApplyContext, "rules" | "limits">;
+
+/** A store whose limits the test sets. */
+class LimitedStore extends KvStore {
+  limits: StateLimits;
+
+  constructor(limits: Partial<StateLimits> = {}) {
+    super();
+    this.limits = { ...NO_LIMITS, ...limits };
+  }
+
+  override apply(op: WriteOp, by: Rules = { rules: 1, limits: NO_LIMITS }): WriteResult {
+    return super.apply(op, { ...by, limits: this.limits });
+  }
+
+  put(key: string, value: Value): WriteResult {
+    return this.apply([OpKind.put, key, value]);
+  }
+
+  append(key: string, text: string): WriteResult {
+    return this.apply([OpKind.append, key, text]);
+  }
+}
 
 describe("limits of the store", () => {
   test("a transaction that is refused halfway uses no capacity", () => {
@@ -120,4 +158,41 @@ describe("limits as a client sees them", () => {
         await expect(call).rejects.toMatchObject({ code: "NOT_TEXT", maybeApplied: false });
       }
     }));
+});
+
+describe("memory of the store", () => {
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc") as () => void;
+  const heap = (): number => {
+    // Garbage that the first collection finds may have kept more objects alive.
+    for (let i = 0; i < 2; i++) collect();
+    return process.memoryUsage().heapUsed;
+  };
+
+  test("small values written in batches do not retain the strings of their batches", () => {
+    const store = new LimitedStore();
+    const before = heap();
+    const batch = 64;
+    const requests = 4000;
+    for (let request = 0; request < requests; request++) {
+      const ops = Array.from({ length: batch }, (_, i) => [
+        1,
+        i === 0 ? `kept/${request}` : `again/${i}`,
+        "v".repeat(60),
+      ]);
+      for (const op of decode(encode(ops)) as WriteOp[]) store.apply(op);
+    }
+    // With slices of the batches it is 6 KB a key.
+    expect((heap() - before) / requests).toBeLessThan(700);
+  });
+
+  test("a string that grows by single characters takes a few times its size", () => {
+    const store = new LimitedStore();
+    const before = heap();
+    const length = 500_000;
+    for (let i = 0; i < length; i++) store.append("x", "é");
+    // V8 needs some 60 bytes for each character until it joins them.
+    expect((heap() - before) / length).toBeLessThan(8);
+    expect(store.query("x")?.[1]).toBe(length);
+  });
 });

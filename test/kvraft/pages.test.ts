@@ -7,8 +7,9 @@ import { sizeOf } from "../../kvraft/store/items.js";
 import { ChunkKind } from "../../kvraft/store/store-snapshot.js";
 import { decode, encode, Internal, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
+import { SEED } from "../harness/runner/depth.js";
 import { stamped, stampedStore } from "../harness/stamped-store.js";
-import { chunksOf, restored } from "./byte-keys.shared.js";
+import { chunksOf, restored } from "./snapshots.js";
 
 const keyOf = (i: number): string => `key/${(Math.imul(i, 2654435761) >>> 0).toString(16)}`;
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
@@ -159,8 +160,8 @@ describe("snapshots", () => {
     const page = chunks.find((chunk) => (decode(chunk) as number[])[0] === ChunkKind[name])!;
     expect(() => restored([chunks[0]!, page, page])).toThrow("not above those of the page before");
     expect(() => restored([page])).toThrow("header is missing");
-    const random = new SeededRandom(Number(process.env["PROPERTY_SEED"] ?? 1));
-    const runs = Number(process.env["PROPERTY_RUNS"] ?? 1000);
+    const random = new SeededRandom(SEED);
+    const runs = 1000;
     let refused = 0;
     for (let run = 0; run < runs; run++) {
       const [kind, records] = decode(page) as [number, Uint8Array];

@@ -4,7 +4,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { Replica } from "../../etcd/replica.js";
 import { makeRaft } from "../../raft/index.js";
 import { StateAccess } from "../../service/server/state-access.js";
-import { deletes, fill, SMALL, withServer } from "./paused-entries.shared.js";
+import { deletes, fill, SMALL, withServer } from "./pausing-server.js";
 
 afterEach(() => vi.restoreAllMocks());
 

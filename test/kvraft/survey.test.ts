@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // The pages of a survey are bounded, and cover each key and lease once. A lock's key names its process.
 import { expect, test } from "vitest";
 

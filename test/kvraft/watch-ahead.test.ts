@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { NO_LIMITS } from "../../service/index.js";

@@ -1,9 +1,39 @@
 import { describe, expect, test } from "vitest";
 
+import type { Clerk } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
-import { SequenceQueue, type Sequenced } from "../../service/client/sequence-queue.js";
+import { KeyOrder } from "../../service/client/key-order.js";
+import { type Sequenced, SequenceQueue } from "../../service/client/sequence-queue.js";
+import type { Call, Span } from "../../service/internal.js";
 import { story } from "../harness/sim/store-story.js";
-import { WRITES } from "./write-order.shared.js";
+
+type Write = (clerk: Clerk, key: string, value: string) => Promise<unknown>;
+
+/** Each write, and whether it leaves its value behind. */
+const WRITES: readonly (readonly [name: string, write: Write, isPut: boolean])[] = [
+  ["put", (clerk, key, value) => clerk.put(key, value), true],
+  [
+    "compare",
+    (clerk, key, value) =>
+      clerk.compare(
+        [],
+        [
+          ["put", "other", ""],
+          ["put", key, value],
+        ],
+      ),
+    true,
+  ],
+  ["otherwise", (clerk, key, value) => clerk.compare([["no", "version", ">", 0]], [], [["put", key, value]]), true],
+  ["blind transaction", (clerk, key, value) => clerk.transaction((tx) => tx.put(key, value)), true],
+  [
+    "transaction",
+    (clerk, key, value) => clerk.transaction(async (tx) => (await tx.get(key), tx.put(key, value))),
+    true,
+  ],
+  ["deleteRange", (clerk, key) => clerk.deleteRange(key.slice(0, -1)), false],
+  ["range step", (clerk, key) => clerk.compare([], [["deleteRange", key.slice(0, -1)]]), false],
+];
 
 describe("the order of one clerk's calls", () => {
   test(
@@ -84,6 +114,47 @@ describe("the order of one clerk's calls", () => {
       expect(await clerk.get("k")).toBe("1");
     }),
   );
+
+  test(
+    "holds for every pair of writes, with or without a read in flight",
+    { tags: "slow" },
+    story(async ({ clerk: make }) => {
+      const clerk = make();
+      const wrong: string[] = [];
+      for (const [firstName, first] of WRITES) {
+        for (const [secondName, second, isPut] of WRITES) {
+          for (const reads of [0, 1]) {
+            const key = `${firstName}, ${secondName}, ${reads}/k`;
+            const before = reads === 0 ? "" : clerk.get(key);
+            const [early] = await Promise.all([before, first(clerk, key, "1"), second(clerk, key, "2")]);
+            if (early !== "" || (await clerk.get(key)) !== (isPut ? "2" : "")) wrong.push(key);
+          }
+        }
+      }
+      expect(wrong).toEqual([]);
+    }),
+  );
+
+  test.each([1, 7, 30])(
+    "keeps a later write behind a transaction for eight of its %i losses at most",
+    { tags: "slow" },
+    (losses) =>
+      story(async ({ clerk: make }) => {
+        const clerk = make();
+        const rival = make();
+        let attempts = 0;
+        const losing = clerk.transaction(async (tx) => {
+          await tx.get("k");
+          if (++attempts <= losses) await rival.put("k", "rival");
+          tx.put("k", "transaction");
+        });
+        const later = [clerk.deleteRange("tmp/"), clerk.put("tmp/x", "1"), clerk.get("tmp/y"), clerk.put("k", "later")];
+        await Promise.all(later);
+        expect(attempts).toBeLessThanOrEqual(10);
+        await losing;
+        expect(await clerk.get("k")).toBe(losses < 8 ? "later" : "transaction");
+      })(),
+  );
 });
 
 describe("KeyOrder", () => {
@@ -98,6 +169,44 @@ describe("KeyOrder", () => {
       } else queue.remove(all.splice(random.int(0, all.length - 1), 1)[0]!);
       expect(queue.first?.sequence ?? Infinity).toBe(Math.min(...all.map(({ sequence }) => sequence)));
     }
+  });
+
+  /** Returns the queue operations per call, for `count` calls that all wait behind one query. */
+  function stepsPerCall(
+    count: number,
+    shapeOf: (i: number) => { key?: string; span?: Span; isCommand?: boolean },
+  ): number {
+    const order = new KeyOrder();
+    const calls = Array.from({ length: count + 1 }, (_, i) => {
+      return { sequence: i, isCommand: i > 0, ...(i === 0 ? { key: "k" } : shapeOf(i)) } as Call;
+    });
+    const { remove } = SequenceQueue.prototype as { remove: (element: Sequenced) => void };
+    let steps = 0;
+    SequenceQueue.prototype.remove = function (element: Sequenced): void {
+      steps += element.heapIndex < 0 ? 1 : Math.log2(count);
+      remove.call(this, element);
+    };
+    try {
+      const sent = calls.filter((call) => order.enter(call));
+      for (const call of sent) for (const next of order.leave(call)) sent.push(next);
+      expect(sent.length === calls.length && sent.every((call, i) => call === calls[i])).toBe(true);
+    } finally {
+      SequenceQueue.prototype.remove = remove;
+    }
+    return steps / count;
+  }
+
+  test.each([
+    ["puts", 100_000, () => ({ key: "k" })],
+    ["puts and gets", 20_000, (i: number) => ({ key: "k", isCommand: i % 2 === 1 })],
+    ["puts and ranges", 20_000, (i: number) => (i % 2 ? { key: "k" } : { span: { keys: [], prefixes: ["k"] } })],
+    [
+      "ranges over the keys of many reads",
+      100_000,
+      (i: number) => (i % 2 ? { span: { keys: [], prefixes: ["k"] } } : { key: `k${i}`, isCommand: false }),
+    ],
+  ])("takes a fixed number of steps for each of many queued %s", { tags: "slow" }, (_, count, shapeOf) => {
+    expect(stepsPerCall(count, shapeOf)).toBeLessThan(1.1 * stepsPerCall(100, shapeOf));
   });
 });
 

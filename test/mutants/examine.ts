@@ -71,7 +71,7 @@ function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Too
   if (scripts !== undefined) {
     const cache = join(tools.scratch, "module cache");
     const changed = [...sources].map(([file, text]) => [join(root, file), text] as const);
-    jobs.push({ kind: "script", root, files: withSoakParts(scripts, root), changed, cache });
+    jobs.push({ kind: "script", root, files: scripts, changed, cache });
   }
   if (power !== undefined) jobs.push({ kind: "power", firstSeed, shape: "mixed", syncErrorRate: 0, ...power });
   for (const kind of ["sweep", "blackBox"] as const) {
@@ -82,11 +82,6 @@ function jobsOf(mutant: Mutant, sources: ReadonlyMap<string, string>, tools: Too
   }
   if (registers !== undefined) jobs.push({ kind: "registers", firstSeed, runs: tools.seeds ?? registers });
   return jobs;
-}
-
-function withSoakParts(scripts: readonly string[], root: string): string[] {
-  const soakParts = scripts.map((file) => file.replace(/(\.quick|\.soak)?\.test\.ts$/, ".soak.test.ts"));
-  return [...new Set([...scripts, ...soakParts.filter((file) => existsSync(join(root, file)))])];
 }
 
 /** Returns a job that repeats only the test or seed that caught a mutant, on the unchanged sources. */

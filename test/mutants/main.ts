@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 import { compileTree, examine, type Report, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { headLines, isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { dayOfLastCommit, partOf, PARTS } from "./rotation.js";
+import { commitSeed, partOf, PARTS } from "./rotation.js";
 import { mutants } from "./table.js";
 import { findBroken } from "./type-check.js";
 
@@ -15,7 +15,7 @@ const USAGE = `npm run mutants -- [NAME...] [--rotate] [--part N] [--list] [--se
 
 Injects each known bug into a copy of the code, and verifies that the checks catch it.
   NAME...      run only these mutants
-  --rotate     run one part, chosen by the date of the last commit, as CI does
+  --rotate     run one part, chosen by the last commit's hash, as CI does
   --part N     run part N (1 to ${PARTS}); each part has mutants of every module
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget
@@ -76,7 +76,7 @@ function choosePart(): number | undefined {
     const given = integer("part", values.part);
     return given <= PARTS ? given : quit(`--part must be at most ${PARTS}, got ${given}`);
   }
-  return values.rotate ? (dayOfLastCommit(root) % PARTS) + 1 : undefined;
+  return values.rotate ? (commitSeed(root) % PARTS) + 1 : undefined;
 }
 
 function choose(): readonly Mutant[] {

@@ -19,7 +19,7 @@ export interface Mutant {
   readonly scenario?: ScenarioName | "nodes" | "shards" | "fleet";
   /** The sweep of fleets skips the seeds whose plans lack these steps in this order, because a fleet takes long to run. */
   readonly steps?: readonly StepKind[];
-  /** Test files of which at least one must fail. Each includes its part in the soak tier, if it has one. */
+  /** Test files of which at least one must fail. */
   readonly scripts?: readonly string[];
   /** The sweep, with its oracles, must catch it within this many seeds. */
   readonly sweep?: number;

@@ -5,12 +5,10 @@ import type { Mutant } from "./mutant.js";
 /** Any this many consecutive parts contain every mutant. */
 export const PARTS = 20;
 
-const SECONDS_A_DAY = 86_400;
-
-/** Returns the number of the last commit's day. A rotation uses it, so that a commit gets the same verdict on any day. */
-export function dayOfLastCommit(root: string): number {
-  const seconds = Number(execFileSync("git", ["log", "-1", "--format=%at"], { cwd: root, encoding: "utf8" }));
-  return Math.floor(seconds / SECONDS_A_DAY);
+/** Returns a number that the last commit's files determine. It chooses the part, so a commit always gets the same verdict. */
+export function commitSeed(root: string): number {
+  const tree = execFileSync("git", ["rev-parse", "HEAD^{tree}"], { cwd: root, encoding: "utf8" });
+  return Number.parseInt(tree.slice(0, 10), 16);
 }
 
 /** Returns the top-level folder in which the mutant plants its bug. */

@@ -1,18 +1,11 @@
 import { fileURLToPath } from "node:url";
 
 import type { Plugin } from "vitest/config";
-import { BaseSequencer, startVitest, type TestCase, type TestSpecification, type Vitest } from "vitest/node";
+import { startVitest, type TestCase, type Vitest } from "vitest/node";
 
 import { staticExports } from "../harness/runner/static-exports.js";
+import { TAGS } from "../harness/runner/tags.js";
 import type { ScriptJob, Tell, Told } from "./job.js";
-
-/** The first failure ends the run, so the cheap files go first. */
-class SoakLast extends BaseSequencer {
-  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const rankOf = ({ moduleId }: TestSpecification): number => (moduleId.endsWith(".soak.test.ts") ? 1 : 0);
-    return files.toSorted((a, b) => rankOf(a) - rankOf(b));
-  }
-}
 
 /** Runs test files on the sources with the mutant in them. The mutant is caught if a test fails. */
 export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told> {
@@ -28,14 +21,14 @@ export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told>
       watch: false,
       pool: "forks",
       maxWorkers: 1,
-      runner: fileURLToPath(new URL("../harness/runner/low-priority.js", import.meta.url)),
+      runner: fileURLToPath(new URL("../harness/runner/vitest-runner.js", import.meta.url)),
       testTimeout: 0,
       // The parent process ends a hook that hangs.
       hookTimeout: 0,
-      sequence: { sequencer: SoakLast },
+      tags: TAGS,
       ...(job.only !== undefined && { testNamePattern: patternOf(job.only) }),
       bail: 1,
-      env: { NODE_EXTRA_CA_CERTS: "", TEST_LIMIT_MS: "60000" },
+      env: { NODE_EXTRA_CA_CERTS: "" },
       expect: { poll: { timeout: 20_000 } },
       // Transforming the modules takes longer than most tests.
       experimental: { fsModuleCache: true, fsModuleCachePath: job.cache },

@@ -68,6 +68,6 @@ test("names and files of docs/learn/paxos.md", () => {
   expect(files.length).toBeGreaterThan(2);
   expect(files.filter((file) => !existsSync(`${ROOT}${file}`))).toEqual([]);
   for (const [, variable] of page.matchAll(/(PAXOS_\w+)=/g)) {
-    expect(readText("test/paxos/registers-sweep.shared.ts")).toContain(variable);
+    expect(readText("test/paxos/registers-sweep.test.ts")).toContain(variable);
   }
 });

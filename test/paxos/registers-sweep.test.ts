@@ -1,4 +1,26 @@
-import { SMALL } from "../harness/runner/size.js";
-import { sizedTests } from "./registers-sweep.shared.js";
+import { expect, test } from "vitest";
 
-sizedTests(SMALL);
+import { cases, seedsOf } from "../harness/runner/depth.js";
+import { type Counts, noCounts, runRegisters } from "./registers-sweep/run.js";
+
+test("single-decree Paxos, seed after seed: one value is chosen for a register, forever", async () => {
+  const counts = noCounts();
+  const begin = performance.now();
+  const seeds = seedsOf(Number(process.env["PAXOS_SEEDS"] ?? cases(400)));
+  for (const seed of seeds) {
+    try {
+      await runRegisters(seed, counts);
+    } catch (error) {
+      const replay = `TEST_SEED=${seed} npx vitest run registers-sweep`;
+      if (error instanceof Error) error.message += `\n(seed ${seed}; replay with ${replay})`;
+      throw error;
+    }
+  }
+  const seconds = (performance.now() - begin) / 1000;
+  const figures = Object.entries(counts).map(([name, count]) => `${name} ${count}`);
+  console.log(
+    `${seeds.length} seeds in ${seconds.toFixed(1)} s, ${(seeds.length / seconds).toFixed(0)} a second: ${figures.join(", ")}`,
+  );
+  if (seeds.length < 100) return;
+  for (const name of Object.keys(counts) as (keyof Counts)[]) expect(counts[name], name).toBeGreaterThan(cases(20));
+}, 3_600_000);

@@ -1,9 +1,66 @@
+// @module-tag slow
+
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { KvStore } from "../../kvraft/index.js";
+import { isWriteOp, ITEM_BYTES, KvStore, type WriteOp } from "../../kvraft/index.js";
+import { decode, encode, EncodeError } from "../../runtime/index.js";
+import type { StateLimits } from "../../service/index.js";
 import { holds, isWholeRun } from "./property.js";
-import { command, contentOf, sent } from "./store.shared.js";
+
+const LARGE = 150_000;
+const text = fc.oneof(
+  { weight: 6, arbitrary: fc.string({ unit: "binary", maxLength: 12 }) },
+  // Lone surrogates, which must be rejected.
+  { weight: 2, arbitrary: fc.constantFrom("\ud83d", "\udca9", "💩", "é", "漢") },
+  // These make snapshots with several chunks.
+  { weight: 1, arbitrary: fc.constantFrom("a".repeat(LARGE), "漢".repeat(LARGE / 3)) },
+);
+const key = fc.oneof({ weight: 5, arbitrary: fc.constantFrom("a", "b", "c", "") }, { weight: 1, arbitrary: text });
+const value = fc.oneof({ weight: 4, arbitrary: text }, { weight: 1, arbitrary: fc.uint8Array({ maxLength: 20 }) });
+const whatever = fc.oneof(value, fc.integer({ min: -1, max: 5 }), fc.constant(null));
+
+/** A write from an untrusted client: often valid, sometimes not. */
+const simple = fc.oneof(
+  { weight: 8, arbitrary: fc.tuple(fc.constantFrom(1, 2), key, value) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant(3), key) },
+  { weight: 3, arbitrary: fc.tuple(fc.constant(4), key, value, fc.nat(4)) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant(5), key, fc.constantFrom("", "b"), fc.constantFrom("", "c")) },
+  { weight: 1, arbitrary: fc.tuple(fc.constant(7), fc.nat(3), fc.nat(9)) },
+  { weight: 1, arbitrary: fc.tuple(fc.constant(8), fc.nat(3)) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant(9), key, value, fc.nat(3), fc.nat(9)) },
+  { weight: 1, arbitrary: fc.tuple(fc.constant(1), key, value, fc.nat(3)) },
+  { weight: 1, arbitrary: fc.array(whatever, { maxLength: 5 }) },
+);
+const condition = fc.tuple(key, fc.nat(3), fc.constantFrom("=", "!=", "<", ">", "~"), whatever);
+const steps = fc.array(
+  fc.oneof({ weight: 5, arbitrary: simple }, { weight: 1, arbitrary: fc.tuple(fc.constant(10), key) }),
+  {
+    maxLength: 5,
+  },
+);
+const transaction = fc.tuple(fc.constant(6), fc.array(condition, { maxLength: 2 }), steps, steps);
+const command = fc.oneof({ weight: 4, arbitrary: simple }, { weight: 1, arbitrary: transaction });
+
+/** Commands as they come out of the log. What cannot be sent never gets there. */
+function sent(list: readonly unknown[]): WriteOp[] {
+  return list.flatMap((one) => {
+    try {
+      const arrived = decode(encode(one));
+      return isWriteOp(arrived) ? [arrived as WriteOp] : [];
+    } catch (error) {
+      if (error instanceof EncodeError) return [];
+      throw error;
+    }
+  });
+}
+
+const contentOf = (store: KvStore): unknown[] => [
+  store.revision,
+  store.bytes,
+  store.leases.rows(),
+  ...Array.from(store.entries(), (item) => ({ ...item })),
+];
 
 test("a snapshot is a point-in-time view, whatever is written between its chunks", () => {
   const free = { rules: 1, limits: { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 1e6 } };
@@ -39,4 +96,45 @@ test("a snapshot is a point-in-time view, whatever is written between its chunks
     300,
   );
   if (isWholeRun) expect(mostParts).toBeGreaterThan(2);
+});
+
+const small = (max: number): fc.Arbitrary<number> => fc.oneof(fc.nat(max), fc.constant(Infinity));
+const limits: fc.Arbitrary<StateLimits> = fc.record({
+  valueBytes: small(40),
+  stateBytes: small(8 * ITEM_BYTES),
+  keys: small(5),
+  historyBytes: fc.constantFrom(0, 500, 1e6),
+});
+
+const largestIn = (store: KvStore): number =>
+  Math.max(0, ...Array.from(store.entries(), (item) => Buffer.byteLength(item.value)));
+
+test("no command that a client may send makes the store throw, or exceed its limits", () => {
+  let refused = 0;
+  holds(
+    fc.property(fc.array(fc.tuple(limits, fc.array(command, { maxLength: 20 })), { maxLength: 3 }), (phases) => {
+      const store = new KvStore();
+      for (const [allowed, list] of phases) {
+        for (const op of sent(list)) {
+          const before = { size: store.size, bytes: store.bytes, content: contentOf(store) };
+          const largest = largestIn(store);
+          const result = store.apply(op, { rules: 1, limits: allowed });
+          // What was stored before the limits were lowered may stay, and shrink.
+          expect(store.size).toBeLessThanOrEqual(Math.max(allowed.keys, before.size));
+          expect(store.bytes).toBeLessThanOrEqual(Math.max(allowed.stateBytes, before.bytes));
+          expect(largestIn(store)).toBeLessThanOrEqual(Math.max(allowed.valueBytes, largest));
+          if (typeof result === "number" || typeof result[0] === "boolean" || result.length === 2) continue;
+          refused++;
+          expect(contentOf(store)).toEqual(before.content);
+        }
+        let counted = 0;
+        for (const item of store.entries()) {
+          counted += ITEM_BYTES + Buffer.byteLength(item.key) + Buffer.byteLength(item.value);
+        }
+        expect(store.bytes).toBe(counted);
+      }
+    }),
+    500,
+  );
+  if (isWholeRun) expect(refused).toBeGreaterThan(100);
 });

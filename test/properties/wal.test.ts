@@ -1,13 +1,110 @@
+// @module-tag slow
+
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { encodeHeader } from "../../storage/format.js";
-import { CorruptLogError, FormatTooNewError } from "../../storage/index.js";
-import { encodeWrites } from "../../storage/records.js";
-import type { ScannedSegment } from "../../storage/replay.js";
+import { concatBytes, SnapshotBlob } from "../../runtime/index.js";
+import { Directory } from "../../storage/files.js";
+import { checksum, encodeFrames, encodeHeader, HEADER_BYTES } from "../../storage/format.js";
+import {
+  CorruptLogError,
+  FormatTooNewError,
+  NO_CHANGE,
+  Persister,
+  type StorageWrite,
+  type StoredState,
+} from "../../storage/index.js";
+import { encodeBase, encodeWrites } from "../../storage/records.js";
+import { Replay, type ScannedSegment, scanSegment } from "../../storage/replay.js";
+import { openSnapshot, writeSnapshot } from "../../storage/snapshots.js";
+import { HandDisk } from "../harness/core/hand-disk.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
-import { holds } from "./property.js";
-import { BASE, expectBeginning, replayed, scan, segment, writesOf, writeSpec } from "./wal.shared.js";
+import { holds, holdsAsync } from "./property.js";
+
+const BASE = encodeBase({ head: null, lastIndex: 0, previousEnd: 0 });
+
+// ---- records
+
+interface WriteSpec {
+  readonly back: number;
+  /** The sizes of the entries. Null omits an entry. */
+  readonly sizes: readonly (number | null)[];
+  readonly isCut: boolean;
+  readonly hasHead: boolean;
+}
+
+const writeSpec: fc.Arbitrary<WriteSpec> = fc.record({
+  back: fc.integer({ min: -2, max: 3 }),
+  sizes: fc.array(fc.option(fc.nat(40), { freq: 8 }), { maxLength: 6 }),
+  isCut: fc.boolean(),
+  hasHead: fc.boolean(),
+});
+
+/** Each write starts where the previous one ended, or slightly before or after. */
+function writesOf(generated: readonly WriteSpec[]): StorageWrite[] {
+  let lastIndex = 0;
+  return generated.map(({ back, sizes, isCut, hasHead }, i) => {
+    const firstIndex = Math.max(1, lastIndex + 1 - back);
+    const rows = sizes.map((size, j) => (size === null ? undefined : [i, new Uint8Array(size).fill(j)]));
+    lastIndex = firstIndex + rows.length - 1;
+    return { ...NO_CHANGE, head: hasHead ? [i, null] : null, cutFrom: isCut ? firstIndex : 0, firstIndex, rows };
+  });
+}
+
+// ---- segments
+
+interface Segment {
+  readonly bytes: Buffer;
+  /** Where each record ends, the first one, which is always durable, included. */
+  readonly ends: readonly number[];
+  /** For each record, the offset up to which the segment was durable when it was written. */
+  readonly synced: readonly number[];
+  readonly payloads: readonly Uint8Array[];
+}
+
+const segment: fc.Arbitrary<Segment> = fc
+  .record({
+    salt: fc.nat(0xffffffff),
+    groups: fc.array(fc.array(writeSpec, { minLength: 1, maxLength: 2 }), { maxLength: 4 }),
+  })
+  .map(({ salt, groups }) => {
+    const parts: Uint8Array[] = [encodeHeader("segment", 1, salt)];
+    const ends: number[] = [];
+    const synced: number[] = [];
+    const payloads: Uint8Array[] = [];
+    let position = HEADER_BYTES;
+    const append = (group: readonly Uint8Array[]): void => {
+      const syncedEnd = position;
+      for (const payload of group) {
+        const frame = encodeFrames([payload], { position, syncedEnd, salt }, checksum);
+        parts.push(frame);
+        position += frame.length;
+        ends.push(position);
+        synced.push(syncedEnd);
+        payloads.push(payload);
+      }
+    };
+    append([BASE]);
+    for (const group of groups) append([...encodeWrites(writesOf(group), 60)]);
+    return { bytes: Buffer.concat(parts), ends, synced, payloads };
+  });
+
+const scan = (bytes: Buffer): ScannedSegment | Error => outcome(() => scanSegment("wal-1", bytes, 1, checksum));
+
+function expectBeginning(scanned: ScannedSegment, { payloads, ends }: Segment, count: number): void {
+  const found = scanned.frames.map(({ payload }) => Uint8Array.from(payload));
+  expect(found).toEqual(payloads.slice(0, count).map((payload) => Uint8Array.from(payload)));
+  expect(scanned.end).toBe(ends[count - 1]);
+}
+
+function replayed(payloads: readonly Uint8Array[]): Pick<StoredState, "head" | "rows"> {
+  const replay = new Replay(0);
+  const frames = [BASE, ...payloads].map((payload) => ({ offset: 0, payload }));
+  replay.add({ file: "f", version: 2, salt: 0, frames, end: 0, syncedEnd: 0, tail: null });
+  replay.finish();
+  const { head, rows } = replay.contents;
+  return { head, rows };
+}
 
 test("arbitrary bytes as a record give a descriptive error or replayable changes", () => {
   const nearly = fc.array(writeSpec, { minLength: 1, maxLength: 3 }).chain((generated) => {
@@ -60,5 +157,105 @@ test("arbitrary bytes as a segment are rejected with a typed error", () => {
       expect([CorruptLogError, FormatTooNewError]).toContain((scan(bytes) as Error).constructor);
     }),
     1000,
+  );
+});
+
+function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "head" | "rows"> {
+  const memory = new Persister();
+  for (const write of writes) memory.write(write, () => {});
+  const { head, rows } = memory.load();
+  return { head, rows };
+}
+
+test("flipped bits are reported as corruption or as a torn tail that was never durable, never as other records", () => {
+  const damaged = segment.chain((whole) =>
+    fc.record({ whole: fc.constant(whole), bits: bitsOf(whole.bytes.length, 3) }),
+  );
+  holds(
+    fc.property(damaged, ({ whole, bits }) => {
+      const scanned = scan(flipped(whole.bytes, bits));
+      if (scanned instanceof Error) {
+        expect([CorruptLogError, FormatTooNewError]).toContain(scanned.constructor);
+        return;
+      }
+      const count = scanned.frames.length;
+      expectBeginning(scanned, whole, count);
+      // If a later intact record shows that the first bad one was durable, the damage must not pass for a torn tail.
+      const isHurt = (i: number): boolean =>
+        bits.some((bit) => bit >>> 3 < whole.ends[i]! && bit >>> 3 >= (whole.ends[i - 1] ?? HEADER_BYTES));
+      const later = whole.ends.findIndex((_, i) => i > count && !isHurt(i) && whole.synced[i]! > scanned.end);
+      expect(later, `record ${later} proves that the end at ${scanned.end} is damage`).toBe(-1);
+    }),
+    1500,
+  );
+});
+
+test("a valid frame at another offset, from another segment or inside a value is not a record", () => {
+  const moved = fc.record({ whole: segment, which: fc.nat(), salt: fc.nat(0xffffffff), tail: fc.nat(3) });
+  holds(
+    fc.property(moved, ({ whole, which, salt, tail }) => {
+      const { bytes, ends, synced, payloads } = whole;
+      const i = which % payloads.length;
+      const place = { position: bytes.length, syncedEnd: bytes.length, salt };
+      // Such a frame at the end is a torn write like any other; it must not be taken for one of this segment.
+      const strays = [
+        bytes.subarray(ends[i - 1] ?? HEADER_BYTES, ends[i]),
+        encodeFrames([payloads[i]!], place, checksum),
+      ];
+      for (const stray of strays) {
+        const scanned = scan(Buffer.concat([bytes, stray, Buffer.alloc(8 * tail)]));
+        if (stray === strays[1] && salt === bytes.readUInt32LE(12)) continue;
+        expectBeginning(scanned as ScannedSegment, whole, payloads.length);
+        expect((scanned as ScannedSegment).syncedEnd).toBe(synced.at(-1));
+      }
+    }),
+    300,
+  );
+});
+
+// ---- snapshot files
+
+test("a snapshot file returns its bytes, and is rejected if truncated, extended or bit-flipped", async () => {
+  const snapshot = fc.record({
+    index: fc.nat(2 ** 40),
+    about: fc.tuple(fc.nat(2 ** 40)),
+    parts: fc.array(fc.uint8Array({ maxLength: 30 }), { maxLength: 3 }),
+  });
+  const more = fc.uint8Array({ minLength: 1, maxLength: 5 });
+  await holdsAsync(
+    fc.asyncProperty(snapshot, fc.infiniteStream(fc.nat()), more, async ({ index, about, parts }, randoms, tail) => {
+      const disk = new HandDisk();
+      const directory = new Directory("d", disk.mount());
+      await writeSnapshot(directory, { index, about, data: new SnapshotBlob(parts) });
+      const path = directory.pathOf(disk.names[0]!.slice("d/".length));
+      const bytes = disk.content(path);
+      const found = await openSnapshot(directory, index);
+      expect({ ...found.snapshot, data: concatBytes(found.snapshot.data.parts) }).toEqual({
+        index,
+        about,
+        data: concatBytes(parts),
+      });
+      const refuse = async (bad: Buffer, what: string): Promise<void> => {
+        const file = await directory.disk.open(path, "create");
+        await file.write(bad, 0);
+        const error = await openSnapshot(directory, index).catch((cause: unknown) => cause);
+        expect([CorruptLogError, FormatTooNewError], what).toContain((error as Error).constructor);
+      };
+      for (let length = 0; length < bytes.length; length++) await refuse(bytes.subarray(0, length), `${length} bytes`);
+      await refuse(Buffer.concat([bytes, tail]), "longer");
+      const bits = [...randoms.take(3)].map((random) => random % (8 * bytes.length));
+      await refuse(flipped(bytes, [...new Set(bits)]), `bits ${bits.join(", ")}`);
+    }),
+    100,
+  );
+});
+
+test("changes survive a round trip through records, at any record size limit", () => {
+  holds(
+    fc.property(fc.array(writeSpec, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (generated, recordBytes) => {
+      const writes = writesOf(generated);
+      expect(replayed([...encodeWrites(writes, recordBytes)])).toEqual(inMemory(writes));
+    }),
+    500,
   );
 });

@@ -2,7 +2,43 @@ import { describe, expect, test } from "vitest";
 
 import { CoreCluster } from "../harness/core/core-cluster.js";
 import { bytes, terms } from "../harness/core/core-messages.js";
-import { electWithLogs, reconcile } from "./reconcile.shared.js";
+
+const WIDE = { maxAppendBytes: 1 << 26, maxInflightBytes: 1 << 27 };
+
+/** Servers 0 and 2 hold `leader`, server 1 holds `follower`; 0 is elected by 2 and then meets 1. */
+function electWithLogs(leader: number[], follower: number[], config = WIDE): CoreCluster {
+  const term = Math.max(leader.at(-1) ?? 0, follower.at(-1) ?? 0);
+  const disks = [
+    { log: leader, term },
+    { log: follower, term },
+    { log: leader, term },
+  ];
+  const cluster = new CoreCluster(3, { disks, config });
+  cluster.elect(0, [2]);
+  cluster.propose(0, "new");
+  cluster.deliverAll({ with: 2 });
+  cluster.drop();
+  cluster.sent.length = 0;
+  return cluster;
+}
+
+/** Delivers everything between 0 and 1, at heartbeat pace, until the logs are equal; returns the appends it took. */
+function reconcile(cluster: CoreCluster): number {
+  for (let heartbeat = 0; heartbeat < 20; heartbeat++) {
+    cluster.tick(0);
+    cluster.deliverAll();
+    if (cluster.core(0).state.progressOf(1)!.matchIndex === cluster.core(0).state.log.lastIndex) {
+      expect(cluster.logTerms(1).join(" ") === cluster.logTerms(0).join(" ")).toBe(true);
+      return cluster.count({ from: 0, to: 1, type: "appendEntries" });
+    }
+  }
+  throw new Error("the logs do not become equal");
+}
+
+/** `count` terms from `first` on in steps of `step`, each `length` entries long. */
+function runs(count: number, length: number, first = 1, step = 1): number[] {
+  return terms(Array.from({ length: count }, (_, i) => `${first + i * step}x${length}`).join(" "));
+}
 
 describe("figure 7: whatever the followers hold, the leader's log wins", () => {
   const LEADER = "1x3 4x2 5x2 6x3";
@@ -108,5 +144,48 @@ describe("beside a snapshot", () => {
     expect(cluster.logTerms(1)).toEqual([5, 5, 10]);
     expect(cluster.count({ type: "installSnapshot" })).toBe(0);
     expect(cluster.commitIndex(1)).toBe(15);
+  });
+});
+
+describe("100,000 entries that differ, in many shapes", { tags: "slow" }, () => {
+  const COUNT = 100_000;
+
+  test("the follower has a long tail of few terms", () => {
+    const cluster = electWithLogs([...terms("1x10"), 60], [...terms("1x10"), ...runs(5, COUNT / 5, 2)]);
+    expect(reconcile(cluster)).toBeLessThanOrEqual(4);
+  });
+
+  test("the leader has a long tail of many terms, the follower a short one", () => {
+    const cluster = electWithLogs([...terms("1x10"), ...runs(100, COUNT / 100, 3)], terms("1x10 2x10"));
+    expect(reconcile(cluster)).toBeLessThanOrEqual(5);
+  });
+
+  test("terms that alternate cost at most one round trip each", () => {
+    const TERMS = 50;
+    const leader = [1, ...runs(TERMS, COUNT / TERMS, 3, 2)];
+    const follower = [1, ...runs(TERMS, COUNT / TERMS, 2, 2)];
+    expect(reconcile(electWithLogs(leader, follower))).toBeLessThanOrEqual(TERMS + 5);
+    // In small messages too the search itself is no longer.
+    const cluster = electWithLogs(leader.slice(0, 3000), follower.slice(0, 3000), {
+      maxAppendBytes: 100,
+      maxInflightBytes: 100,
+    });
+    cluster.deliver();
+    for (let roundTrips = 0; cluster.core(0).state.progressOf(1)!.matchIndex === 0; roundTrips++) {
+      expect(roundTrips).toBeLessThan(10);
+      if (cluster.mail.length === 0) cluster.tick(0);
+      cluster.deliver({ from: 0 });
+      cluster.deliver({ from: 1 });
+      cluster.drop({ with: 2 });
+    }
+  });
+
+  test("the follower has a long tail of many terms, all later than the leader's entries before them", () => {
+    const cluster = electWithLogs([...terms("1x10"), 200], [...terms("1x10"), ...runs(100, COUNT / 100, 2)]);
+    expect(reconcile(cluster)).toBeLessThanOrEqual(4);
+  });
+
+  test("a follower that has nothing at all", () => {
+    expect(reconcile(electWithLogs(runs(100, COUNT / 100), []))).toBeLessThanOrEqual(4);
   });
 });

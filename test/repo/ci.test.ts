@@ -1,47 +1,50 @@
 import { spawnSync } from "node:child_process";
-import { readdirSync } from "node:fs";
+import { dirname } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
-import { readText, ROOT } from "../harness/documents.js";
+import { ROOT } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
+import { scratch } from "../harness/process/nodes.js";
 
 beforeEach(() => needs("shell"));
 
-describe("the stages", () => {
-  const script = readText(".ci/run");
-  const stages = /^STAGES=\((.*)\)$/m.exec(script)[1].split(" ");
+describe("each kind of step can fail", { tags: "slow" }, () => {
+  function count(line: string): string {
+    const script = `set -uo pipefail; source "$0"; scratch=$PWD passed=0 failed=0; ${line}; echo "$passed/$failed"`;
+    const { stdout } = spawnSync("bash", ["-c", script, `${ROOT}.ci/steps.sh`], { cwd: scratch(), encoding: "utf8" });
+    return stdout.trim().split("\n").at(-1);
+  }
+  const node = `"${dirname(process.execPath)}" ${process.versions.node}`;
 
-  test("all run without an argument, types and lint first", () => {
-    const bodyOf = (name: string) => new RegExp(`^${name}\\(\\) \\{$([^]*?)^\\}$`, "m").exec(script)[1];
-    const body = bodyOf("all_stages").replace("beside simulations", bodyOf("simulations"));
-    const called = [...body.matchAll(/\bstage_(\w+)/g)].map(([, name]) => name);
-    expect(called[0]).toBe("check");
-    expect(called.toSorted()).toEqual(stages.toSorted());
-    const defined = [...(script + readText(".ci/sweeps.sh")).matchAll(/^stage_(\w+)\(\)/gm)].map(([, name]) => name);
-    expect(defined.toSorted()).toEqual(stages.toSorted());
+  test.each([
+    ["an exit code", "exits_with 1 wrong sh -c 'echo wrong; exit 1'", "exits_with 1 wrong echo wrong"],
+    ["a crash with the expected code", "exits_with 0 a echo a", "exits_with 1 wrong sh -c 'echo crash; exit 1'"],
+    ["a page", "writes_page p sh -c 'echo \"</script>\" >p'", "writes_page p true"],
+    ["equal output", "same_output command echo a", "same_output command sh -c 'echo $$'"],
+    ["no output at all", "same_output env echo a", "same_output env true"],
+    ["printed text", "prints /dev/null true", "prints /dev/null echo a"],
+    ["a missing file", "lacks a /dev/null", "lacks a missing"],
+    ["an empty list of programs", "runs_all /dev/null", "runs_all"],
+    ["a Node that is not installed", `with_node ${node} true`, "with_node missing 0.0.1 true"],
+  ])("%s", (_, good, bad) => {
+    expect(count(`step name ${good}`)).toBe("1/0");
+    expect(count(`step name ${bad}`)).toBe("0/1");
   });
 
-  test("check the releases' API and data every day, and the rest of them within four days", () => {
-    const definitions = script.match(/^RELEASE_TURNS=.*|^todays_releases\(\) \{$[^]*?^\}$/gm).join("\n");
-    const days = [0, 1, 2, 3].map((day) => {
-      const program = `DAY=${day}\n${definitions}\ntodays_releases`;
-      return spawnSync("bash", ["-c", program], { cwd: ROOT, encoding: "utf8" }).stdout.match(/[\w-]+\.release\.ts/g);
-    });
-    const all = readdirSync(`${ROOT}test/releases`).filter((file) => file.endsWith(".release.ts"));
-    expect(new Set(days.flat())).toEqual(new Set(all));
-    const daily = all.filter((file) => days.every((files) => files.includes(file)));
-    expect(daily).toEqual(["backup", "data", "options", "programs", "surface"].map((name) => `${name}.release.ts`));
+  test.each([
+    ["echo '  Tests  3 passed (3)'", "3/0"],
+    ["sh -c 'echo \"  Tests  12 failed | 3 passed (15)\"; exit 1'", "3/12"],
+    ["sh -c 'echo \"  Tests  3 passed (3)\"; exit 1'", "3/1"],
+    ["echo '  Tests  3 passed | 1 skipped (4)'", "3/1"],
+    ["true", "0/1"],
+  ])("a test run: %s", (command, counts) => {
+    expect(count(`count_tests name ${command}`)).toBe(counts);
   });
 
-  test("each have a job in the workflow", () => {
-    const [, jobs] = /stage:\s+\[([^\]]*)\]/.exec(readText(".github/workflows/ci.yml"));
-    expect(jobs.match(/\w+/g)).toEqual(stages);
-  });
-
-  test("are listed if the argument names none", () => {
-    const { status, stderr } = spawnSync("bash", [".ci/run", "test package"], { cwd: ROOT, encoding: "utf8" });
-    expect(status).toBe(2);
-    expect(stderr).toContain(stages.join(" "));
+  test("a step in the background, or one that ends its shell", () => {
+    expect(count("beside step name false; await_beside")).toBe("0/1");
+    expect(count("beside exit 0; await_beside")).toBe("0/1");
+    expect(count("beside step one false; beside step other true; await_beside; await_beside")).toBe("1/1");
   });
 });

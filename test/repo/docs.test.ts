@@ -78,13 +78,7 @@ describe("the pages on testing, and docs/reference/sweep.md", () => {
     const used = [...page.matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name as string);
     expect(used.length).toBeGreaterThan(3);
     expect(used.filter((name) => !(name in manifest.scripts))).toEqual([]);
-    const sources = [
-      "properties/property.ts",
-      "harness/core/schedule.ts",
-      "storage/power-loss.shared.ts",
-      "harness/runner/selection.ts",
-      "../.ci/run",
-    ]
+    const sources = ["properties/property.ts", "harness/core/schedule.ts", "harness/runner/depth.ts", "../.ci/run"]
       .concat("harness/process/crash-story.ts", "harness/runner/settings.ts", "raft/transcripts/transcripts.test.ts")
       .map((file) => readText(`test/${file}`))
       .join("");
@@ -128,15 +122,4 @@ test("every link of a published page leads to a file that its reader has, and to
   });
   expect(pages.length).toBeGreaterThan(20);
   expect(dead).toEqual([]);
-});
-
-test(".github/SECURITY.md promises exactly what the tests in test/security are named after", () => {
-  const section = /## What is promised\n(.*?)\n## /s.exec(readText(".github/SECURITY.md"))?.[1] as string;
-  const promises = [...section.matchAll(/^- (.+)\.$/gm)].map(([, promise]) => promise?.toLowerCase());
-  const files = readdirSync(`${ROOT}test/security`).filter((file) => file.endsWith(".test.ts"));
-  const sources = files.map((file) => readText(`test/security/${file}`)).join("\n");
-  const titles = [...sources.matchAll(/^(?:test|describe)\(\s*"(.+?)",/gm)].map(([, title]) => title?.toLowerCase());
-  expect(promises.length).toBeGreaterThan(20);
-  // A promise may have tests in two tiers.
-  expect(promises.sort()).toEqual([...new Set(titles)].sort());
 });

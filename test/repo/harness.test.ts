@@ -154,10 +154,10 @@ describe("lab harness: settings", () => {
   });
 
   test("a failure names the command that runs it again", () => {
-    expect(replayCommand("test/2b.quick.test.ts", "RPC byte count (2B)", 17, "virtual")).toBe(
-      String.raw`LAB_SEED=17 npx vitest run test/2b.quick.test.ts -t "^RPC byte count \(2B\)$"`,
+    expect(replayCommand("test/2b.test.ts", "RPC byte count (2B)", 17, "virtual")).toBe(
+      String.raw`LAB_SEED=17 npx vitest run test/2b.test.ts -t "^RPC byte count \(2B\)$"`,
     );
-    expect(replayCommand("test/2a.quick.test.ts", "initial election (2A)", 1, "real")).toMatch(
+    expect(replayCommand("test/2a.test.ts", "initial election (2A)", 1, "real")).toMatch(
       /^LAB_TIME=real LAB_SEED=1 npx /,
     );
   });

@@ -12,7 +12,7 @@ import { simulate } from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { listener, withNodes } from "../harness/sim/node-story.js";
 import { socketsOf } from "../../sim/net/sockets.js";
-import { aliasChainOf, checker, ENTRY_POINTS, exportsOf, isValue, program } from "./api.shared.js";
+import { aliasChainOf, checker, ENTRY_POINTS, exportsOf, isValue, program } from "./entry-points.js";
 import { walk } from "./tidy/tree.js";
 
 /** kvraft reads the internal members of these types only on objects that it has made itself. */

@@ -3,7 +3,7 @@
 
 import ts from "@typescript/typescript6";
 
-import { aliasChainOf, checker, ENTRY_POINTS, exportsOf } from "./api.shared.js";
+import { aliasChainOf, checker, ENTRY_POINTS, exportsOf } from "./entry-points.js";
 
 function isPublic(node: ts.Declaration): boolean {
   const name = ts.getNameOfDeclaration(node);

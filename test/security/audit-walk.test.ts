@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // Walks the method tables of both ports. A call that is denied to a user with all keys is an operator action, and must have an audit line.
 
 import { expect, test } from "vitest";
@@ -13,10 +15,10 @@ import { EtcdClient } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
 import { Authority } from "../transport/certificates.js";
-import { auditTrail } from "./audit.shared.js";
+import { auditTrail } from "./audit-trail.js";
 import { nativeCommands, nativeQueries, shardCalls } from "./costly-inputs.js";
-import { closed, scene } from "./etcd.shared.js";
-import { routesOf } from "./method-walk.shared.js";
+import { closed, scene } from "./etcd-scene.js";
+import { routesOf } from "./walk.js";
 
 const ALL_KEYS = { read: [""], write: [""] };
 const NO_DENIAL = expect.stringMatching(/^(?!denied)/) as string;

@@ -6,8 +6,8 @@ import type { Memory } from "../../transport/index.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
 import { stallFreeRuntime } from "../harness/process/stalls.js";
 import { mostWorkPerTurn } from "../harness/turns.js";
-import { SECRET } from "./etcd.shared.js";
-import { CLUSTER_ID, Walk } from "./method-walk.shared.js";
+import { SECRET } from "./etcd-scene.js";
+import { CLUSTER_ID, Walk } from "./walk.js";
 
 /** Walks a node in this process, and checks its counted bytes and work after each flood. */
 export async function countedWalk({ isSharded = false, names = /./ }): Promise<void> {

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { Connection } from "../../etcd/wire/connection.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { EtcdNodes } from "../harness/process/etcd-nodes.js";
-import { closed, scene, SECRET } from "./etcd.shared.js";
+import { closed, scene, SECRET } from "./etcd-scene.js";
 
 test("beyond loopback, the etcd port's metrics need a login or exposeMetrics", async () => {
   const { client, web } = await scene();

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { Internal } from "../../runtime/index.js";
@@ -6,8 +8,8 @@ import { makeRaft } from "../../raft/index.js";
 import type { KvClient } from "../../server/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
-import { deletes, fill, withServer } from "../kvraft/paused-entries.shared.js";
-import { DENIED, scene } from "./etcd.shared.js";
+import { deletes, fill, withServer } from "../kvraft/pausing-server.js";
+import { DENIED, scene } from "./etcd-scene.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
 
 const CENTURY_MS = 95 * 365 * 86_400_000;

@@ -1,12 +1,16 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import type { KvClient } from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/versions.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { SigningKeys } from "../../transport/signing-keys.js";
-import { CLUSTER_VERSION } from "../../service/versions.js";
+import { kvraft } from "../harness/process/command-line.js";
 import { nodeStory, withNodes } from "../harness/sim/node-story.js";
 import { Pool } from "../harness/sim/pool.js";
 import { folderAt, shardedStory } from "../harness/sim/sharded-nodes.js";
+import { SECRET, start } from "./secured-cluster.js";
 
 const SECOND = "the second secret of the nodes";
 const THIRD = "the third secret of the nodes";
@@ -290,4 +294,14 @@ describe("The log tells an operator what a change of credentials did", () => {
       cluster.node(1).reload({ secret: THIRD, previousSecret: SECOND });
       expect(lockedOut(lines)).toEqual([["web"]]);
     }));
+});
+
+test("user add warns if a new secret ends an overlap early", async () => {
+  const [nodes, owner] = await start({});
+  await owner.users.set("web", { read: [""] });
+  await expect.poll(async () => (await owner.users.read(5000)).remembersRemoved, { timeout: 10_000 }).toBe(true);
+  const environment = { KVRAFT_NODES: `127.0.0.1:${nodes.addresses[0]!.port}`, KVRAFT_SECRET: SECRET };
+  const renew = () => kvraft(["user", "add", "web", "--new-secret", "--overlap", "1h"], environment);
+  expect(await renew()).toMatchObject({ code: 0, err: expect.not.stringContaining("oldest secret") });
+  expect(await renew()).toMatchObject({ code: 0, err: expect.stringContaining("the oldest secret of web has ended") });
 });

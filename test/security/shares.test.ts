@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import type { Call } from "../../etcd/rpc.js";
@@ -11,7 +13,7 @@ import { Memory, RateLimitedLogger } from "../../transport/index.js";
 import { callOf } from "../harness/sim/etcd-story.js";
 import { budgetOf, header, serve, until } from "../etcd/wire/stubs.js";
 import { LogBook, serverOf, World } from "../transport/world.js";
-import { LIMIT, scene, SECRET } from "./etcd.shared.js";
+import { LIMIT, scene, SECRET } from "./etcd-scene.js";
 
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 

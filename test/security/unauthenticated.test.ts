@@ -1,13 +1,18 @@
-import { connect } from "node:net";
+// @module-tag slow
+
+import { execFileSync } from "node:child_process";
+import { connect, type Socket } from "node:net";
 
 import { describe, expect, test } from "vitest";
 
 import { encode } from "../../runtime/index.js";
-import type { NodeAddress } from "../../server/index.js";
+import { connect as connectNodes, type NodeAddress } from "../../server/index.js";
 import { simulate, socketsOf } from "../../sim/index.js";
 import { FrameKind } from "../../transport/frames.js";
-import { RateLimitedLogger, type Logger } from "../../transport/index.js";
-import { TestNodes } from "../harness/process/nodes.js";
+import { type Logger, RateLimitedLogger } from "../../transport/index.js";
+import { needs } from "../harness/platform.js";
+import { addresses, scratch, TestNodes } from "../harness/process/nodes.js";
+import { Program } from "../harness/process/processes.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { LogBook, speak, until, World } from "../transport/world.js";
 
@@ -34,6 +39,43 @@ describe("unauthenticated peers cannot lock clients out", () => {
       },
       { nodes: 1 },
     ));
+
+  test("a client with the secret connects while 1,300 idle sockets are open", async () => {
+    await using world = new World();
+    const server = await world.listen({ secret: SECRET });
+    using crowd = new Crowd(server.address.port, 1300);
+    await until(() => crowd.closed > 500, "the crowd has filled all places");
+    for (let i = 0; i < 3; i++) {
+      const client = world.connect(server.address.port, { secret: SECRET });
+      await client.ready({ timeoutMs: 10_000 });
+      expect(await client.call("Test.Echo", i)).toEqual({ args: i });
+    }
+    const node = world.connect(server.address.port, { secret: SECRET, as: { nodeId: "n2" } });
+    await node.ready({ timeoutMs: 10_000 });
+  });
+
+  test("restarted nodes connect too, even if the unauthenticated peers reconnect at once", () =>
+    withNodes(async (cluster) => {
+      await cluster.startAll();
+      const { clock } = cluster.runtime;
+      const outsiders = socketsOf(cluster.cluster.client(1000));
+      const hold = (host: string, port: number): void => {
+        const socket = outsiders.connect({ host, port });
+        socket.once("error", () => {});
+        socket.once("close", () => void clock.setTimeout(() => hold(host, port), 20));
+      };
+      for (const { host, port } of cluster.addresses) for (let i = 0; i < 300; i++) hold(host, port);
+      await clock.sleep(100);
+      const begun = clock.now();
+      await cluster.connect().clerk.put("k", "v");
+      expect(clock.now() - begun).toBeLessThan(500);
+      const away = 1 + ((await cluster.leader()).id % 3);
+      cluster.crash(away);
+      const restarted = clock.now();
+      const node = await cluster.start(away);
+      await cluster.until(() => node.leaderOf("kv") !== null);
+      expect(clock.now() - restarted).toBeLessThan(1500);
+    }));
 });
 
 test("HTTP connections cannot use up the open files of a node", async () => {
@@ -78,4 +120,70 @@ describe("unauthenticated peers cannot fill a disk with log lines", () => {
       expect(log.lines.filter((line) => line.includes("990 more times"))).toHaveLength(3);
       expect(log.lines.filter((line) => line.includes("something else"))).toHaveLength(3);
     }));
+});
+
+/** Idle sockets that send nothing, and reconnect whenever they are closed. */
+class Crowd implements Disposable {
+  closed = 0;
+  readonly #port: number;
+  readonly #sockets = new Set<Socket>();
+  #isOver = false;
+
+  constructor(port: number, count: number, redials = true) {
+    this.#port = port;
+    this.#isOver = !redials;
+    for (let i = 0; i < count; i++) this.#dial();
+  }
+
+  #dial(): void {
+    const socket = connect(this.#port, "127.0.0.1");
+    this.#sockets.add(socket);
+    socket.on("error", () => {});
+    socket.on("close", () => {
+      this.#sockets.delete(socket);
+      this.closed++;
+      if (!this.#isOver) setTimeout(() => this.#isOver || this.#dial(), 200).unref();
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#isOver = true;
+    for (const socket of this.#sockets) socket.destroy();
+  }
+}
+
+test("a node that runs out of open files waits and loses nothing", async () => {
+  const [at] = (await addresses(1)) as [NodeAddress];
+  const settings = [
+    "--nodes",
+    `1=${at.host}:${at.port}`,
+    "--myid",
+    "1",
+    "--data-dir",
+    scratch(),
+    "--max-raft-state",
+    "1000",
+  ];
+  needs("linux");
+  const program = new Program(["serve", ...settings]);
+  await program.said("the node has started");
+  // A node keeps its connections below the limit that it found at its start, so the limit must fall later.
+  execFileSync("prlimit", [`--pid=${program.process.pid}`, "--nofile=140"]);
+  await using client = connectNodes({ nodes: [at] });
+  await client.clerk.put("k0", "v", { timeoutMs: 20_000 });
+  // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may arrive later.
+  const crowd = new Crowd(at.port, 300, false);
+  await until(() => crowd.closed > 300 - 140, "the crowd has taken all files");
+  // The log has exceeded its limit, and the snapshot that compacts it needs a new file.
+  for (let i = 0; i < 20; i++) await client.clerk.put(`k${i}`, "v".repeat(500), { timeoutMs: 10_000 });
+  expect(program.errors).not.toContain("took a snapshot");
+  crowd[Symbol.dispose]();
+  const begun = performance.now();
+  for (let i = 0; !program.errors.includes("took a snapshot") && performance.now() - begun < 10_000; i++) {
+    await client.clerk.put("later", `${i}`.repeat(100), { timeoutMs: 10_000 });
+  }
+  expect(program.errors).toContain("took a snapshot");
+  expect(await client.clerk.get("k19")).toBe("v".repeat(500));
+  expect(program.process.exitCode).toBeNull();
+  expect(program.errors).not.toContain("DISK_FAILED");
 });

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { auditingAtAnyLevel } from "../../server/audit/any-level.js";
@@ -6,7 +8,7 @@ import { silentLogger } from "../../transport/index.js";
 import { withNodes } from "../harness/sim/node-story.js";
 import { connectThrough } from "../harness/sim/one-address.js";
 import { shardedStory } from "../harness/sim/sharded-nodes.js";
-import { auditTrail } from "../security/audit.shared.js";
+import { auditTrail } from "../security/audit-trail.js";
 
 const LOGIN = "log in on the native port";
 const withoutLogins = (lines: string[]): string[] => lines.filter((line) => line !== LOGIN);

@@ -3,7 +3,11 @@ import { join } from "node:path";
 
 import { beforeEach, describe, expect, test } from "vitest";
 
-import { startNode } from "../../server/index.js";
+import { RELEASE } from "../../server/config/release.js";
+import { type NodeAnswer, startNode } from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/internal.js";
+import type { LoadFigures } from "../../tools/cli/cluster/load.js";
+import { UNCREATABLE } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/process/nodes.js";
 import { Authority } from "../transport/certificates.js";
@@ -76,6 +80,109 @@ describe("commands against a cluster", () => {
     });
     expect(await kvraft(["transfer", "9"], environment)).toMatchObject({ code: 2 });
     expect(await kvraft(["snapshot", "9"], environment)).toMatchObject({ code: 2 });
+  });
+
+  test("bench", { tags: "slow" }, async () => {
+    const args = ["bench", "--clients", "3", "--seconds", "1", "--keys", "20", "--value-bytes", "10"];
+    const { code, out, err } = await kvraft([...args, "--mix", "put", "--json"], environment);
+    expect({ code, err }).toEqual({ code: 0, err: "" });
+    const figures = JSON.parse(out) as LoadFigures;
+    expect(figures).toMatchObject({ mix: "put", clients: 3, seconds: 1, keys: 20, valueBytes: 10 });
+    expect(figures.operations).toBeGreaterThan(0);
+    expect(figures.perSecond).toBe(figures.operations);
+    expect(figures.p50Ms).toBeLessThanOrEqual(figures.p99Ms);
+    expect(figures.p99Ms).toBeLessThanOrEqual(figures.maxMs);
+
+    expect(await kvraft(args, environment)).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(
+        /^mixed, 3 clients: \d+ operations in 1 s, \d+\/s; p50 .* ms, p99 .* ms, max .* ms\n$/,
+      ),
+      err: "writing 20 keys, warming up, then measuring for 1 s ...\n",
+    });
+    expect(await kvraft(["get", "bench000"], environment)).toMatchObject({ code: 1, err: 'no key "bench000"\n' });
+  });
+
+  test("list, txn, put --ttl, del --prefix", { tags: "slow" }, async () => {
+    const buy = [
+      "txn",
+      "if value a/1 = x",
+      "then put a/1 y",
+      'put a/2 "two words"',
+      "get a/1",
+      "else",
+      "get a/1",
+      "get no",
+    ];
+    const story: [args: string[], code: number, out: string, err?: string][] = [
+      [["list"], 1, "", 'no key begins with ""\n'],
+      [["put", "a/1", "x"], 0, "ok\n"],
+      [buy, 0, "ok, revision 2\na/1  y\n"],
+      [buy, 1, "no: a comparison does not hold at revision 2\na/1  y\nno   (absent)\n"],
+      [["put", "b", "l1\nl2", "--ttl", "60000"], 0, "ok\n"],
+      [["ls"], 0, "a/1  y\na/2  two words\nb    l1\\nl2\n"],
+      [["list", "a/", "--keys-only"], 0, "a/1\na/2\n"],
+      [
+        ["list", "a/", "--limit", "1", "--json"],
+        0,
+        '{"revision":3,"entries":[{"key":"a/1","value":"y","version":2,"created":1,"modified":2}],"more":true}\n',
+      ],
+      [["txn", "if missing a/1", "else delete-range a/", "--json"], 1, '{"ok":false,"revision":4,"results":[2]}\n'],
+      [["del", "a/", "--prefix"], 1, "", 'no key begins with "a/"\n'],
+      [["del", "b", "--prefix"], 0, "deleted 1 key\n"],
+      [["put", "gone", "x", "--ttl", "1ms"], 0, "ok\n"],
+    ];
+    for (const [args, code, out, err = ""] of story) {
+      expect(await kvraft(args, environment), args.join(" ")).toEqual({ code, out, err });
+    }
+    await expect.poll(() => kvraft(["get", "gone"], environment)).toMatchObject({ code: 1 });
+    const input = Buffer.from("if\n  version b > 0\nthen\nput b 1\n\nelse\nappend c é\n");
+    expect(await kvraft(["txn"], environment, { input })).toMatchObject({ code: 1 });
+    expect(await kvraft(["list"], environment, { isTerminal: false })).toMatchObject({ out: "c\té\n" });
+  });
+
+  test("status, transfer, snapshot, inspect", { tags: "slow" }, async () => {
+    expect(await kvraft(["put", "k", "v", "--ttl", String(365 * 86_400_000)], environment)).toMatchObject({ code: 0 });
+    const leader = await nodes.leader();
+    const target = 1 + (leader.id % 3);
+    expect(await kvraft(["transfer", String(target)], environment)).toEqual({
+      code: 0,
+      out: `node ${target} leads\n`,
+      err: "",
+    });
+    const taken = await kvraft(["snapshot", String(target), "--json"], environment);
+    expect(taken).toMatchObject({ code: 0, err: "" });
+    expect(JSON.parse(taken.out)).toEqual([{ node: target, index: expect.any(Number) as number }]);
+
+    await nodes.leader("other");
+    const status = await kvraft(["status"], environment);
+    expect(status).toMatchObject({ code: 0, err: "" });
+    expect(status.out.split("\n")[0]).toMatch(
+      /^node +address +engine +group +role +term +leader +commit +applied +log +snapshot +disk +queue +release +version +keys +full +free disk +history$/,
+    );
+    expect(status.out.match(/^\d/gm)).toHaveLength(6);
+    expect(status.out).toMatch(/ kv +leader /);
+    expect(status.out).toMatch(new RegExp(` ${RELEASE} +${CLUSTER_VERSION} `, "m"));
+    const canStop = (id: number, ...flags: string[]) =>
+      kvraft(["status", "--can-stop", String(id), ...flags], environment);
+    expect(await canStop(target)).toMatchObject({ code: 0, out: expect.stringContaining("can be stopped") });
+    expect(await canStop(9)).toMatchObject({ code: 2, err: expect.stringContaining("there is no node 9") });
+    await nodes.stop(target);
+    await nodes.leader();
+    const refused = await canStop(leader.id, "--json", "--timeout", "300");
+    expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
+    const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
+    expect(without.code).toBe(1);
+    const answers = JSON.parse(without.out) as NodeAnswer[];
+    expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
+    expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
+
+    const inspected = await kvraft(["inspect", nodes.dataDir]);
+    expect(inspected).toMatchObject({ code: 0, err: "" });
+    // Each of the three nodes has two key/value groups and the system group.
+    expect(inspected.out.match(/^data directory/gm)).toHaveLength(9);
+    expect(inspected.out).toMatch(/snapshot-\d+\.data +up to entry/);
+    expect(JSON.parse((await kvraft(["inspect", join(nodes.dataDir, "node-1", "kv"), "--json"])).out)).toHaveLength(1);
   });
 });
 
@@ -173,5 +280,63 @@ describe("errors", () => {
       code: 2,
       err: expect.stringMatching(/did you mean myid\?/) as string,
     });
+  });
+
+  test("without a majority, the error says that the write may have been applied", { tags: "slow" }, async () => {
+    const nodes = await TestNodes.prepare(3);
+    await nodes.start(1);
+    const failed = await kvraft(["put", "k", "v", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
+    expect(failed).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/put did not finish within 200 ms/) as string,
+    });
+    const bench = await kvraft(["bench", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
+    expect(bench).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/put did not finish within 200 ms/) as string,
+    });
+  });
+
+  test.each([
+    [["serve"], 2, /nodes is missing/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "2"], 2, /myid must be the id of one of the nodes \(1\)/],
+    [["serve", "--config", "/no/such/file"], 2, /cannot be read/],
+    [["serve", "--nodes", "0.0.0.0:0", "--myid", "1", "--enable-data-persistence", "no"], 2, /without authentication/],
+    [["inspect", "/no/such/dir"], 2, /cannot be read/],
+    [["inspect", "bench"], 2, /hold no node data/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "LICENSE"], 2, /dataDir: .* cannot be used/],
+    [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
+    // Not even root can create a directory there.
+    [["cluster", "--data-dir", UNCREATABLE], 2, /\/proc\/kvraft cannot be created/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", UNCREATABLE], 2, /dataDir: .* cannot be used/],
+    [["get"], 2, /missing required argument 'key'/],
+    [["cluster", "--size", "0"], 2, /--size must be an integer from 1 to 9, not 0/],
+    [["cluster", "--engine", "zab"], 2, /--engine must be one of "raft", "paxos", not "zab"/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--engine", "zab"], 2, /engine must be one of "raft", "paxos"/],
+    [["bench", "--mix", "scan"], 2, /--mix must be one of "put", "get", "mixed"/],
+    [["bench", "--clients", "0"], 2, /--clients must be an integer from 1 to/],
+    [["put", "k"], 2, /no value was given; pass one as an argument, or --file <path>, or "-"/],
+    [["put", "k", "v", "--file", "LICENSE"], 2, /both given/],
+    [["put", "k", "--file", "/no/such/file"], 2, /--file \/no\/such\/file cannot be read \(ENOENT\)/],
+    [["append", "k", "--file", process.execPath], 2, /is not UTF-8 text, and only text can be appended/],
+    [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
+    [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer number of milliseconds from 1/],
+    [["txn", "if value a = 1"], 2, /the transaction has no operations/],
+    [["txn", "puts a b"], 2, /puts a b: unknown keyword "puts"; did you mean put\?/],
+    [["txn", "if missing a", "put a 1"], 2, /put a 1: this is not a comparison; write "then" before it/],
+    [["txn", "put a b c"], 2, /put a b c: write put KEY TEXT; put a string with spaces in double quotes/],
+    [["txn", "if value a < 1", "then get a"], 2, /write value KEY = TEXT/],
+    [["txn", "if version a = x", "then get a"], 2, /write version KEY = NUMBER/],
+    [["txn", 'put a "\\x"'], 2, /is not a valid JSON string/],
+    [["lock", "x", "ls", "-l"], 2, /unknown option '-l'/],
+    [["frobnicate"], 2, /^error: unknown command 'frobnicate'\n\(run with --help for usage\)\n$/],
+    [["gte", "k"], 2, /\(did you mean get\?\)/],
+    [["stat"], 2, /\(did you mean status\?\)/],
+    // No known name is similar enough to suggest.
+    [["scan"], 2, /'scan'\n\(run with --help/],
+    [["start"], 2, /'start'\n\(run with --help/],
+    [["unset", "k"], 2, /'unset'\n\(run with --help/],
+  ])("%j", { tags: "slow" }, async (args, code, message) => {
+    expect(await kvraft(args)).toMatchObject({ code, err: expect.stringMatching(message) as string });
   });
 });

@@ -1,5 +1,8 @@
+import { spawnSync } from "node:child_process";
+
 import { expect, test } from "vitest";
 
+import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 
 test("zsh and fish get every command too", async () => {
@@ -12,4 +15,27 @@ test("zsh and fish get every command too", async () => {
     code: 2,
     err: "kvraft: there is no completion for tcsh; known are bash, zsh, fish [INVALID_ARGUMENT]\n",
   });
+});
+
+/** Returns the completions that bash offers for the last of these words. */
+async function offered(...words: string[]): Promise<string[]> {
+  const { out } = await kvraft(["completion", "bash"]);
+  const quoted = ["kvraft", ...words].map((word) => `'${word}'`).join(" ");
+  const ask = `COMP_WORDS=(${quoted}); COMP_CWORD=${words.length}; _kvraft; printf '%s\\n' "\${COMPREPLY[@]}"`;
+  const { stdout, stderr } = spawnSync("bash", ["-c", `${out}\n${ask}`], { encoding: "utf8" });
+  expect(stderr).toBe("");
+  return stdout.split("\n").filter((line) => line !== "");
+}
+
+test("bash completes commands, flags and the words that a flag takes", { tags: "slow" }, async () => {
+  needs("shell");
+  expect(await offered("s")).toEqual(["sweep", "serve", "set", "status", "snapshot", "shards"]);
+  expect(await offered("shards", "")).toEqual(["status", "init", "join", "leave", "move", "where"]);
+  expect(await offered("cluster", "--s")).toEqual(["--size", "--shard-groups"]);
+  expect(await offered("rm", "--time")).toEqual(["--timeout"]);
+  expect(await offered("cluster", "--engine", "")).toEqual(["raft", "paxos"]);
+  expect(await offered("completion", "z")).toEqual(["zsh"]);
+  expect(await offered("--json", "--timeout", "5s", "ge")).toEqual(["get"]);
+  expect(await offered("--json", "put", "--he")).toEqual(["--hex"]);
+  expect(await offered("put", "")).toEqual([]);
 });

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../server/config/settings.js";

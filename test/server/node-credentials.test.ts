@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -9,7 +11,7 @@ import { clientKeyring } from "../../server/config/credential-files.js";
 import type { NodeConfig } from "../../server/index.js";
 import { NodeCredentials } from "../../server/users/node-credentials.js";
 import { configErrorOf, scratch, TestNodes } from "../harness/process/nodes.js";
-import { PemFiles, recorder } from "../security/certificates.shared.js";
+import { PemFiles, recorder } from "../security/pem-files.js";
 import { Authority, type Issued } from "../transport/certificates.js";
 
 const SECRET = "a secret that is long enough";

@@ -1,12 +1,52 @@
+import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
 import { engines } from "../../server/group/engines.js";
-import { backupFromDirectory, restore, startNode } from "../../server/index.js";
+import { backupFromDirectory, type KvNode, PaxosClient, PaxosNode, restore, startNode } from "../../server/index.js";
 import { openStorage } from "../../storage/index.js";
-import { scratch } from "../harness/process/nodes.js";
-import { copyOf, IDS, Sum } from "./old-data.shared.js";
+import { ROOT } from "../harness/documents.js";
+import { freePorts, scratch } from "../harness/process/nodes.js";
+
+// test/fixtures/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine on each
+// engine, and groups with callbacks. All have a snapshot followed by a log, several terms, and open sessions.
+
+const OLD = `${ROOT}test/fixtures/0.1`;
+const IDS = [3, 5, 9];
+
+/** A copy of the old directory, and addresses for its nodes. */
+async function copyOf(name: string) {
+  const dataDir = scratch();
+  cpSync(join(OLD, name), dataDir, { recursive: true });
+  const ports = await freePorts(IDS.length);
+  const nodes = IDS.map((id, i) => ({ id, host: "127.0.0.1", port: ports[i] as number }));
+  const expected: unknown = JSON.parse(readFileSync(join(OLD, `${name}.json`), "utf8"));
+  return { dataDir, nodes, expected, common: { clusterId: "old", timeout: 300, learningInterval: 50 } };
+}
+
+/** Counts and adds up numbers. */
+class Sum {
+  #count = 0;
+  #total = 0;
+
+  apply(value: number): readonly number[] {
+    this.#total += value;
+    return [++this.#count, this.#total];
+  }
+
+  query(): number {
+    return this.#total;
+  }
+
+  snapshot(): Uint8Array[] {
+    return [Buffer.from(JSON.stringify([this.#count, this.#total]))];
+  }
+
+  restore([state]: Iterable<Uint8Array>): void {
+    [this.#count, this.#total] = JSON.parse(Buffer.from(state!).toString()) as [number, number];
+  }
+}
 
 test.each([
   ["raft", "paxos"],
@@ -40,3 +80,91 @@ test("the upgrade names servers by id: ballots keep their order and proposers, a
   const [, vote] = (await convert("raft")).head as [number, number];
   expect(IDS).toContain(vote);
 });
+
+test("groups with callbacks that 0.1 wrote are called for the same items", { tags: "slow" }, async () => {
+  const { dataDir, nodes, expected, common } = await copyOf("groups");
+  const { clusterId, ...settings } = common;
+  const bare: string[] = [];
+  let items: string[] = [];
+  const keeping = {
+    apply: (bytes: Uint8Array) => items.push(Buffer.from(bytes).toString()),
+    snapshot: () => Buffer.from(JSON.stringify(items)),
+    restore: (bytes: Uint8Array) => void (items = JSON.parse(Buffer.from(bytes).toString()) as string[]),
+  };
+  const running = IDS.map((myid, i) => {
+    const groups = i === 0 ? { 1: (bytes: Uint8Array) => bare.push(Buffer.from(bytes).toString()), 2: keeping } : {};
+    const others = { 1: () => 0, 2: { apply: () => 0, snapshot: () => new Uint8Array(0), restore: () => {} } };
+    return new PaxosNode({ ...settings, nodes, myid, dataDir }, { clusterId, groups: { ...others, ...groups } });
+  });
+  const client = new PaxosClient({ nodes, clusterId });
+  onTestFinished(async () => {
+    await client.close();
+    await Promise.all(running.map((node) => node.close()));
+  });
+  await Promise.all(running.map((node) => node.start()));
+  await Promise.all([client.submit("new", 1), client.submit("new", 2)]);
+  const { 1: one, 2: two } = expected as Record<string, string[]>;
+  await expect
+    .poll(() => [bare, items])
+    .toEqual([
+      [...(one as string[]), "new"],
+      [...(two as string[]), "new"],
+    ]);
+});
+
+test.each([1, 2])(
+  "only one of two transactions takes a key of 0.1, in cluster version %i",
+  { tags: "slow" },
+  async (maxClusterVersion) => {
+    const { dataDir, nodes, common } = await copyOf("raft");
+    const running = await Promise.all(
+      IDS.map((myid) => startNode({ ...common, nodes, myid, dataDir, maxClusterVersion })),
+    );
+    onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
+    const [node] = running as [KvNode];
+    await expect
+      .poll(() => running.map((each) => each.status().clusterVersion), { timeout: 20_000 })
+      .toEqual(IDS.map(() => maxClusterVersion));
+    const [voucher, other] = (await node.clerk.list("")).entries.filter(({ key }) => key !== "");
+    let readers = 0;
+    const take = (): Promise<boolean> =>
+      node.clerk.transaction(async (tx) => {
+        const found = await tx.entry(voucher!.key);
+        readers++;
+        await expect.poll(() => readers, { timeout: 20_000 }).toBeGreaterThan(1);
+        tx.delete(voucher!.key);
+        return found !== null;
+      });
+    expect((await Promise.all([take(), take()])).filter(Boolean)).toHaveLength(1);
+    if (maxClusterVersion === 1) return;
+    const { key, created, modified } = other!;
+    expect([created, modified]).toEqual([1, 1]);
+    const holds = async (field: "created" | "modified", revision: number): Promise<boolean> =>
+      (await node.clerk.compare([[key, field, "=", revision]], [])).ok;
+    expect(await Promise.all([holds("created", 0), holds("modified", 0), holds("modified", 1)])).toEqual([
+      false,
+      false,
+      true,
+    ]);
+    await node.clerk.put(key, "new");
+    expect(await Promise.all([holds("created", 1), holds("modified", 1)])).toEqual([true, false]);
+  },
+);
+
+test.each(["raft", "paxos"] as const)(
+  "a cluster that 0.1 wrote on %s serves what it held",
+  { tags: "slow" },
+  async (engine) => {
+    const { dataDir, nodes, expected, common } = await copyOf(engine);
+    const running: KvNode[] = await Promise.all(
+      IDS.map((myid) => startNode({ ...common, engine, nodes, myid, dataDir, stateMachines: { sum: new Sum() } })),
+    );
+    onTestFinished(async () => void (await Promise.all(running.map((node) => node.close()))));
+    const [node] = running as [KvNode];
+    const found = Object.entries(expected as object).map(async ([key]) => [key, await node.clerk.read(key)]);
+    expect(Object.fromEntries((await Promise.all(found)) as [string, unknown][])).toEqual(expected);
+    await node.clerk.append("text", "third life;");
+    expect(await node.clerk.get("text")).toContain("second life;third life;");
+    expect(await node.rsm("sum").submit(1000)).toEqual([7, 1115]);
+  },
+);

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // `kvraft usage`, `locks` and `leases`, for an operator and for a user, on a plain and a sharded store.
 import { hostname } from "node:os";
 
@@ -6,7 +8,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../server/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { auditTrail } from "../security/audit.shared.js";
+import { auditTrail } from "../security/audit-trail.js";
 
 const SECRET = "the secret of the nodes in this test";
 

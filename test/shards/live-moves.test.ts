@@ -5,7 +5,7 @@ import { joinGroups, leaveGroups, shardOf, type MoveEvent } from "../../shards/i
 import { InstallAt, ShardKind } from "../../shards/internal.js";
 import { Export } from "../../shards/server/transfer.js";
 import { SHARDS, shardStory, type ShardScene, type Tap } from "../harness/sim/shard-story.js";
-import { fill, inParts, latch } from "./mover.shared.js";
+import { fill, inParts, latch } from "./moves.js";
 
 const SHARD = shardOf("acme", SHARDS);
 const PART_BYTES = 500;

@@ -1,10 +1,20 @@
 import { describe, expect, test } from "vitest";
 
-import { makeClerk, startKVServer, type KVServer } from "../../kvraft/index.js";
-import { checkLinearizable, HistoryRecorder, parseHistory, toJsonLines } from "../../sim/index.js";
-import type { HistoryEvent, HistoryFunction, HistoryValue, Reason } from "../../sim/index.js";
+import { type KVServer, makeClerk, startKVServer } from "../../kvraft/index.js";
+import { SeededRandom } from "../../runtime/index.js";
+import {
+  checkLinearizable,
+  type HistoryEvent,
+  type HistoryFunction,
+  HistoryRecorder,
+  type HistoryValue,
+  parseHistory,
+  type Reason,
+  toJsonLines,
+} from "../../sim/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { forSeeds } from "../harness/sim/seeds.js";
+import { explainsRevisions, revisedHistory, spoilRevisions } from "./revision-data.js";
 
 /** An operation: what it asks, what it heard, and when. Without a revision it never had an answer. */
 interface Told {
@@ -270,6 +280,24 @@ describe("checker: histories with revisions", () => {
     );
     const near = tell([{ f: "others", key: "locks/" }, get("1", 1, "locks/a")]);
     expect(() => checkLinearizable(near)).toThrow("about keys that others write");
+  });
+
+  test("agrees with the real store on small histories, of which some are wrong", { tags: "slow" }, () => {
+    const count = { good: 0, bad: 0 };
+    for (let seed = 0; seed < 1500; seed++) {
+      const random = new SeededRandom(seed);
+      const size = { operations: random.int(3, 7), clients: random.int(1, 4), keys: 2 };
+      const shape = { ...size, unknown: seed % 2 === 0 ? 0.3 : 0, expiry: 0.1, values: ["a", "b"] };
+      const real = revisedHistory(random, shape);
+      const history = seed % 3 === 0 ? real : spoilRevisions(random, real);
+      const result = checkLinearizable(history);
+      const details = `seed ${seed}\n${toJsonLines(history)}\n${result.explanation}`;
+      const isGood = explainsRevisions(history);
+      expect(result.verdict, details).toBe(isGood ? "linearizable" : "not-linearizable");
+      count[isGood ? "good" : "bad"]++;
+    }
+    expect(count.good).toBeGreaterThan(500);
+    expect(count.bad).toBeGreaterThan(500);
   });
 });
 

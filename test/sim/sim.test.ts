@@ -4,9 +4,39 @@ import { describe, expect, test } from "vitest";
 
 import { makeService, Network, Server } from "../../labrpc/index.js";
 import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/index.js";
-import { simulate, SimulationDeadlock, SimulationTimeout } from "../../sim/index.js";
-import type { SimReport } from "../../sim/index.js";
-import { busySimulation } from "./sim.shared.js";
+import { type SimReport, type SimRuntime, simulate, SimulationDeadlock, SimulationTimeout } from "../../sim/index.js";
+
+/** Servers, lossy calls, sleeps and chance: something of everything that a simulation can do. Returns its trace hash. */
+async function busySimulation(runtime: SimRuntime): Promise<string> {
+  const { clock, random } = runtime;
+  const network = new Network(runtime);
+  const server = new Server();
+  server.addService(
+    makeService("Echo", {
+      now: (text: string) => ({ text }),
+      later: async (text: string) => {
+        await clock.sleep(random.int(0, 300));
+        return { text };
+      },
+    }),
+  );
+  network.addServer("server", server);
+  network.reliable(false);
+  network.longReordering(true);
+  const clients = Array.from({ length: 10 }, async (_, i) => {
+    const own = random.fork?.(`client ${i}`) ?? random;
+    const end = network.makeEnd(`end ${i}`);
+    network.connect(`end ${i}`, "server");
+    for (let n = 0; n < 400; n++) {
+      network.enable(`end ${i}`, own.next() < 0.8);
+      const reply = await end.call<{ text: string }>(n % 2 ? "Echo.now" : "Echo.later", `${i}/${n}`);
+      runtime.note(reply === null ? -1 : reply.text.length);
+      if (own.int(0, 3) === 0) await clock.sleep(own.next() * 10);
+    }
+  });
+  await Promise.all(clients);
+  return runtime.trace.hash();
+}
 
 describe("sim: time", () => {
   test("virtual time advances instantly, and only while all tasks wait", async () => {
@@ -299,5 +329,23 @@ describe("sim: the same seed is the same run", () => {
     await loop;
     expect(hashes).toEqual([HASH_OF_SEED_7, alone, HASH_OF_SEED_7]);
     expect(realWorld.turns).toBeGreaterThan(3);
+  });
+
+  test("20 times, one after the other", { tags: "slow" }, async () => {
+    for (let i = 0; i < 20; i++) expect(await simulate({ seed: 7 }, busySimulation)).toBe(HASH_OF_SEED_7);
+  });
+
+  test("another seed gives another run, and a note changes the hash", { tags: "slow" }, async () => {
+    const hashes = await Promise.all(Array.from({ length: 30 }, (_, seed) => simulate({ seed }, busySimulation)));
+    expect(new Set(hashes).size).toBe(30);
+    const noted = [1, 1, 2].map((note) =>
+      simulate({ seed: 1 }, async (runtime) => {
+        runtime.note(note);
+        return runtime.trace.hash();
+      }),
+    );
+    const [first, second, third] = await Promise.all(noted);
+    expect(second).toBe(first);
+    expect(third).not.toBe(first);
   });
 });

@@ -5,7 +5,7 @@ import { probeService } from "../../../etcd/probes.js";
 import { EtcdClient } from "../../harness/process/etcd-client.js";
 import { EtcdNodes } from "../../harness/process/etcd-nodes.js";
 import { callOf, etcdStory } from "../../harness/sim/etcd-story.js";
-import { closed, SECRET } from "../../security/etcd.shared.js";
+import { closed, SECRET } from "../../security/etcd-scene.js";
 
 describe("the probes of the etcd port", () => {
   test("need no login, and tell a live node from a ready one", async () => {

@@ -3,6 +3,7 @@ import { join, relative } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
+import { SEED } from "../runner/depth.js";
 import { Links } from "./links.js";
 import { forkRandom, type Random, SeededRandom } from "../../../runtime/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
@@ -15,11 +16,6 @@ import { RecordedLoad } from "./recorded-load.js";
 const CLIENTS = 5;
 /** The time reserved before the test's timeout for reporting what went wrong. */
 const REPORT_MS = 30_000;
-
-/** CRASH_SEED determines the order of the faults and each client's operations, but not their real-time interleaving. */
-const chosen = process.env["CRASH_SEED"] ?? "1";
-if (!/^\d+$/.test(chosen)) throw new Error(`CRASH_SEED must be an integer, not "${chosen}"`);
-const seed = Number(chosen);
 
 export interface Scene {
   readonly engine: EngineName;
@@ -43,7 +39,8 @@ export interface CrashOptions extends Pick<ProcessClusterOptions, "startsLater" 
 export function crashTest(title: string, options: CrashOptions, faults: (scene: Scene) => Promise<void>): void {
   const { engines = ENGINE_NAMES, limitMs = 100_000, settings, ...rest } = options;
   test.each(engines)(`${title} (%s)`, { timeout: limitMs + REPORT_MS }, async (engine) => {
-    const random = new SeededRandom(seed);
+    // The seed determines the order of the faults and each client's operations, but not their real-time interleaving.
+    const random = new SeededRandom(SEED);
     const links = await Links.between(await addresses(3), forkRandom(random, "network"));
     onTestFinished(() => links.close());
     const cluster = new ProcessCluster({ ...rest, links, settings: { engine, ...settings } });
@@ -62,7 +59,7 @@ export function crashTest(title: string, options: CrashOptions, faults: (scene: 
     };
     try {
       await within(limitMs, "the whole story", Promise.race([story(), cluster.broken, load.failed]));
-      console.log(`${load.summary()} (CRASH_SEED=${seed})`);
+      console.log(`${load.summary()} (TEST_SEED=${SEED})`);
     } catch (error) {
       if (error instanceof Error) error.message += evidence(cluster, load);
       throw error;
@@ -76,7 +73,7 @@ function evidence(cluster: ProcessCluster, load: RecordedLoad): string {
   writeFileSync(history, load.asText());
   const file = relative(process.cwd(), expect.getState().testPath ?? "");
   return [
-    `\nrun the same faults again with: CRASH_SEED=${seed} npx vitest run ${file}`,
+    `\nrun the same faults again with: TEST_SEED=${SEED} npx vitest run ${file}`,
     cluster.keep(),
     `the history is ${history} (npx kvraft check ${history}): ${load.summary()}`,
   ].join("\n");

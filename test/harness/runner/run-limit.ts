@@ -8,8 +8,3 @@ export function withinRunLimit<T>(limitMs: number, run: () => T | Promise<T>): P
     void Promise.resolve().then(run).finally(cancel).then(resolve, reject);
   });
 }
-
-/** Returns the `timeout` of a long test in virtual time. It defers to the low-priority runner if that allows as much. */
-export function longTimeout(ms: number): number {
-  return Number(process.env["TEST_LIMIT_MS"]) >= ms ? 0 : ms;
-}

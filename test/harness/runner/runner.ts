@@ -86,7 +86,11 @@ function messageOf(error: unknown): string {
  * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
  * after 60 s of real time where time is virtual.
  */
-export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[] = ENGINES): void {
+export function runSuite(
+  suite: Pick<Suite, "tests">,
+  engines: readonly Subject[] = ENGINES,
+  tags: string[] = [],
+): void {
   // Each seed has its own limit, and vitest's would count waits for a core.
   const timeout = Infinity;
   for (const engine of [REFERENCE, ...engines]) {
@@ -96,7 +100,7 @@ export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[
     let hasHeading = false;
     for (const labTest of tests) {
       // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
-      test(titleFor(engine, labTest.title), { timeout }, async ({ task }) => {
+      test(titleFor(engine, labTest.title), { timeout, tags }, async ({ task }) => {
         const lines = await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));
         // One seed of a rule test prints no figures.
         const hasFigures = labTest.isRule !== true || settings.seeds.length > 1;
@@ -107,11 +111,9 @@ export function runSuite(suite: Pick<Suite, "tests">, engines: readonly Subject[
   }
 }
 
-/** The rule tests, which are short, and the test after them. */
-const firstCount = (tests: Suite["tests"]): number => tests.findIndex(({ title }) => !title.startsWith("rule: ")) + 1;
-
-/** The part of a heavy suite that `npm test` runs. */
-export const firstTestOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(0, firstCount(tests)) });
-
-/** The part of a heavy suite that the soak tier runs. */
-export const laterTestsOf = ({ tests }: Suite): Pick<Suite, "tests"> => ({ tests: tests.slice(firstCount(tests)) });
+/** Declares a suite of which `npm test` runs only the rule tests, which are short, and the test after them. */
+export function runLongSuite({ tests }: Suite, engines: readonly Subject[]): void {
+  const firstSlow = tests.findIndex(({ title }) => !title.startsWith("rule: ")) + 1;
+  runSuite({ tests: tests.slice(0, firstSlow) }, engines);
+  runSuite({ tests: tests.slice(firstSlow) }, engines, ["slow"]);
+}

@@ -1,35 +1,49 @@
-import { readdirSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
 
-/** The tests that a vitest command line selects, beyond its mode. */
+import type { Plugin } from "vitest/config";
+import { parseCLI } from "vitest/node";
+
+const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+/** The tests that a vitest command line selects. */
 export interface Selection {
-  /** Whether the slow standard files run too. They do whenever the command asks for particular tests, or for all. */
-  readonly hasSlow: boolean;
-  /** Whether the soak tier runs too. */
-  readonly hasSoak: boolean;
-  /** The lab whose files alone are loaded, such as "2a". */
-  readonly lab?: string;
+  /** The files to load. vitest would load every file to find a name or a tag in it, which takes a minute. */
+  readonly include: string[];
+  readonly tagsFilter: string[];
 }
 
 /**
- * The soak tier runs if FULL_SOAK is 1, if an argument names one of its files, or if `-t` asks for tests by name.
- *
- * A label such as `-t 2A` selects that lab's files, which are named after it. To search all test names for "2A" would load every file, which
- * takes a minute, and "lock" and "kv" would match many other tests.
+ * A command that names no file, test or tag leaves out the slow tests.
+ * A label such as `-t 2A` selects that lab's files, because "lock" and "kv" would match many other tests.
  */
-export function selectionOf(args: readonly string[], env: NodeJS.ProcessEnv): Selection {
-  const rest = args.filter((arg) => arg !== "run" && arg !== "list");
-  const at = rest.findIndex((arg) => arg === "-t" || arg === "--testNamePattern");
-  const [, pattern] = at < 0 ? [] : rest.splice(at, 2);
-  const filters = rest.filter((arg) => !arg.startsWith("-"));
-  const lab = pattern?.toLowerCase();
-  if (lab !== undefined && filters.length === 0 && isLab(lab)) return { hasSlow: true, hasSoak: true, lab };
-  const hasSoak =
-    env["FULL_SOAK"] === "1" || pattern !== undefined || filters.some((filter) => filter.includes("soak"));
-  return { hasSlow: hasSoak || filters.length > 0, hasSoak };
+export function selectionOf(args: readonly string[]): Selection {
+  const { filter, options } = parseCLI(["vitest", ...args], { allowUnknownOptions: true });
+  const name = options.testNamePattern?.toString().toLowerCase();
+  const isPlain = filter.length === 0 && name === undefined;
+  const tagsFilter = options.tagsFilter ?? (isPlain ? ["!slow"] : []);
+
+  let files = readdirSync(`${ROOT}test`, { recursive: true, encoding: "utf8" })
+    .filter((file) => file.endsWith(".test.ts"))
+    .map((file) => `test/${file.replaceAll("\\", "/")}`);
+  if (tagsFilter.includes("!slow")) files = files.filter((file) => !hasModuleTag(file, "slow"));
+  if (tagsFilter.includes("quick")) files = files.filter((file) => hasModuleTag(file, "quick"));
+
+  const labFiles = files.filter((file) => file === `test/${name}.test.ts` || file === `test/${name}-paxos.test.ts`);
+  return { include: filter.length === 0 && labFiles.length > 0 ? labFiles : files, tagsFilter };
 }
 
-/** The lab suites are the test files at the top of test/. */
-function isLab(name: string): boolean {
-  const files = readdirSync(new URL("../../", import.meta.url));
-  return files.some((file) => file.startsWith(`${name}.`) && file.endsWith(".test.ts"));
+function hasModuleTag(file: string, tag: string): boolean {
+  return readFileSync(ROOT + file, "utf8").startsWith(`// @module-tag ${tag}\n`);
+}
+
+/** Lets the commands in the manuals of earlier releases, such as `vitest run registers-sweep.soak`, find their tests. */
+export function oldFileNames(): Plugin {
+  return {
+    name: "old-file-names",
+    configureVitest({ project }) {
+      const find = project.globTestFiles.bind(project);
+      project.globTestFiles = (filters = []) => find(filters.map((name) => name.replace(/\.(soak|quick)\b/, "")));
+    },
+  };
 }

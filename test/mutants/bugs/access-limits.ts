@@ -82,7 +82,7 @@ export const accessLimitMutants: readonly Mutant[] = [
     name: "no-reserve",
     bug: "a user that fills the sessions, watches or calls of a node locks the other users out",
     edits: [["runtime/shares.ts", "const RESERVE_FRACTION = 1 / 4;", "const RESERVE_FRACTION = 0;"]],
-    scripts: ["test/runtime/shares.quick.test.ts", "test/security/shares.test.ts"],
+    scripts: ["test/runtime/shares.test.ts", "test/security/shares.test.ts"],
   },
   {
     name: "stuck-frame-stays",

@@ -92,13 +92,13 @@ export const admissionMutants: readonly Mutant[] = [
     edits: [
       ["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", "if (seq > 0) return false;"],
     ],
-    scripts: ["test/raft/replication.quick.test.ts", "test/paxos/restarts.test.ts"],
+    scripts: ["test/raft/replication.test.ts", "test/paxos/restarts.test.ts"],
   },
   {
     name: "late-answer-taken-for-amnesia",
     bug: "a leader mistakes a reordered reply for data loss on the follower",
     edits: [["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", ""]],
-    scripts: ["test/raft/replication.quick.test.ts", "test/paxos/restarts.test.ts"],
+    scripts: ["test/raft/replication.test.ts", "test/paxos/restarts.test.ts"],
   },
   {
     name: "lost-votes-count",

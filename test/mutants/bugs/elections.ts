@@ -6,11 +6,7 @@ const QUORUM = "consensus/core/quorum.ts";
 const STATE = "consensus/core/server-state.ts";
 const CORE = "consensus/core/server-core.ts";
 
-const elections = [
-  "test/raft/election.quick.test.ts",
-  "test/raft/prevote.quick.test.ts",
-  "test/stories/elections.test.ts",
-];
+const elections = ["test/raft/election.test.ts", "test/raft/prevote.test.ts", "test/stories/elections.test.ts"];
 
 /** Votes, terms and roles. */
 export const electionMutants: readonly Mutant[] = [

@@ -10,7 +10,7 @@ const caughtBy =
   (script: string) =>
   (name: string, bug: string, edit: Edit): Mutant => ({ name, bug, edits: [edit], scripts: [script] });
 const ofCore = caughtBy("test/raft/member-changes.test.ts");
-const ofDriver = caughtBy("test/consensus/driver-members.quick.test.ts");
+const ofDriver = caughtBy("test/consensus/driver-members.test.ts");
 
 /** The rules of a membership change that both engines share. */
 export const memberChangeMutants: readonly Mutant[] = [

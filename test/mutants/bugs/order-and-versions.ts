@@ -26,7 +26,7 @@ export const orderAndVersionMutants: readonly Mutant[] = [
         "sortItems(items.sort((a, b) => (a.key < b.key ? -1 : 1)), SortTarget.version,",
       ],
     ],
-    scripts: ["test/kvraft/streams.quick.test.ts"],
+    scripts: ["test/kvraft/streams.test.ts"],
     sweep: 300,
   },
   {

@@ -36,7 +36,7 @@ export const pacingMutants: readonly Mutant[] = [
     name: "replay-decodes-too-much",
     bug: "a restart decodes 64 entries at once, however large they are",
     edits: [["consensus/apply-channel.ts", "const BATCH_BYTES = 1 << 20;", "const BATCH_BYTES = Infinity;"]],
-    scripts: ["test/consensus/apply-channel.quick.test.ts"],
+    scripts: ["test/consensus/apply-channel.test.ts"],
   },
   {
     name: "rest-has-no-timer",
@@ -124,7 +124,7 @@ export const pacingMutants: readonly Mutant[] = [
     name: "cut-off-server-asks-without-a-pause",
     bug: "a partitioned server requests votes at the heartbeat rate, forever",
     edits: [["consensus/core/server-core.ts", "    state.voteBackoffMs *= 2;\n", ""]],
-    scripts: ["test/raft/prevote.quick.test.ts"],
+    scripts: ["test/raft/prevote.test.ts"],
   },
   {
     name: "each-write-looks-at-all",
@@ -136,7 +136,7 @@ export const pacingMutants: readonly Mutant[] = [
     name: "apply-without-a-pause",
     bug: "a slow state machine never yields to the event loop",
     edits: [["consensus/apply-channel.ts", "const TIME_SLICE_MS = 5;", "const TIME_SLICE_MS = 5000;"]],
-    scripts: ["test/consensus/apply-channel.quick.test.ts"],
+    scripts: ["test/consensus/apply-channel.test.ts"],
   },
   {
     name: "commit-ends-the-pause",
@@ -148,7 +148,7 @@ export const pacingMutants: readonly Mutant[] = [
         "if (this.#waiter === null) return;",
       ],
     ],
-    scripts: ["test/consensus/apply-channel.quick.test.ts"],
+    scripts: ["test/consensus/apply-channel.test.ts"],
   },
   {
     name: "one-chunk-at-a-time",
@@ -178,7 +178,7 @@ export const pacingMutants: readonly Mutant[] = [
     name: "log-keeps-whole-arenas",
     bug: "each entry retains the whole buffer in which it was encoded",
     edits: [["consensus/driver.ts", "this.#entryBytes.own(bytes)", "bytes"]],
-    scripts: ["test/consensus/driver-faults.quick.test.ts"],
+    scripts: ["test/consensus/driver-faults.test.ts"],
   },
   {
     name: "ready-with-any-lag",

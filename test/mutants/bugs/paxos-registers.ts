@@ -9,7 +9,7 @@ const STORE = "paxos/registers/acceptor-store.ts";
 const KV = "paxos/registers/paxos-kv.ts";
 
 const tutorial = ["test/paxos/tutorial.test.ts"];
-const acceptors = ["test/paxos/proposer.quick.test.ts"];
+const acceptors = ["test/paxos/proposer.test.ts"];
 const stores = ["test/paxos/paxos-kv.test.ts"];
 
 /** Single-decree Paxos. */

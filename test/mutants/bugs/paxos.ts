@@ -10,7 +10,7 @@ const CORE = "consensus/core/server-core.ts";
 const LEADER_READS = "consensus/core/leader-reads.ts";
 const PAXOS_STATE = "paxos/core/state.ts";
 
-const acceptor = ["test/paxos/acceptor.quick.test.ts"];
+const acceptor = ["test/paxos/acceptor.test.ts"];
 const proposer = ["test/paxos/log-proposer.test.ts"];
 
 const phase1: readonly Mutant[] = [
@@ -19,7 +19,7 @@ const phase1: readonly Mutant[] = [
     engine: "paxos",
     bug: "proposers livelock when promises are slow: they preempt each other with new ballots forever",
     edits: [[PROMISES, "state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4)", "state.resetElectionTimer()"]],
-    scripts: ["test/paxos/acceptor.quick.test.ts"],
+    scripts: ["test/paxos/acceptor.test.ts"],
   },
   {
     name: "paxos-promise-not-stored",

@@ -8,9 +8,9 @@ const STATE = "consensus/core/server-state.ts";
 const CORE = "consensus/core/server-core.ts";
 const WRITES = "consensus/core/disk-writes.ts";
 
-const commits = ["test/raft/commit.quick.test.ts", "test/stories/replication.test.ts", "test/stories/disk.test.ts"];
+const commits = ["test/raft/commit.test.ts", "test/stories/replication.test.ts", "test/stories/disk.test.ts"];
 const replication = [
-  "test/raft/replication.quick.test.ts",
+  "test/raft/replication.test.ts",
   "test/raft/reconcile.test.ts",
   "test/stories/replication.test.ts",
 ];
@@ -165,7 +165,7 @@ export const logMutants: readonly Mutant[] = [
       [STATE, "    if (term < this.term) return false;\n", ""],
       [STATE, "    this.becomeFollower(term, leader);", "    this.becomeFollower(Math.max(term, this.term), leader);"],
     ],
-    scripts: ["test/raft/election.quick.test.ts", ...replication],
+    scripts: ["test/raft/election.test.ts", ...replication],
     sweep: 1000,
   },
   {
@@ -242,7 +242,7 @@ export const logMutants: readonly Mutant[] = [
     name: "refused-append-stays-in-flight",
     bug: "the leader keeps waiting for an append that overtook another one and was rejected",
     edits: [[LEADER, "      if (progress.isInflight(message.seq)) progress.retreat();\n", ""]],
-    scripts: ["test/raft/replication.quick.test.ts"],
+    scripts: ["test/raft/replication.test.ts"],
     sweep: 3000,
   },
   {

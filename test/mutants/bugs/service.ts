@@ -11,10 +11,10 @@ const REFUSED =
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
-const reads = ["test/raft/reads.quick.test.ts", "test/stories/reads.test.ts"];
-const store = ["test/kvraft/store.quick.test.ts", "test/kvraft/server.quick.test.ts"];
-const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.quick.test.ts"];
-const machine = ["test/service/rsm.quick.test.ts", "test/rsm.quick.test.ts"];
+const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
+const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
+const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 
 /** Bugs in linearizable reads that bypass the log: ReadIndex and leader leases. */
 export const readMutants: readonly Mutant[] = [
@@ -69,7 +69,7 @@ export const readMutants: readonly Mutant[] = [
     name: "read-not-waiting-for-apply",
     bug: "a confirmed read is answered before the service has applied what was committed",
     edits: [["consensus/read-calls.ts", "if (index <= this.#channel.appliedIndex ||", "if (index >= 0 ||"]],
-    scripts: ["test/consensus/driver-leadership.quick.test.ts", ...store],
+    scripts: ["test/consensus/driver-leadership.test.ts", ...store],
     sweep: 100,
     scenario: "restoring",
   },

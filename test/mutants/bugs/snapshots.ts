@@ -4,10 +4,10 @@ const FOLLOWER = "raft/core/follower.ts";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STORE = "kvraft/store/kv-store.ts";
-const snapshots = ["test/raft/snapshot.quick.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
-const store = ["test/kvraft/store.quick.test.ts", "test/kvraft/server.quick.test.ts"];
-const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.quick.test.ts"];
-const machine = ["test/service/rsm.quick.test.ts", "test/rsm.quick.test.ts"];
+const snapshots = ["test/raft/snapshot.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
+const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
+const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 
 /** Snapshots and compaction. */
 export const snapshotMutants: readonly Mutant[] = [
@@ -176,14 +176,14 @@ export const snapshotMutants: readonly Mutant[] = [
     name: "snapshot-is-a-view",
     bug: "a snapshot is kept as a view of its caller's buffer, which is used again",
     edits: [["consensus/snapshot-input.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
-    scripts: ["test/consensus/driver.quick.test.ts"],
+    scripts: ["test/consensus/driver.test.ts"],
     note: "the sweep's services make a new buffer for each snapshot",
   },
   {
     name: "snapshot-pieces-are-views",
     bug: "a snapshot in memory is kept as views of the one buffer in which all its chunks arrive",
     edits: [["consensus/snapshot-input.ts", "buffers.push(concatBytes([chunk]))", "buffers.push(chunk)"]],
-    scripts: ["test/consensus/driver.quick.test.ts"],
+    scripts: ["test/consensus/driver.test.ts"],
     note: "the servers of the sweep keep their snapshots on disks",
   },
   {

@@ -102,12 +102,12 @@ export const stopSignMutants: readonly Mutant[] = [
 
 function inStep(name: string, bug: string, find: string, replace: string): Mutant {
   const edits: Edit[] = [["consensus/next-step.ts", find, replace]];
-  return { name: `reconciler-${name}`, bug, edits, scripts: ["test/consensus/next-step.quick.test.ts"] };
+  return { name: `reconciler-${name}`, bug, edits, scripts: ["test/consensus/next-step.test.ts"] };
 }
 
 function inLoop(name: string, bug: string, find: string, replace: string): Mutant {
   const edits: Edit[] = [["consensus/reconciler.ts", find, replace]];
-  return { name: `reconciler-${name}`, bug, edits, scripts: ["test/consensus/reconciler.quick.test.ts"] };
+  return { name: `reconciler-${name}`, bug, edits, scripts: ["test/consensus/reconciler.test.ts"] };
 }
 
 /** Bugs in the steps from a group's members to the desired ones. */

@@ -80,7 +80,7 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "storage-fails-in-silence",
     bug: "a server without onFailure just ends when its storage fails",
     edits: [["consensus/driver.ts", "    if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
-    scripts: ["test/consensus/driver-faults.quick.test.ts"],
+    scripts: ["test/consensus/driver-faults.test.ts"],
   },
   {
     name: "snapshot-installed-unverified",
@@ -98,12 +98,12 @@ export const storageFaultMutants: readonly Mutant[] = [
     name: "idle-log-not-sealed",
     bug: "damage in the last write of an idle log is taken for a torn tail",
     edits: [["storage/wal.ts", "    await this.append([encodeSeal()]);\n", ""]],
-    scripts: ["test/storage/seal.quick.test.ts"],
+    scripts: ["test/storage/seal.test.ts"],
   },
   {
     name: "superseded-installation-not-revoked",
     bug: "the intent to install a snapshot that never fits stays in the log, so a crash leaves it unusable",
     edits: [["storage/storage.ts", "      await this.#wal.append([encodeRevocation()]);\n", ""]],
-    scripts: ["test/storage/folding.quick.test.ts"],
+    scripts: ["test/storage/folding.test.ts"],
   },
 ];

@@ -1,13 +1,17 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
+import type { Clerk } from "../../../kvraft/index.js";
 import { readParts, writeBackup } from "../../../server/backup/format.js";
 import { inspect } from "../../../server/backup/inspect.js";
+import { IDLE_MS } from "../../../server/backup/sender.js";
 import type { KvClient } from "../../../server/index.js";
 import { PAUSE_KEY } from "../../../shards/map.js";
 import { begin, collect } from "../../harness/backups.js";
 import { backupOfDisk } from "../../harness/sim/restores.js";
-import { restoreStory, type Layout, type RestorableNodes } from "../../harness/sim/sharded-backups.js";
-import { failure, fill, NEW, stateOf, valuesOf } from "./sharded.shared.js";
+import { type Layout, type RestorableNodes, restoreStory } from "../../harness/sim/sharded-backups.js";
+import { failure, fill, KEYS, NEW, ownersOf, stateOf, valuesOf } from "./sharded-store.js";
 
 describe("a restored sharded store", () => {
   test(
@@ -57,6 +61,149 @@ describe("a restored sharded store", () => {
       await Promise.all([start("map", home), start("east", far)]);
       const restored = nodes.connect([5], { group: "maps" }).clerk;
       expect([await valuesOf(restored), await restored.entry("every/report/.last")]).toEqual([["saved"], null]);
+    }),
+  );
+
+  test(
+    "has every write once, finishes the pending change, keeps its users, and leaves the old store alone",
+    restoreStory(async (nodes) => {
+      const client = await nodes.startStore();
+      const { clerk, shards } = client;
+      await nodes.start([4]);
+      const secret = await client.users.set("ada", { read: ["tenant"], write: ["tenant"] });
+      await fill(clerk);
+      let rounds = 0;
+      const idle = new AbortController();
+      const load = (async () => {
+        for (; !idle.signal.aborted; await nodes.sleep(50)) {
+          await Promise.all(KEYS.map((key) => clerk.append(key, ` ${rounds}`)));
+          rounds++;
+        }
+      })();
+      await shards.join("north", nodes.addresses([4]));
+      await nodes.machines.until(() => rounds > 0);
+      const acknowledged = rounds;
+      // The first chunk follows the pause, and precedes the capture of the map.
+      const reading = await begin(client.backup(), 1);
+      await shards.leave("east", { wait: false });
+      // The mover would finish the change in this time.
+      await nodes.sleep(1000);
+      const backup = await reading.rest();
+      idle.abort();
+      await load;
+
+      const found = await inspect([backup]);
+      const groups = found.shards!.clusters.flatMap((each) => each.groups.flatMap(({ sharding }) => sharding ?? []));
+      expect(groups.flatMap((each) => each.shards).sort()).toEqual([0, 1, 2, 3]);
+      expect(groups.find(({ name }) => name === "east")?.shards).not.toEqual([]);
+      expect(found.problem).toBeUndefined();
+      await shards.controller().resume();
+      await fill(clerk, "old store");
+      const before = await stateOf(client);
+
+      const { report, startAll } = await nodes.restore(backup, { ...NEW, north: [8, 9, 10] });
+      expect(report.users).toContain("ada");
+      await startAll();
+      const restored = nodes.connect(NEW.map);
+      await restored.shards.controller().resume();
+      expect(new Set(await ownersOf(restored))).toEqual(new Set(["west", "north"]));
+      const ada = nodes.connect(NEW.map, { secret: secret! }).clerk;
+      expect(await keysOf(ada)).toEqual(KEYS);
+      for (const value of await valuesOf(ada)) {
+        const numbers = value.split(" ").slice(1).map(Number);
+        expect(numbers).toEqual(numbers.map((_, i) => i));
+        expect(numbers.length).toBeGreaterThanOrEqual(acknowledged);
+      }
+      await fill(ada, "new store");
+      await expect(ada.put("other", "x")).rejects.toMatchObject({ code: "NOT_PERMITTED" });
+      const configs = await Promise.all([0, 1, 2, 3, 4].map((n) => restored.shards.controller().query(n)));
+      const map = JSON.stringify([await stateOf(restored), configs]);
+      for (const address of nodes.addresses([1, 2, 3, 4])) expect(map).not.toContain(address);
+      expect(await valuesOf(clerk)).toEqual(["old store"]);
+      expect((await stateOf(client)).placements).toEqual(before.placements);
+    }),
+  );
+
+  test(
+    "keeps groups that share a cluster, with the map or with each other, and the plain groups beside them",
+    restoreStory(async (nodes) => {
+      const two = { groups: ["kv", "second", "plain"] };
+      await Promise.all([nodes.start([1]), nodes.start([2], two)]);
+      const client = nodes.connect([1]);
+      await client.shards.init({ count: 6 });
+      await client.shards.join("home", nodes.addresses([1]));
+      await client.shards.join("east", nodes.addresses([2]));
+      await client.shards.join("west", nodes.addresses([2]), { group: "second" });
+      await fill(client.clerk);
+      await nodes.connect([2], { group: "plain" }).clerk.put("own", "key");
+      const backup = await collect(client.backup());
+      const twice = nodes.restore(backup, NEW);
+      await expect(twice).rejects.toMatchObject({ message: expect.stringContaining("run in one cluster") });
+      const { report, start } = await nodes.restore(backup, { map: [5], west: [6] });
+      expect(report.shardClusters).toMatchObject([{ shardGroups: [{ name: "east" }, { name: "west" }] }]);
+      await Promise.all([start("map"), start("west", two)]);
+      expect(await valuesOf(nodes.connect([5]).clerk)).toEqual(["saved"]);
+      expect(await nodes.connect([6], { group: "plain" }).clerk.get("own")).toBe("key");
+
+      const alone = await nodes.restore(await collect(nodes.connect([2]).backup()), { map: [8] });
+      expect(alone.report.emptiedGroups).toEqual(["kv", "second"]);
+      await alone.start("map", two);
+      expect(await keysOf(nodes.connect([8]).clerk)).toEqual([]);
+      expect(await nodes.connect([8], { group: "plain" }).clerk.get("own")).toBe("key");
+    }),
+  );
+
+  test(
+    "continues above all old tokens and versions, also the second time, and tells the old clients",
+    restoreStory(async (nodes) => {
+      const client = await nodes.startStore();
+      const { clerk } = client;
+      await fill(clerk);
+      const known = await clerk.lock("known", { ttlMs: 60_000 });
+      await clerk.put("brief/key", "x", { ttlMs: 3000 });
+      const backup = await collect(client.backup());
+      for (let round = 0; round < 2; round++) {
+        await fill(clerk, "lost");
+        const { version } = (await clerk.entry("tenant1/key"))!;
+        const lock = await clerk.lock("job", { ttlMs: 60_000 });
+        const watch = clerk.watch("tenant1/")[Symbol.asyncIterator]().next();
+        watch.catch(() => {});
+        await nodes.sleep(100);
+        const { revision, placements } = await stateOf(client);
+        await nodes.stop(1, 2, 3);
+        // The groups swap their addresses, so the client's cached placements lead to the wrong ones.
+        const { startAll } = await nodes.restore(backup, round === 0 ? { ...OLD, east: [3], west: [2] } : OLD);
+        await startAll();
+        await expect(watch).rejects.toMatchObject({ code: "COMPACTED" });
+        expect(await valuesOf(clerk)).toEqual(["saved"]);
+        expect([lock.signal.reason, known.signal.reason]).toMatchObject([{ code: "LOCK_LOST" }, { code: "LOCK_LOST" }]);
+        expect((await clerk.entry("tenant1/key"))?.version).toBeGreaterThan(version);
+        expect(await clerk.withLock("job", {}, ({ token }) => token)).toBeGreaterThan(lock.token);
+        expect(await clerk.tryLock("known")).toBeNull();
+        const state = await stateOf(client);
+        expect(state).toMatchObject({ isPaused: false, leftovers: [] });
+        expect(state.revision).toBeGreaterThan(revision);
+        expect(state.placements[0]?.epoch).toBeGreaterThan(Math.max(...placements.map(({ epoch }) => epoch)));
+        await nodes.sleep(4000);
+        expect(await clerk.entry("brief/key")).toBeNull();
+      }
+    }),
+  );
+
+  test(
+    "neither reads nor moves the shards of an old group that runs at one of its addresses",
+    restoreStory(async (nodes) => {
+      const client = await nodes.startStore();
+      await fill(client.clerk);
+      const { start } = await nodes.restore(await collect(client.backup()), { ...NEW, east: OLD.east });
+      await Promise.all([start("map"), start("west")]);
+      const restored = nodes.connect(NEW.map);
+      const places = await Promise.all(KEYS.map((key) => restored.shards.where(key)));
+      const key = KEYS[places.findIndex(({ owner }) => owner?.name === "east")]!;
+      await expect(restored.clerk.put(key, "new", { timeoutMs: 500 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      await restored.shards.leave("east", { timeoutMs: 2000 }).catch(() => {});
+      expect(await ownersOf(restored)).toEqual(await ownersOf(client));
+      expect(await valuesOf(client.clerk)).toEqual(["saved"]);
     }),
   );
 });
@@ -146,6 +293,23 @@ describe("the backup of a sharded store fails, and ends its pause,", () => {
       await expect(reading.rest()).rejects.toMatchObject({ code: "STOPPED" });
     }),
   );
+
+  test(
+    "if it is aborted, left, overtaken or stalled",
+    story(async (client, nodes) => {
+      const stop = new AbortController();
+      const aborted = await begin(client.backup({ signal: stop.signal }), 3);
+      await expect(collect(client.backup({ requestTimeoutMs: 500 }))).rejects.toMatchObject({ code: "BUSY" });
+      stop.abort();
+      await (await begin(client.backup({ requestTimeoutMs: 500 }), 3)).leave();
+      await expect(aborted.rest()).rejects.toMatchObject({ code: "ABORTED" });
+      const stalled = await begin(client.backup({ requestTimeoutMs: 500 }), 3);
+      await nodes.stop(2, 3);
+      await nodes.sleep(IDLE_MS + 1000);
+      expect((await stateOf(client)).isPaused).toBe(false);
+      await expect(stalled.rest()).rejects.toMatchObject(failure("BACKUP_INTERRUPTED", "the reader"));
+    }),
+  );
 });
 
 test(
@@ -169,3 +333,11 @@ test(
     }
   }),
 );
+
+async function keysOf(clerk: Clerk): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const { key } of clerk.scan("tenant")) keys.push(key);
+  return keys;
+}
+
+const OLD = { map: [1], east: [2], west: [3] };

@@ -128,6 +128,65 @@ describe.each(ENGINES)("exactly once, over $name", ({ engine }) => {
       await eventually(runtime, () => group.journals.every((journal) => journal.length === 11));
       for (const journal of group.journals) expect(journal).toEqual([...names("i", 10), "last"]);
     }));
+
+  test("across leader changes, every node applies every item once, in its client's order", { tags: "slow" }, () =>
+    forSeeds(8, async (runtime) => {
+      const group = new VirtualGroup(runtime, engine, { user: (journal) => journal, maxRaftState: 2000 });
+      group.network.reliable(false);
+      const clients = [0, 1, 2].map((c) => ({ prefix: `${c}:`, sender: group.sender({ bufferSize: 4 }) }));
+      const load = Promise.all(
+        clients.map(async ({ prefix, sender }) => {
+          for (let k = 0; k < 25; k++) {
+            await Promise.all(names(`${prefix}${k}/`, 4).map((item) => sender.submit(item)));
+          }
+        }),
+      );
+      for (let fault = 0; fault < 4; fault++) {
+        await runtime.clock.sleep(runtime.random.int(100, 900));
+        const leader = await group.leader();
+        if (fault % 2 === 0) {
+          group.shutdown(leader);
+          await runtime.clock.sleep(400);
+          group.start(leader);
+        } else {
+          group.isolate(leader);
+          await runtime.clock.sleep(1200);
+          group.heal();
+        }
+      }
+      await load;
+      await eventually(runtime, () => group.journals.every((journal) => journal.length >= 300), 20_000);
+      const [first, ...others] = group.journals as [string[], ...string[][]];
+      for (const other of others) expect(other).toEqual(first);
+      for (const { prefix } of clients) {
+        const own = first.filter((item) => item.startsWith(prefix));
+        expect(own).toEqual(Array.from({ length: 25 }, (_, k) => names(`${prefix}${k}/`, 4)).flat());
+      }
+    }),
+  );
+
+  test(
+    "two clients through two nodes at the same time, six rounds: all twelve values, once, on all nodes",
+    { tags: "slow" },
+    () =>
+      forSeeds(20, async (runtime) => {
+        const group = new VirtualGroup(runtime, engine);
+        group.network.reliable(false);
+        const senders = [
+          group.sender({ bufferSize: 1 }, group.clientEnds([0, 1, 2])),
+          group.sender({ bufferSize: 1 }, group.clientEnds([1, 0, 2])),
+        ];
+        for (let round = 1; round <= 6; round++) {
+          await Promise.all(senders.map((sender, i) => sender.submit(`${round}/${i}`)));
+        }
+        await eventually(runtime, () => group.journals.every((journal) => journal.length >= 12));
+        const [first, ...others] = group.journals as [string[], string[], string[]];
+        expect(new Set(first).size).toBe(12);
+        expect(first.length).toBe(12);
+        for (const other of others) expect(other).toEqual(first);
+        expect(first.map((item) => item[0])).toEqual([1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 6].map(String));
+      }),
+  );
 });
 
 describe.each(ENGINES)("failed calls, over $name", ({ engine }) => {

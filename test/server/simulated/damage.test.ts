@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // Files that are damaged while their node runs.
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";

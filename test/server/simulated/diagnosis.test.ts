@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // The findings that `kvraft status` and the dashboard share, and the latencies that they show.
 import { expect, test } from "vitest";
 

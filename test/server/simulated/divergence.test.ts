@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // Replicas whose states differ, although all their files have the right checksums.
 
 import { describe, expect, test } from "vitest";

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { describe, expect, test, vi } from "vitest";
 
 import type { MembersView } from "../../../consensus/index.js";

@@ -1,6 +1,11 @@
-import { expect, test } from "vitest";
+// @module-tag slow
 
-import { withNodes } from "../../harness/sim/node-story.js";
+import { describe, expect, test } from "vitest";
+
+import { ENGINE_NAMES } from "../../../server/config/settings.js";
+import { notReady } from "../../../server/protocol/status.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
 
 test("a client that knows only some nodes asks the others too", () =>
   withNodes(async (cluster) => {
@@ -51,3 +56,80 @@ test.each([1, 2, 3])("a command reaches a node that has just restarted (seed %i)
     { seed },
   ),
 );
+
+const BEHIND = "group kv has not caught up with its leader";
+
+const untilReady = (cluster: NodeCluster) =>
+  cluster.until(() => cluster.running.every((node) => notReady(node.status()).length === 0));
+
+describe.each(ENGINE_NAMES)("%s", (engine) => {
+  test("a node that is still copying data is not ready, and no other node can be stopped", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const client = cluster.connect();
+        await client.clerk.put("first", "x");
+        const leader = (await cluster.leader()).id;
+        const [slow, other] = cluster.ids.filter((id) => id !== leader) as [number, number];
+        await untilReady(cluster);
+        expect(await client.canStop(slow)).toEqual({ canStop: true, reasons: [] });
+        cluster.crash(slow);
+        expect(await client.canStop(other)).toMatchObject({ canStop: false });
+        for (let i = 0; i < 100; i++) await client.clerk.put(`key/${i}`, "v".repeat(100_000));
+        for (const from of [leader, other]) cluster.cluster.link(from - 1, slow - 1).mostBytesPerMs = 1000;
+        const node = await cluster.start(slow);
+        await cluster.runtime.clock.sleep(3000);
+        expect(kvOf(cluster, slow).store!.keys).toBeLessThan(101);
+        expect(notReady(node.status())).toEqual([BEHIND]);
+        expect(await client.canStop(other)).toEqual({
+          canStop: false,
+          reasons: [
+            "group kv needs 2 caught-up nodes, and would keep 1",
+            "group users needs 2 caught-up nodes, and would keep 1",
+            `node ${slow}: ${BEHIND}`,
+          ],
+        });
+        await cluster.until(() => notReady(node.status()).length === 0);
+        expect(kvOf(cluster, slow).store!.keys).toBe(101);
+        expect(await client.canStop(other)).toMatchObject({ canStop: true });
+        await expect(client.canStop(9)).rejects.toMatchObject({ code: "CONFIG" });
+      },
+      { settings: { engine, timeout: 1500 } },
+    ));
+
+  test("after a restart of all nodes none is ready before it has replayed its log", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        for (let i = 0; i < 20; i++) await clerk.put(`key/${i}`, "v");
+        for (const id of cluster.ids) cluster.crash(id);
+        await cluster.startAll();
+        for (let ready = 0; ready < 3; await cluster.runtime.clock.sleep(0.2)) {
+          const ids = cluster.ids.filter((id) => kvOf(cluster, id).isCaughtUp);
+          for (const id of ids) expect(kvOf(cluster, id).store!.keys).toBe(20);
+          ready = ids.length;
+        }
+      },
+      { settings: { engine } },
+    ));
+
+  test("followers that keep up with constant writes stay ready", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const client = cluster.connect();
+        await untilReady(cluster);
+        const until = cluster.runtime.clock.now() + 4000;
+        const write = async (): Promise<void> => {
+          while (cluster.runtime.clock.now() < until) {
+            await client.clerk.put("k", "v");
+            expect(cluster.running.flatMap((node) => notReady(node.status()))).toEqual([]);
+          }
+        };
+        const [verdict] = await Promise.all([client.canStop(1), write(), write()]);
+        expect(verdict.canStop).toBe(true);
+      },
+      { settings: { engine }, conditions: { delayMs: [2, 10] } },
+    ));
+});

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // Nodes and clients that meet another node at an address that they know.
 
 import { expect, test, vi } from "vitest";

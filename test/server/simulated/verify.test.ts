@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // The call `verify`, and the cost of comparisons, where no replica differs.
 
 import { expect, test } from "vitest";

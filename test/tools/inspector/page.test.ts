@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { beforeAll, describe, expect, test } from "vitest";
 
 import { checkRecord } from "../../../sim/index.js";

@@ -3,24 +3,25 @@ import { crc32 } from "node:zlib";
 import { describe, expect, test } from "vitest";
 
 import { OpKind, type WriteOp } from "../../../kvraft/index.js";
+import type { StoredState } from "../../../raft/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
 import { EntryKind } from "../../../service/index.js";
 import * as guard from "../../../sim/guard.js";
-import { checkRecord, findIllegal, RecordError, type HistoryEvent, type RunRecord } from "../../../sim/index.js";
+import { checkRecord, findIllegal, type HistoryEvent, RecordError, type RunRecord } from "../../../sim/index.js";
 import type { KvEntry } from "../../../sim/record/describe.js";
 import { Interner } from "../../../sim/record/interner.js";
 import { StoreReplica } from "../../../sim/record/store-replica.js";
 import * as disk from "../../../storage/node-disk.js";
 import { inspectorHtml, InspectorMissingError, recordPlan } from "../../../tools/inspector/index.js";
 import { chainOf } from "../../../tools/inspector/page/causal.js";
-import { outcomeOf } from "../../../tools/inspector/page/format.js";
+import { eventText, outcomeOf } from "../../../tools/inspector/page/format.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { Buffer as PageBuffer } from "../../../tools/inspector/page/shims/buffer.js";
 import * as pageGuard from "../../../tools/inspector/page/shims/guard.js";
 import * as pageDisk from "../../../tools/inspector/page/shims/node-disk.js";
 import { crc32 as pageCrc32 } from "../../../tools/inspector/page/shims/zlib.js";
 import { States } from "../../../tools/inspector/page/state.js";
-import { generatePlan } from "../../../tools/sweep/index.js";
+import { type ClusterObserver, ENGINE_NAMES, generatePlan, runPlan } from "../../../tools/sweep/index.js";
 import { longRecord, smallRecord } from "./records.js";
 
 describe("a record", () => {
@@ -61,6 +62,29 @@ describe("a record", () => {
     const record = longRecord(20_000);
     expect(JSON.stringify(record).length / record.events.kind.length).toBeLessThan(60);
   });
+
+  test.each([1, 2, 3, 4])(
+    "of seed %i shows every server as it was, at any moment, after a trip through JSON",
+    { tags: "slow" },
+    async (seed) => {
+      const plan = generatePlan(seed);
+      const truths: Expected[] = [];
+      const plain = await runPlan(plan, { observers: [watchExpected(truths)] });
+      const { record, outcome } = await recordPlan(plan);
+      expect(outcome).toEqual(plain);
+      expect(record.hash).toBe(plain.hash);
+      const run = new Run(JSON.parse(JSON.stringify(record)));
+      const states = new States(run);
+      expect(truths.length).toBeGreaterThan(20);
+      const random = new SeededRandom(seed);
+      for (let i = 0; i < 200; i++) {
+        const expected = truths[random.int(0, truths.length - 1)]!;
+        expect(shownAt(run, states, expected.seq, expected.server), `seq ${expected.seq}`).toEqual(expected.figures);
+      }
+      expect(run.operations).toHaveLength(outcome.operations);
+      for (let event = 0; event < run.length; event++) expect(eventText(run, event)).not.toBe("");
+    },
+  );
 });
 
 describe("of a recorded run", () => {
@@ -103,6 +127,26 @@ describe("of a recorded run", () => {
     expect(findIllegal(history, [70, 80])).toMatchObject({ operation: 80, others: [70] });
     expect(findIllegal(history.slice(0, 3), [70, 80])).toBeNull();
   });
+
+  test.each(ENGINE_NAMES)(
+    "every acknowledged write has a causal chain from its call to its result (%s)",
+    { tags: "slow" },
+    async (engine) => {
+      let count = 0;
+      for (const seed of [1, 2, 3, 4, 5, 6]) {
+        const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
+        for (const write of run.operations) {
+          if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;
+          count++;
+          const stages = new Set(chainOf(run, write).links.map(({ stage }) => stage));
+          expect([...stages], `seed ${seed}: ${write.f} ${write.key} ${write.argument}`).toEqual(
+            expect.arrayContaining(["call", "append", "replicate", "commit", "apply", "reply"]),
+          );
+        }
+      }
+      expect(count).toBeGreaterThan(10);
+    },
+  );
 });
 
 describe("the page's polyfills for Node APIs", () => {
@@ -201,3 +245,42 @@ describe("the store of a record", () => {
     expect(apply([EntryKind.plain, [OpKind.revoke, 77]])).toEqual(["t gone"]);
   });
 });
+
+/** What a server of a run held, as a person would check it. */
+interface Expected {
+  readonly seq: number;
+  readonly server: number;
+  readonly figures: unknown;
+}
+
+/** Looks at the servers themselves now and then, past all recording. */
+function watchExpected(truths: Expected[]): ClusterObserver {
+  const stored = new Map<number, StoredState>();
+  return {
+    started: ({ server, stored: found }) => void stored.set(server, found),
+    stepped: ({ seq, server, state }) => {
+      if (seq % 7 !== 0) return;
+      // Entries that are kept behind a snapshot, for others that need them, are not shown.
+      const { log, role, term, commitIndex, durableIndex, votedFor, snapshotIndex: first } = state;
+      const terms = Array.from({ length: log.lastIndex - first }, (_, i) => log.termAt(first + 1 + i));
+      const figures = { role, term, commitIndex, durableIndex, votedFor, first, terms };
+      truths.push({ seq, server, figures });
+    },
+  };
+}
+
+function shownAt(run: Run, states: States, seq: number, server: number): unknown {
+  // The state after all that has this number, or the last one before.
+  let event = run.eventOfSeq(seq + 1);
+  if ((run.seq[event] as number) > seq) event--;
+  const state = states.at(event)[server]!;
+  return {
+    role: ["follower", "precandidate", "candidate", "leader"][state.role],
+    term: state.term,
+    commitIndex: state.commit,
+    durableIndex: state.durable,
+    votedFor: state.votedFor < 0 ? null : state.votedFor,
+    first: state.snapshotIndex,
+    terms: state.log.map((entry) => run.entryTerm(entry)),
+  };
+}

@@ -1,3 +1,5 @@
+// @module-tag slow
+
 import { compileFunction } from "node:vm";
 
 import { transformSync } from "rolldown/utils";

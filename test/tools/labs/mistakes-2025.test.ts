@@ -1,5 +1,7 @@
+// @module-tag slow
+
 // Plants usual mistakes into the completed skeletons of kvsrv, lock, rsm and kv, and checks the message of the test that
-// catches each. project-2025.soak.test.ts shows that the same solutions pass without a mistake.
+// catches each. project-2025.test.ts shows that the same solutions pass without a mistake.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,12 +1,14 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { makeService } from "../../../tools/labs/index.js";
 import { suite3A } from "../../../tools/labs/suites/3a.js";
 import { firstFailure, RAFT_TESTS } from "./explained.js";
 import { MISTAKES } from "./mistakes.js";
-import { compile, edited, oneRpc, oneWay, renamed, studentOf } from "./student-variants.js";
+import { compile, CORRECT, edited, oneRpc, oneWay, renamed, studentOf } from "./student-variants.js";
 
-// Each mistake runs only the test that catches it. whole-parts.soak.test.ts runs the parts from their first test.
+// Each mistake runs only the test that catches it. whole-parts.test.ts runs the parts from their first test.
 
 const titled = (words: string) => RAFT_TESTS.filter(({ title }) => title.includes(words));
 const sourceOf = (name: string) => edited(MISTAKES.find((mistake) => mistake.name === name)!.edits);
@@ -48,3 +50,16 @@ test("the safety rules also hold for the Raft under a student's store", async ()
   );
   expect(failure?.message).toMatch(/leads term 1 with at most 2 of 5 votes/);
 });
+
+test.each(Object.entries(CORRECT))("a correct solution is not accused: %s", async (_, subject) => {
+  const tests = [...titled("multiple elections"), ...titled("more persistence"), ...titled("extra: ")];
+  expect(await firstFailure(tests, subject())).toBeNull();
+});
+
+test.each(MISTAKES)(
+  "a usual mistake fails with one hint that names it: $name",
+  async ({ test: title, hint, edits }) => {
+    const failure = await firstFailure(titled(title), studentOf(compile(edited(edits))));
+    expect(failure?.hints).toEqual([expect.stringContaining(hint)]);
+  },
+);

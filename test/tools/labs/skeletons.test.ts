@@ -1,3 +1,5 @@
+// @module-tag slow
+
 // A test that passes on a bare skeleton would earn points for no work.
 
 import { expect, test } from "vitest";

@@ -1,11 +1,44 @@
 import { describe, expect, test } from "vitest";
 
 import type { MemberList } from "../../../consensus/index.js";
-import { checkPlan, generatePlan } from "../../../tools/sweep/index.js";
-import type { Invariant, MemberChange } from "../../../tools/sweep/index.js";
+import {
+  checkPlan,
+  describeMembers,
+  ENGINE_NAMES,
+  type EngineName,
+  generatePlan,
+  generateShow,
+  type Invariant,
+  type MemberChange,
+  type Plan,
+  runPlan,
+} from "../../../tools/sweep/index.js";
 import { MemberOracle } from "../../../tools/sweep/invariants/members.js";
+import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
-import { finalMembers, list, planOf } from "./members.shared.js";
+
+function list(voters: readonly number[], learners: readonly number[] = [], generation = 1): MemberList {
+  const member = (id: number) => ({ id, incarnation: "old", address: "", isVoter: voters.includes(id) });
+  return { generation, members: [...voters, ...learners].map(member) };
+}
+
+/** Three members and two spare machines, without faults. */
+function planOf(engine: EngineName, changes: readonly MemberChange[]): Plan {
+  const show = generateShow({ seed: 1, engine, servers: 3, spares: 2, clients: 1, chaosMs: 5000, faults: [] });
+  const clients = show.clients.map(({ operations }) => ({ operations: operations.slice(0, 5) }));
+  return checkPlan({ ...show, clients, members: { first: 3, changes } });
+}
+
+/** Runs a plan, and returns the members as server 2 has committed them in the end. */
+async function finalMembers(plan: Plan): Promise<string> {
+  let last: MemberList = list([], [], 0);
+  const { violation } = await runPlan(plan, {
+    program: nodeProgram,
+    observers: [{ membersChanged: ({ server, committed }) => void (server === 2 && (last = committed)) }],
+  });
+  expect(violation).toBeNull();
+  return describeMembers({ ...last, members: last.members.toSorted((a, b) => a.id - b.id) });
+}
 
 function broken(act: (oracle: MemberOracle) => void): Invariant[] {
   const rules: Invariant[] = [];
@@ -88,4 +121,13 @@ describe("plans that change the members", () => {
     expect(plans.length).toBeLessThan(33);
     for (const plan of plans) expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   });
+
+  test.each(ENGINE_NAMES)(
+    "%s reaches the last target, on bare servers and on nodes",
+    { tags: "slow" },
+    async (engine) => {
+      expect(await finalMembers(planOf(engine, changes))).toBe("S1 S2 S3 (S4)");
+      expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 9000 })).toBe("S1 S2 S3 (S4)");
+    },
+  );
 });

@@ -1,9 +1,21 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
-import { runPlan } from "../../../tools/sweep/index.js";
-import { planOf } from "../../../tools/sweep/runner/index.js";
-import { SMALL } from "../../harness/runner/size.js";
-import { sizedTests } from "./nodes.shared.js";
+import { replayCommand } from "../../../tools/cli/sweep/format.js";
+import { ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
+import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
+import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
+import { cases, seedsOf } from "../../harness/runner/depth.js";
+
+test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
+  for (const seed of seedsOf(cases(8))) {
+    const plan = planOf(seed, { engine, nodes: true });
+    const { violation, operations } = await checkPlanRun(plan, { checkDeterminism: true });
+    expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
+    expect(operations).toBeGreaterThan(0);
+  }
+});
 
 test("half of the plans cut the clients off from the leader", () => {
   const plans = [2, 4, 6, 8].map((seed) => planOf(seed, { engine: "raft", nodes: true }));
@@ -14,4 +26,24 @@ test("a plan for full nodes does not run without them", async () => {
   await expect(runPlan(planOf(1, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
 });
 
-sizedTests(SMALL);
+test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both recover", async (engine) => {
+  const { faults: _, ...plan } = planOf(1, { engine, nodes: true });
+  for (const [one, other] of [
+    ["identity", "everything"],
+    ["directory", "segment"],
+  ] as const) {
+    const refused = new Set<number>();
+    const lost = { kind: "lost", forMs: 100 } as const;
+    const faults = [
+      { ...lost, atMs: 2000, server: 0, what: one },
+      { ...lost, atMs: 2050, server: 1, what: other },
+    ];
+    const core = { servers: [0, 1, 2, 3, 4], others: [] };
+    const { violation } = await runPlan(
+      { ...plan, servers: 5, core, faults },
+      { program: nodeProgram, observers: [{ failed: ({ server }) => void refused.add(server) }] },
+    );
+    expect(violation).toBeNull();
+    expect([...refused].toSorted()).toEqual([0, 1]);
+  }
+});

@@ -1,13 +1,35 @@
-import { rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 import { afterAll, describe, expect, test } from "vitest";
 
 import { readPlan } from "../../../tools/cli/sweep/files.js";
-import { generatePlan, runPlan, type FaultKind, type Intervention, type Plan } from "../../../tools/sweep/index.js";
+import {
+  checkPlan,
+  FAULT_KINDS,
+  type FaultKind,
+  generatePlan,
+  type Intervention,
+  type Plan,
+  runPlan,
+} from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 import { kvraft } from "../../harness/process/command-line.js";
-import { folder, problemOf, written } from "./read-plan.shared.js";
+
+const folder = mkdtempSync(join(tmpdir(), "kvraft-plans-"));
+
+/** As a file holds it. */
+const written = (plan: Plan): Plan => JSON.parse(JSON.stringify(plan)) as Plan;
+
+function problemOf(plan: unknown): string | null {
+  try {
+    checkPlan(plan);
+    return null;
+  } catch (error) {
+    return (error as Error).message;
+  }
+}
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -61,6 +83,25 @@ describe("plans that are accepted", () => {
       const shrunk = await shrinkPlan(plan);
       expect(shrunk?.plan.faults).toEqual([]);
       expect(problemOf(written(shrunk?.plan as Plan))).toBeNull();
+    }
+  });
+
+  test("every generated plan, of either engine", { tags: "slow" }, () => {
+    const drawn = new Set<string>();
+    for (let seed = 1; seed <= 400; seed++) {
+      const plan = generatePlan(seed, seed % 2 === 0 ? "raft" : "paxos");
+      for (const { kind } of plan.faults) drawn.add(kind);
+      expect(problemOf(written(plan)), `seed ${seed}`).toBeNull();
+    }
+    expect(drawn).toEqual(new Set(FAULT_KINDS));
+  });
+
+  test("unusual cluster sizes", { tags: "slow" }, async () => {
+    for (const servers of [1, 2, 9]) {
+      const core = { servers: Array.from({ length: servers }, (_, i) => i), others: [] };
+      const plan = { ...generatePlan(1), servers, faults: [], core };
+      expect(problemOf(written(plan))).toBeNull();
+      expect((await runPlan(plan)).violation).toBeNull();
     }
   });
 });

@@ -2,8 +2,16 @@ import { readFileSync } from "node:fs";
 
 import { describe, expect, test } from "vitest";
 
+import { describePlan } from "../../../tools/cli/sweep/format.js";
 import { recordPlan } from "../../../tools/inspector/index.js";
-import { checkPlan, generatePlan, scaleClientCount, type Outcome, type Plan } from "../../../tools/sweep/index.js";
+import {
+  checkPlan,
+  generatePlan,
+  type Outcome,
+  type Plan,
+  runPlan,
+  scaleClientCount,
+} from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 
 /** Shrinks a plan without running it: a candidate fails if `fails` says so. */
@@ -64,4 +72,34 @@ describe("scale loads", () => {
     const watch = await shrunk(plan, ({ watchLoad: load }) => !!load?.watches.length && load.writes.length > 0);
     expect(watch.watchLoad).toMatchObject({ watches: [{}], writes: [{ count: 1 }] });
   });
+
+  test.each(SCENARIO_MARKS)(
+    "the scenario %s violates no invariant on either engine, and reaches %s",
+    { tags: "slow" },
+    async (scenario, mark, description) => {
+      const reached = new Set<string>();
+      for (const [seed, engine] of [[1, "raft"] as const, [2, "paxos"] as const]) {
+        const plan = checkPlan(JSON.parse(JSON.stringify({ ...generatePlan(seed, engine, scenario), faults: [] })));
+        expect(describePlan(plan)).toMatch(description);
+        const { coverage, violation } = await runPlan(plan);
+        expect(violation).toBeNull();
+        for (const name of Object.keys(coverage)) reached.add(name);
+      }
+      expect(reached).toContain(mark);
+    },
+  );
+
+  test("the inspector describes etcd's commands", { tags: "slow" }, async () => {
+    const { outcome, record } = await recordPlan({ ...generatePlan(1, "raft", "etcd"), faults: [] });
+    expect(outcome.violation).toBeNull();
+    expect(JSON.stringify(record)).toMatch(/compare ~[^"]*: put ~/);
+  });
 });
+
+const SCENARIO_MARKS = [
+  ["expiring", "ttlOutlivedLeader", /\d+ puts with a TTL/],
+  ["queued", "waiterCancelled", /\d+ waiters for/],
+  ["watched", "watchCancelled", /\d+ late watches of \d+ writes/],
+  ["scheduled", "wrongClockRead", /a job on \d machines with \d clock errors/],
+  ["etcd", "etcdWatchMoved", /\d+ etcd calls and \d etcd watches/],
+] as const;

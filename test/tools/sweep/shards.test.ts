@@ -1,13 +1,103 @@
+// @module-tag slow
+
 import { afterEach, describe, expect, test, vi } from "vitest";
 
+import type { RestoredState } from "../../../kvraft/internal.js";
 import { Internal, runToEnd } from "../../../runtime/index.js";
 import { GroupStore, ShardKind, shardOf, type Slot } from "../../../shards/internal.js";
+import { Arrival } from "../../../shards/server/transfer.js";
 import { Usage } from "../../../shards/server/usage.js";
+import { quietConditions } from "../../../sim/internal.js";
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
 import { recordLines, recordPlan } from "../../../tools/inspector/index.js";
-import { generateShardedPlan } from "../../../tools/sweep/index.js";
-import { append, expectViolation, group, moving, plantInCopy } from "./shards.shared.js";
+import {
+  checkPlan,
+  ENGINE_NAMES,
+  generateShardedPlan,
+  type Invariant,
+  INVARIANTS,
+  type Plan,
+  runPlan,
+} from "../../../tools/sweep/index.js";
+import { checkPlanRun, shrinkPlan } from "../../../tools/sweep/runner/index.js";
+
+const group = {
+  servers: 1,
+  faults: [],
+  core: { servers: [0], others: [] },
+  network: { ...quietConditions, delayMs: [1, 1] },
+  raft: { heartbeatMs: 50, electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200 },
+  kv: { maxRaftState: 2000, maxSessions: 100, readMode: "barrier", historyBytes: 100_000, maxReplyBytes: 100 },
+  storage: { segmentBytes: 8192, recordBytes: 8192, diskFullRetryMs: 50 },
+  disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 512 },
+};
+
+const append = (key: string, i: number) => ({
+  kind: "append",
+  key,
+  value: `0.${i};`,
+  thinkMs: 100,
+  timeoutMs: 0,
+  byAbort: false,
+  pipelined: false,
+});
+
+/** One shard moves from g1 to g2 in several parts, while a client appends, a TTL runs and a watcher is away. */
+function moving(shards: object = {}, more: object = {}): Plan {
+  return checkPlan({
+    ...group,
+    seed: 1,
+    chaosMs: 900,
+    hasRevisions: true,
+    interventions: [],
+    upgrades: [],
+    kv: { ...group.kv, maxReplyBytes: undefined },
+    limits: { livenessMs: 3000, eventsPerSecond: 100_000 },
+    clients: [{ operations: Array.from({ length: 7 }, (_, i) => append("f/k", i)) }],
+    workers: [{ rate: 1, errands: [{ kind: "expire", key: "passing/0", ttlMs: 1000, thinkMs: 0, timeoutMs: 0 }] }],
+    watchers: [
+      {
+        prefix: "f/",
+        isFromStart: true,
+        hearsProgress: false,
+        paceMs: 0,
+        breaks: [{ afterMs: 50, awayMs: 800, dies: false }],
+      },
+    ],
+    shards: {
+      count: 1,
+      map: "plain",
+      first: [1],
+      groups: [group, group],
+      strikes: [],
+      scans: [],
+      inDoubtMs: 0,
+      changes: [
+        { type: "join", atMs: 600, group: 2 },
+        { type: "leave", atMs: 600, group: 1 },
+      ],
+      movers: [{ isBackground: true, faults: [] }],
+      ...shards,
+    },
+    ...more,
+  });
+}
+
+/** Plants a bug that damages each copy that is not empty, just before it is installed. */
+function plantInCopy(damage: (copy: RestoredState) => unknown): void {
+  const { finish } = Arrival.prototype;
+  vi.spyOn(Arrival.prototype, "finish").mockImplementation(function* (this: Arrival) {
+    const copy = (yield* finish.call(this))!;
+    if (copy.revision > 0) damage(copy);
+    return copy;
+  });
+}
+
+async function expectViolation(rule: Invariant, text: string, plan = moving()): Promise<void> {
+  const { violation } = await runPlan(plan);
+  expect(violation).toMatchObject({ rule: INVARIANTS[rule], message: expect.stringContaining(text) });
+}
 
 /** Plants a bug in the command of this kind. `bug` gets the group, and a function that executes a command correctly. */
 function plantIn(kind: number, bug: (store: GroupStore, op, apply) => unknown): void {
@@ -107,5 +197,22 @@ describe("the sharded sweep", () => {
       parseSeedList(list, "paxos", "shards"),
     ]).toEqual([[1], [2], [3]]);
     expect(replayCommand(generateShardedPlan(7, "paxos"))).toBe("npx kvraft sweep --engine paxos --shards --replay 7");
+  });
+
+  test.each(ENGINE_NAMES)("%s: generated seeds pass, and give the same run twice", async (engine) => {
+    for (const seed of engine === "raft" ? [2] : [3]) {
+      const plan = checkPlan(JSON.parse(JSON.stringify(generateShardedPlan(seed, engine))));
+      const { violation } = await checkPlanRun(plan, { checkDeterminism: engine === "paxos" });
+      expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
+    }
+  });
+
+  test("finds a write that a move loses, and shrinks the plan", async () => {
+    plantInCopy(({ keyspace }) => keyspace.delete(keyspace.items.get("f/k")!));
+    await expectViolation("shardWrites", "g2 has f/k deleted");
+    const shrunk = await shrinkPlan(moving({ scans: [0] }, { clients: [{ operations: [append("f/k", 0)] }] }), {
+      maxRuns: 9,
+    });
+    expect(shrunk?.plan.shards?.scans).toEqual([]);
   });
 });

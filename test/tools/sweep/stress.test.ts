@@ -1,8 +1,36 @@
+// @module-tag slow
+
 import { describe, expect, test } from "vitest";
 
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
-import { generatePlan, runPlan } from "../../../tools/sweep/index.js";
-import { KB, MBIT, operation, quiet, times } from "./stress.shared.js";
+import { type EngineName, generatePlan, type Plan, runPlan } from "../../../tools/sweep/index.js";
+import type { Operation } from "../../../tools/sweep/plan/load.js";
+
+// What bytes, distance and missing files do to a cluster.
+
+const KB = 1024;
+const MBIT = 125;
+
+const operation = (client: number, i: number, more: Partial<Operation>): Operation => ({
+  kind: "put",
+  key: `k${client}`,
+  value: `${client}.${i};`,
+  thinkMs: 0,
+  timeoutMs: 0,
+  byAbort: false,
+  pipelined: false,
+  ...more,
+});
+
+const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
+
+/** A simulation without faults, whose servers have the usual settings. */
+function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
+  const { limits, network, ...plan } = generatePlan(1, engine, "busy");
+  const { bytesPerMs: _, ...links } = network;
+  const { livenessMs, eventsPerSecond } = limits;
+  return { ...plan, network: links, clients, limits: { livenessMs, eventsPerSecond } };
+}
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
   test("a value that needs longer than a heartbeat is sent once", async () => {
@@ -28,5 +56,32 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     });
     expect(violation).toBeNull();
     expect(coverage["fault.lost"]).toBe(1);
+  });
+
+  test.each([1, 2, 3, 4])("more writes than links or disks can carry: seed %i", async (seed) => {
+    expect((await runPlan(generatePlan(seed, engine, "busy"))).violation).toBeNull();
+  });
+
+  test("a few large values on fast links cause no election, and acknowledged writes reach half the bandwidth", async () => {
+    const plan = generatePlan(34, engine, "busy");
+    expect(plan.clients[0]?.operations[0]?.bytes).toBe(4 * KB * KB);
+    expect(plan.limits).toMatchObject({ elections: 0, leastBytesPerMs: 50 * MBIT });
+    expect((await runPlan(plan)).violation).toBeNull();
+  });
+
+  test.each([1, 2])("a distant server catches up while clients write: seed %i", async (seed) => {
+    expect((await runPlan(generatePlan(seed, engine, "lagging"))).violation).toBeNull();
+  });
+
+  test("slightly more clients than sessions do not starve the others", async () => {
+    const writes = (client: number): Operation[] =>
+      times(8, (i) => operation(client, i, { thinkMs: i % 2 === 0 ? 500 + client : 0 }));
+    const plan = quiet(
+      engine,
+      times(44, (client) => ({ operations: writes(client) })),
+    );
+    const { operations, unanswered, violation } = await runPlan({ ...plan, kv: { ...plan.kv, maxSessions: 40 } });
+    expect(violation).toBeNull();
+    expect(unanswered).toBeLessThan(operations / 10);
   });
 });

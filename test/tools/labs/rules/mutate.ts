@@ -1,11 +1,11 @@
 // npm run mutants:rules -- [WORDS] [--rotate]
 // Mutates the reference solution mechanically, and runs the rule tests on each mutant whose name contains WORDS.
-// With --rotate it runs one part, chosen by the date of the last commit.
+// With --rotate it runs one part, chosen by the last commit's hash.
 // The exit code is 1 unless the mutants that survive are exactly those that survivors.ts explains.
 import { parseArgs } from "node:util";
 
 import { keepGuard } from "../../../../sim/internal.js";
-import { dayOfLastCommit } from "../../../mutants/rotation.js";
+import { commitSeed } from "../../../mutants/rotation.js";
 import { compile, edited, studentOf } from "../student-variants.js";
 import { mutationsOf } from "./mutations.js";
 import { SURVIVORS } from "./survivors.js";
@@ -42,7 +42,7 @@ async function fateOf(source: string): Promise<"caught" | "skipped" | "survived"
 
 const { values, positionals } = parseArgs({ allowPositionals: true, options: { rotate: { type: "boolean" } } });
 const words = positionals.join(" ");
-const part = values.rotate ? dayOfLastCommit(".") % PARTS : null;
+const part = values.rotate ? commitSeed(".") % PARTS : null;
 const reference = edited([]);
 const all = mutationsOf(reference);
 const chosen = all.filter(({ name }, i) => name.includes(words) && (part === null || i % PARTS === part));

@@ -1,16 +1,19 @@
+// @module-tag slow
+
 import { expect, test } from "vitest";
 
 import { makeRaft as makeSkeleton } from "../../../../tools/labs/project/raft.js";
 import { RULE_TESTS } from "../../../../tools/labs/rules/index.js";
 import { SUITES } from "../../../../tools/labs/suites/index.js";
+import { parseLabSettings } from "../../../harness/runner/settings.js";
 import { firstFailure, RAFT_TESTS } from "../explained.js";
 import { MISTAKES } from "../mistakes.js";
 import { SNAPSHOT_AT_START, studentOf } from "../student-variants.js";
-import { MORE_MISTAKES, RULE_OF } from "./mistakes.js";
-import { SKIPPED, withEdits } from "./variants.js";
-import { ALL_RULES, verdictOf } from "./verdicts.js";
+import { MORE_MISTAKES, RULE_OF, type RuleMistake } from "./mistakes.js";
+import { ONLY_2A, ONLY_2B, PASSING, SKIPPED, withEdits } from "./variants.js";
+import { ALL_RULES, firstNotPassed, verdictOf } from "./verdicts.js";
 
-// test/2a.quick.test.ts and its siblings run the rule tests on the reference solution.
+// test/2a.test.ts and its siblings run the rule tests on the reference solution.
 
 const titled = (words: string) => ALL_RULES.find(({ title }) => title.includes(words))!;
 
@@ -83,4 +86,32 @@ test.each([
 test("the cluster tests accept a Raft that sends its stored snapshot at a restart", async () => {
   const tests = RAFT_TESTS.filter(({ title }) => /snapshot initialization|restart all servers/.test(title));
   expect(await firstFailure(tests, withEdits(SNAPSHOT_AT_START))).toBeNull();
+});
+
+const { seeds } = parseLabSettings(process.env);
+
+const USUAL = MISTAKES.flatMap(({ name, edits }): RuleMistake[] =>
+  RULE_OF[name] ? [[name, RULE_OF[name], ...edits]] : [],
+);
+
+test.each([...USUAL, ...MORE_MISTAKES])(
+  "the first failure of its part names the rule: %s",
+  async (_, rule, ...edits) => {
+    const part = Object.values(RULE_TESTS).find((tests) => tests.some(({ title }) => title.includes(rule)))!;
+    for (const seed of seeds) {
+      expect(await firstNotPassed(part, withEdits(...edits), seed), `seed ${seed}`).toEqual({
+        title: expect.stringContaining(rule),
+        status: "failed",
+        text: expect.stringContaining("Rule broken ("),
+      });
+    }
+  },
+);
+
+test.each([
+  ...Object.entries(PASSING).map(([name, subject]) => [name, subject, ALL_RULES] as const),
+  ["only 2A written", ONLY_2A, RULE_TESTS["2A"]] as const,
+  ["only 2A and 2B written", ONLY_2B, [...RULE_TESTS["2A"], ...RULE_TESTS["2B"]]] as const,
+])("a correct solution passes: %s", async (_, subject, tests) => {
+  for (const seed of seeds) expect(await firstNotPassed(tests, subject(), seed), `seed ${seed}`).toBeNull();
 });

@@ -1,5 +1,0 @@
-import { RAFT } from "../tools/labs/subjects.js";
-import { suite3A } from "../tools/labs/suites/3a.js";
-import { runSuite } from "./harness/runner/runner.js";
-
-runSuite(suite3A, [RAFT]);

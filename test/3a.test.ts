@@ -1,0 +1,7 @@
+// @module-tag quick
+
+import { RAFT } from "../tools/labs/subjects.js";
+import { suite3A } from "../tools/labs/suites/3a.js";
+import { runSuite } from "./harness/runner/runner.js";
+
+runSuite(suite3A, [RAFT]);

@@ -1,0 +1,34 @@
+import { TestRunner, type RunnerTask, type RunnerTestCase, type RunnerTestFile, type RunnerTestSuite } from "vitest";
+
+import { byDepth } from "./depth.js";
+import { withinRunLimit } from "./run-limit.js";
+
+/** This limit only ends a test that hangs, so it leaves room for a machine that is several times slower. */
+const LIMIT_MS = byDepth(120_000, 600_000);
+
+export default class Runner extends TestRunner {
+  declare onCollected: (files: RunnerTestFile[]) => unknown;
+  #isWrapped = false;
+
+  /** With `testTimeout: 0`, limits each test that has no timeout of its own, not counting the time in which it waits for a core. */
+  async runTask(test: RunnerTestCase): Promise<void> {
+    const run = TestRunner.getTestFn(test);
+    await (test.timeout === 0 ? withinRunLimit(LIMIT_MS, run) : run());
+  }
+
+  /** vitest reports the tests that a tag deselects as skipped. This removes them, so that CI can fail on every skipped test. */
+  onBeforeCollect(): void {
+    if (this.#isWrapped || !this.config.tagsFilter?.includes("!slow")) return;
+    this.#isWrapped = true;
+    const report = this.onCollected;
+    this.onCollected = (files) => {
+      for (const file of files) removeSlowTests(file);
+      return report(files);
+    };
+  }
+}
+
+function removeSlowTests(suite: RunnerTestSuite): void {
+  suite.tasks = suite.tasks.filter((task: RunnerTask) => !task.tags?.includes("slow"));
+  for (const task of suite.tasks) if (task.type === "suite") removeSlowTests(task);
+}

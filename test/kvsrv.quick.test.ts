@@ -1,6 +1,0 @@
-import { RAFT } from "../tools/labs/subjects.js";
-import { suiteKvsrv } from "../tools/labs/suites/kvsrv.js";
-import { runSuite } from "./harness/runner/runner.js";
-
-// The store has a single server, so the engine makes no difference.
-runSuite(suiteKvsrv, [RAFT]);

@@ -1,4 +1,0 @@
-import { suiteRsm } from "../tools/labs/suites/rsm.js";
-import { runSuite } from "./harness/runner/runner.js";
-
-runSuite(suiteRsm);

@@ -1,0 +1,165 @@
+// @module-tag quick
+
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+
+import { startKVServer } from "../../kvraft/index.js";
+import { Network } from "../../labrpc/index.js";
+import { Persister } from "../../raft/index.js";
+import { CALL_OPTIONS, checkOptions, checkSettingNames, InvalidArgumentError, refusal } from "../../runtime/index.js";
+import { openStore, PaxosNode } from "../../server/index.js";
+import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
+
+const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
+const LIST = [...CALL_OPTIONS, "limit", "after", "before", "at"];
+const WATCH = ["signal", "from"];
+
+let warnings: unknown[];
+beforeEach(() => {
+  warnings = [];
+  vi.spyOn(process, "emitWarning").mockImplementation((message) => void warnings.push(message));
+});
+afterEach(() => void vi.restoreAllMocks());
+
+test("absent options, known names and undefined values pass", () => {
+  class Settings {
+    timeoutMs = 5;
+  }
+  for (const options of [undefined, {}, { ttlMs: 1 }, { ttl: undefined }, new Settings(), Object.create(null)]) {
+    checkOptions("put", options, PUT);
+  }
+  expect(warnings).toEqual([]);
+});
+
+test.each([
+  ["ttl", PUT, "did you mean ttlMs (in milliseconds)?"],
+  ["expireIn", PUT, "did you mean ttlMs"],
+  ["EX", PUT, "did you mean ttlMs"],
+  ["ttl_ms", PUT, "did you mean ttlMs"],
+  ["timeout", PUT, "did you mean timeoutMs"],
+  ["timeotMs", PUT, "did you mean timeoutMs"],
+  ["abortSignal", PUT, "did you mean signal?"],
+  ["from", LIST, "did you mean after?"],
+  ["to", LIST, "did you mean before?"],
+  ["revision", LIST, "did you mean at?"],
+  ["revision", WATCH, "did you mean from?"],
+  ["timeoutMs", [], "it takes no options"],
+])("the option %s is refused with the right name", (name, known, hint) => {
+  for (const options of [{ [name]: 1 }, Object.create({ [name]: 1 })]) {
+    expect(() => checkOptions("call", options, known)).toThrow(InvalidArgumentError);
+    expect(() => checkOptions("call", options, known)).toThrow(`call has no option ${name}; ${hint}`);
+  }
+});
+
+test.each([
+  ["put", "NX", "for a conditional write, use putIf"],
+  ["append", "ttlMs", "valid options: signal, timeoutMs"],
+  ["append", "expireIn", "valid options"],
+  ["get", "at", "valid options"],
+  ["transaction", "at", "valid options"],
+  ["observe", "from", "valid options"],
+  ["delete", "value", "valid options"],
+  ["deleteRange", "limit", "valid options"],
+  ["get", "password", "valid options"],
+])("%s refuses %s, because ignoring it would lose something", (call, name, hint) => {
+  expect(() => checkOptions(call, { [name]: 1 }, CALL_OPTIONS)).toThrow(`${call} has no option ${name}; ${hint}`);
+});
+
+test("one object of options serves put, get and delete, with one warning for each call that ignores a part", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    await using kv = await openStore({ runtime });
+    const options = { timeoutMs: 20_000, ttlMs: 60_000 };
+    for (let round = 0; round < 2; round++) {
+      await kv.put("session", "open", options);
+      expect(await kv.get("session", options)).toBe("open");
+      expect(await kv.delete("session", options)).toBe(true);
+    }
+    expect(warnings).toEqual(
+      ["get", "delete"].map((call) => expect.stringContaining(`${call} ignores the unknown option ttlMs`)),
+    );
+  }));
+
+test.each([
+  [5000, "5000; did you mean { ttlMs } or { timeoutMs }?"],
+  ["a secret", "a string;"],
+  [() => {}, "a function"],
+  [[], "an array"],
+  [null, "null"],
+  [true, "true"],
+  [new Uint8Array(1), "a byte array"],
+  [Promise.resolve({}), "a Promise"],
+  [new AbortController().signal, "an AbortSignal; did you mean { signal }?"],
+])("%s is refused in place of options", (options, found) => {
+  expect(() => checkOptions("put", options, PUT)).toThrow(`the options of put must be an object, not ${found}`);
+});
+
+test("any other name warns once per call, also in a simulation", async () => {
+  await simulate({ seed: 1 }, async () => {
+    for (const call of ["put", "put", "get"]) checkOptions(call, { requestId: 7 }, CALL_OPTIONS);
+  });
+  expect(warnings).toEqual([
+    "put ignores the unknown option requestId; valid options: signal, timeoutMs",
+    "get ignores the unknown option requestId; valid options: signal, timeoutMs",
+  ]);
+});
+
+test("the number of warnings is bounded, and names are still refused afterwards", async () => {
+  vi.resetModules();
+  const fresh = await import("../../runtime/options.js");
+  vi.resetModules();
+  for (let i = 0; i < 1000; i++) fresh.checkOptions("put", { [`extra${i}`]: 1 }, PUT);
+  expect(warnings).toHaveLength(100);
+  expect(warnings.at(-1)).toContain("Further unknown options are not reported");
+  expect(() => fresh.checkOptions("put", { ttl: 1 }, PUT)).toThrow("ttlMs");
+});
+
+test("settings refuse every unknown name", () => {
+  checkSettingNames("start", { logger: 1 }, ["logger"]);
+  expect(() => checkSettingNames("start", { loger: 1 }, ["logger"])).toThrow("did you mean logger?");
+  expect(() => checkSettingNames("start", { extra: 1 }, ["logger"])).toThrow("unknown setting extra");
+});
+
+test("options inside options are checked too", async () => {
+  await simulate({ seed: 1 }, async (runtime) => {
+    const start = (options: object) => () => startCluster(runtime, { servers: 1, run: () => {}, ...options });
+    expect(start({ conditions: { delay: [1, 2] } })).toThrow("did you mean delayMs");
+    expect(start({ disk: { syncMS: [1, 2] } })).toThrow("did you mean syncMs");
+    expect(start({ processor: { bytesPerMS: 1 } })).toThrow("did you mean bytesPerMs");
+  });
+  await expect(simulate({ seed: 1, pace: { every: 1 } as never }, async () => {})).rejects.toThrow("mean everyMs");
+  const config = { nodes: [{ id: 1, host: "127.0.0.1", port: 1 }], myid: 1 };
+  expect(() => new PaxosNode(config, { dataDir: "data" } as never)).toThrow("put it in the configuration");
+  expect(new PaxosNode(config, config as never).id).toBe(1);
+  expect(warnings).toEqual([]);
+});
+
+test("an RPC refuses a timeout, which it would ignore", async () => {
+  await simulate({ seed: 1 }, async (runtime) => {
+    for (const end of [new Network(runtime).makeEnd("a"), new LinkNetwork(runtime).host("a").end("b")]) {
+      await expect(end.call("A.B", [], { timeoutMs: 5 } as never)).rejects.toThrow("call has no option timeoutMs");
+      expect(await end.call("A.B", [], "urgent")).toBeNull();
+    }
+  });
+});
+
+test("a controller in place of its signal is refused", () => {
+  expect(refusal("put", { signal: new AbortController() as never })?.message).toContain("must be an AbortSignal");
+});
+
+test("a simulated process can be spread into the options of a server", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const started: unknown[] = [];
+    startCluster(runtime, {
+      servers: 1,
+      run: (process) => {
+        const options = { ...process, persister: new Persister(), maxRaftState: -1, runtime: process };
+        started.push(startKVServer(options));
+      },
+    });
+    await runtime.clock.sleep(1);
+    expect(started).toHaveLength(1);
+    expect(warnings).toEqual([]);
+  }));
+
+test("a version is refused where the write would ignore it", () => {
+  expect(() => checkOptions("delete", { version: 3 }, ["signal"])).toThrow(/conditional write/);
+});

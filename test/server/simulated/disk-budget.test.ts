@@ -1,0 +1,329 @@
+// @module-tag slow
+
+// Kept files and arriving shards on disks that have no room to spare.
+
+import { expect, test, vi } from "vitest";
+
+import type { Clerk } from "../../../kvraft/index.js";
+import { findingsOf } from "../../../server/monitoring/findings.js";
+import { healthOf } from "../../../server/monitoring/health.js";
+import { GroupSpace } from "../../../server/space/group-space.js";
+import { CLUSTER_VERSION } from "../../../service/versions.js";
+import { describeStep, ShardKind } from "../../../shards/internal.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { corruptItem } from "../../harness/corrupt-item.js";
+import { kvOf, withNodes } from "../../harness/sim/node-story.js";
+import { fillUp, limit, putUntilRefused, untilAll, VALUE } from "./filling.js";
+
+const DIRECTORY = "/data/node-1/kv";
+/** The state takes a third of a disk. */
+const VALUES = 20;
+const LIMIT = { timeoutMs: 10_000 };
+
+const namesOn = (net: NodeCluster, start: string) =>
+  net
+    .machine(1)
+    .disk.names(DIRECTORY)
+    .filter((name) => name.startsWith(start));
+const sleep = (net: NodeCluster, ms: number) => net.runtime.clock.sleep(ms);
+const damageSnapshot = (net: NodeCluster) =>
+  net.machine(1).disk.flipBit(`${DIRECTORY}/${namesOn(net, "snapshot")[0]}`, 5000, 1);
+
+async function putAll(clerk: Clerk, folder = "key/", count = VALUES): Promise<void> {
+  for (let i = 0; i < count; i++) await clerk.put(folder + i, VALUE, LIMIT);
+}
+
+async function begin(net: NodeCluster) {
+  await net.startAll();
+  const client = net.connect();
+  await putAll(client.clerk);
+  await net.until(() => net.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
+  await net.node(1).snapshot("kv");
+  await sleep(net, 2000);
+  return client;
+}
+
+function diverge(net: NodeCluster): void {
+  corruptItem(net.node(1).groupOf("kv").kv!.store, "key/0", { value: "wrong" });
+}
+
+async function restart(net: NodeCluster): Promise<void> {
+  net.crash(1, true);
+  await net.start(1);
+}
+
+test("a scrub's file stays while there is room, and after a restart goes before a write is refused", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1], 5e6);
+      const client = await begin(net);
+      damageSnapshot(net);
+      await client.verify();
+      await sleep(net, 5000);
+      await restart(net);
+      expect(namesOn(net, "damaged-scrub-")).toHaveLength(1);
+      await putAll(client.clerk, "more/");
+      expect(namesOn(net, "damaged-")).toEqual([]);
+    },
+    { nodes: 1 },
+  ));
+
+test("a kept file stays while its replacement is damaged too", () =>
+  withNodes(
+    async (net) => {
+      const client = await begin(net);
+      damageSnapshot(net);
+      await client.verify();
+      await sleep(net, 5000);
+      damageSnapshot(net);
+      limit(net, [1], 0);
+      await sleep(net, 20_000);
+      expect(kvOf(net, 1).disk).toMatchObject({ damagedFiles: 1 });
+      expect(namesOn(net, "damaged-scrub-snapshot")).toHaveLength(1);
+    },
+    { nodes: 1 },
+  ));
+
+test("a rebuild's files stay until the replica is confirmed, also after a restart", () =>
+  withNodes(async (net) => {
+    const client = await begin(net);
+    const { integrity } = net.node(1).groupOf("kv");
+    const isConfirmed = vi.spyOn(Object.getPrototypeOf(integrity), "isConfirmed", "get").mockReturnValue(false);
+    try {
+      diverge(net);
+      await client.verify();
+      await sleep(net, 5000);
+      const kept = namesOn(net, "damaged-rebuild-");
+      expect(kept).not.toEqual([]);
+      await restart(net);
+      limit(net, [1], 1e9);
+      await fillUp(net, 1);
+      await net.until(() => net.node(1).status().diskSpace === "full");
+      expect(namesOn(net, "damaged-")).toEqual(kept);
+    } finally {
+      isConfirmed.mockRestore();
+    }
+    await untilAll(net, "ok");
+    expect(namesOn(net, "damaged-")).toEqual([]);
+  }));
+
+test("a rebuild that a restart repeats gets the space of the files that the first one has kept", () =>
+  withNodes(async (net) => {
+    limit(net);
+    const client = await begin(net);
+    diverge(net);
+    client.verify().catch(() => {});
+    while (namesOn(net, "damaged-rebuild-").length === 0) await sleep(net, 0.1);
+    net.crash(1);
+    await net.start(1);
+    await sleep(net, 20_000);
+    expect(kvOf(net, 1)).toMatchObject({ rebuilds: 1, disk: { damagedFiles: 0 } });
+    expect(net.node(1).status().diskSpace).toBe("ok");
+  }));
+
+test("no write is refused while all nodes repair their snapshots", () =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      const client = await begin(net);
+      for (const node of net.running) await node.snapshot("kv");
+      await sleep(net, 1500);
+      for (const id of net.ids) {
+        const { disk } = net.machine(id);
+        const directory = `/data/node-${id}/kv`;
+        disk.flipBit(`${directory}/${disk.names(directory).find((name) => name.startsWith("snapshot"))}`, 5000, 1);
+      }
+      await Promise.all([client.verify(), putAll(client.clerk)]);
+      await putAll(client.clerk);
+      for (const id of net.ids) expect(kvOf(net, id).disk).toMatchObject({ damagedFiles: 0, damagedFilesFound: 1 });
+    },
+    { settings: { engine: "paxos" } },
+  ));
+
+test("repeated rebuilds through a temporary file fit on a disk of three times the state", () =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      const client = await begin(net);
+      for (const rebuilds of [1, 2, 3]) {
+        await putAll(client.clerk, "key/", 5);
+        await sleep(net, 1000);
+        diverge(net);
+        await client.verify();
+        await sleep(net, 15_000);
+        expect(kvOf(net, 1)).toMatchObject({ rebuilds, isRebuilding: false, disk: { damagedFiles: 0 } });
+        expect(net.node(1).status().diskSpace).toBe("ok");
+      }
+    },
+    { settings: { logMemoryBytes: 10_000 } },
+  ));
+
+test("a file that may be the last copy outlasts a full disk, and the status names it", () =>
+  withNodes(
+    async (net) => {
+      limit(net);
+      const client = await begin(net);
+      const path = `${DIRECTORY}/damaged-2-snapshot-0000000000000007.data`;
+      const file = await net.machine(1).disk.mount().open(path, "create");
+      await file.write(new Uint8Array(1000), 0);
+      await file.close();
+      expect((await putUntilRefused(client.clerk)).error).toMatchObject({ code: "DISK_FULL" });
+      await sleep(net, 3000);
+      expect(net.node(1).status().keptFiles).toMatchObject({ operatorBytes: 1000, operatorPaths: [path] });
+      expect(findingsOf(healthOf(await client.status())).filter(({ text }) => text.includes(path))).toHaveLength(1);
+      net.machine(1).disk.lose(path);
+      await net.until(() => net.node(1).status().keptFiles === undefined);
+    },
+    { nodes: 1 },
+  ));
+
+test("a snapshot that was sent to a follower frees its space once it is superseded", () =>
+  withNodes(async (net) => {
+    limit(net);
+    await net.startAll();
+    net.crash(3);
+    const client = net.connect();
+    for (let i = 0; i < 2; i++) await putAll(client.clerk);
+    await net.node(1).snapshot("kv");
+    await sleep(net, 2000);
+    await restart(net);
+    await sleep(net, 3000);
+    await client.transferLeadership(1);
+    await net.start(3);
+    await sleep(net, 3000);
+    net.crash(2);
+    for (let i = 0; i < 2; i++) await putAll(client.clerk);
+    expect(await client.clerk.get("key/0", LIMIT)).toBe(VALUE);
+  }));
+
+/** Node 1 is the group "source". The other nodes are the group "target", and hold the map. */
+async function sharded(net: NodeCluster, targets: number[]) {
+  const at = (id: number) => `${net.addressOf(id).host}:${net.addressOf(id).port}`;
+  for (const ids of [[1], targets])
+    await Promise.all(ids.map((id) => net.start(id, { nodes: ids.map((each) => net.addressOf(each)) })));
+  const client = net.connect({ nodes: targets.map(at) });
+  await client.shards.init({ count: 2 });
+  await client.shards.join("source", [at(1)]);
+  await client.shards.join("target", targets.map(at));
+  const places: Record<string, { folder: string; shard: number }> = {};
+  for (let i = 0; Object.keys(places).length < 2; i++) {
+    const { owner, shard } = await client.shards.where(`t${i}/key`);
+    places[owner!.name] = { folder: `t${i}/`, shard };
+  }
+  return { client, source: places["source"]!, target: places["target"]! };
+}
+
+const SPARES = { nodes: 0, spares: 4 };
+
+test.each([
+  ["keys", 30, 1],
+  ["history", 1, 30],
+])("a move does not begin if its %s would overfill the target's followers", (_, keys, rounds) =>
+  withNodes(async (net) => {
+    limit(net, [3, 4]);
+    const { client, source, target } = await sharded(net, [2, 3, 4]);
+    await client.transferLeadership(2);
+    for (let i = 0; i < rounds; i++) await putAll(client.clerk, source.folder, keys);
+    await sleep(net, 1000);
+    await expect(client.shards.move(source.shard, "target", LIMIT)).rejects.toThrow(/disk space/);
+    expect(kvOf(net, 3).logBytes + kvOf(net, 3).snapshotBytes).toBeLessThan(VALUE.length);
+    await putAll(client.clerk, target.folder, 1);
+    limit(net, [3, 4], 1e7);
+    await sleep(net, 15_000);
+    expect((await client.shards.where(source.folder)).owner).toMatchObject({ name: "target" });
+  }, SPARES),
+);
+
+test("a move reserves its room before the first part, and returns what it has not used", () =>
+  withNodes(async (net) => {
+    limit(net, [2]);
+    const { client, source } = await sharded(net, [2]);
+    await putAll(client.clerk, source.folder, 5);
+    await sleep(net, 1000);
+    const { diskClaims } = net.node(2).groupOf("kv").kv!;
+    const claim = vi.spyOn(diskClaims, "claim");
+    await client.shards.move(source.shard, "target", LIMIT);
+    expect(claim).toHaveReturnedWith(true);
+    expect(diskClaims.bytes).toBe(0);
+  }, SPARES));
+
+test("writes cannot take reserved room until the claim of a dead mover has expired", () =>
+  withNodes(async (net) => {
+    limit(net, [2]);
+    const { client, source, target } = await sharded(net, [2]);
+    net
+      .node(2)
+      .groupOf("kv")
+      .kv!.diskClaims.claim(source.shard, 9, VALUES * VALUE.length, Infinity);
+    await expect(putAll(client.clerk, target.folder)).rejects.toMatchObject({ code: "TIMEOUT" });
+    expect(await client.clerk.delete(`${target.folder}0`, LIMIT)).toBe(true);
+    await sleep(net, 20_000);
+    await putAll(client.clerk, target.folder);
+  }, SPARES));
+
+test("an abandon whose backup does not fit changes nothing", () =>
+  withNodes(async (net) => {
+    limit(net, [2]);
+    const { client, source } = await sharded(net, [2]);
+    await putAll(client.clerk, source.folder, 30);
+    const from: Uint8Array[] = [];
+    for await (const chunk of client.backup()) from.push(chunk);
+    net.crash(1);
+    const abandon = () => client.shards.leave("source", { abandon: true, from, above: 1e6 });
+    const before = await client.shards.controller().state();
+    await expect(abandon()).rejects.toMatchObject({ code: "MOVE_BLOCKED" });
+    expect((await client.shards.controller().state()).config).toEqual(before.config);
+    limit(net, [2], 4.5e6);
+    await sleep(net, 1000);
+    await abandon();
+    expect(await client.clerk.get(`${source.folder}29`, LIMIT)).toBe(VALUE);
+  }, SPARES));
+
+test("a compaction frees a log that ends with a change of members", () =>
+  withNodes(async (net) => {
+    const asked = vi.spyOn(GroupSpace.prototype, "neededBytes", "get");
+    const client = await begin(net);
+    const space = asked.mock.contexts.find(({ group }) => group === net.node(1).groupOf("kv"));
+    asked.mockRestore();
+    await putAll(client.clerk, "more/", 5);
+    await client.members.remove(3);
+    await sleep(net, 1000);
+    await space.compactEarly(new AbortController().signal);
+    await sleep(net, 1000);
+    expect(space.logBytes).toBeLessThan(VALUE.length);
+  }));
+
+test("a compaction that fails in one group does not let another overfill the disk", () =>
+  withNodes(
+    async (net) => {
+      limit(net, [1]);
+      const { clerk } = await begin(net);
+      vi.spyOn(net.node(1).groupOf("users"), "snapshot").mockRejectedValue(new Error("EIO"));
+      expect((await putUntilRefused(clerk)).error).toMatchObject({ code: "DISK_FULL" });
+      await clerk.deleteRange("", LIMIT);
+      await untilAll(net, "ok");
+    },
+    { nodes: 1 },
+  ));
+
+test("the audit log names the shard of a reservation", () => {
+  expect(describeStep([ShardKind.claim, 1, 2, 750_000])).toBe("reserve disk space for shard 1 at epoch 2");
+});
+
+test("files that await their confirmation do not block the log that brings it", () =>
+  withNodes(async (net) => {
+    const client = await begin(net);
+    const isConfirmed = vi.spyOn(net.node(1).groupOf("kv").integrity, "isConfirmed", "get").mockReturnValue(false);
+    diverge(net);
+    await client.verify();
+    await sleep(net, 5000);
+    limit(net, [1], 1e9);
+    await fillUp(net, 1);
+    net.machine(1).disk.faults.capacityBytes += (VALUES / 2) * VALUE.length;
+    await sleep(net, 2000);
+    await client.clerk.put("later", "", LIMIT);
+    await sleep(net, 2000);
+    expect(kvOf(net, 1).disk).toMatchObject({ health: "ok" });
+    isConfirmed.mockRestore();
+    await untilAll(net, "ok");
+  }));

@@ -1,3 +1,0 @@
-import { testLargeLogs } from "./large-log.shared.js";
-
-testLargeLogs("paxos");

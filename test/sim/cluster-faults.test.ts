@@ -1,0 +1,71 @@
+// @module-tag quick
+
+import { afterEach, expect, test, vi } from "vitest";
+
+import { makeRaft, Persister } from "../../raft/index.js";
+import { EventKind, ROLES, RunRecorder, simulate, startCluster, type Cluster } from "../../sim/internal.js";
+
+afterEach(() => void vi.restoreAllMocks());
+
+async function warningsOf(conditions: object, inject: (cluster: Cluster) => void = () => {}): Promise<string> {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  warn.mockClear();
+  await simulate({ seed: 1 }, async (runtime) => inject(startCluster(runtime, { servers: 5, conditions, run() {} })));
+  return String(warn.mock.calls);
+}
+
+test("a meaningless fault causes a warning, and a valid one does not", async () => {
+  const isolate = (server: unknown) => (cluster: Cluster) => cluster.cut(cluster.linksOf(server as number));
+  expect(await warningsOf({ loss: 0.1 }, isolate(4))).toBe("");
+  expect(await warningsOf({}, isolate(5))).toContain("from 0 to 4, not 5");
+  expect(await warningsOf({}, isolate(Promise.resolve(1)))).toContain("await it");
+  expect(await warningsOf({}, (cluster) => cluster.cut([[2, 3, 4]] as never))).toContain("not [2, 3, 4]");
+  expect(await warningsOf({ loss: "10%" })).toContain("conditions.loss must be");
+});
+
+test("a record has the cuts, and the roles of kvraft's servers", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const recorder = new RunRecorder({ title: "a cut", servers: 3, clients: 0, clock: runtime.clock });
+    const cluster = startCluster(runtime, {
+      servers: 3,
+      recorder,
+      run: (process) => {
+        const { me, servers: peers } = process;
+        process.serve(makeRaft({ me, peers, persister: new Persister(), runtime: process }).service);
+      },
+    });
+    cluster.cut(cluster.linksOf(0));
+    await runtime.clock.sleep(3000);
+    cluster.network.healAll();
+    const { events, texts } = recorder.finish();
+    expect(texts).toContain("partition: S0 ↔ S1, S0 ↔ S2 cut");
+    expect(events.kind.at(-1)).toBe(EventKind.faultEnd);
+    expect(events.data).toContainEqual(expect.objectContaining({ r: ROLES.indexOf("leader") }));
+  }));
+
+test("a suspend stops the monotonic clock and its timers, but not the wall clock", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const readings: unknown[] = [];
+    const cluster = startCluster(runtime, {
+      servers: 1,
+      run: (process) => {
+        const read = () => readings.push([runtime.clock.now(), process.clock.now(), process.suspendedMs?.()]);
+        process.clock.setTimeout(read, 100);
+      },
+    });
+    const machine = cluster.machine(0);
+    await runtime.clock.sleep(40);
+    machine.suspend();
+    await runtime.clock.sleep(5000);
+    machine.resume();
+    await runtime.clock.sleep(160);
+    expect(machine.clock.wallMs()).toBe(5200);
+    machine.suspend();
+    machine.crash(true);
+    machine.start();
+    await runtime.clock.sleep(200);
+    expect(readings).toEqual([
+      [5100, 100, 5000],
+      [5300, 300, 0],
+    ]);
+  }));

@@ -1,0 +1,187 @@
+// @module-tag slow
+
+// Brings about the disasters of docs/operate/recovery.md on real processes, and types that page's commands into a shell.
+
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, onTestFinished, test } from "vitest";
+
+import { shell } from "../../runtime/index.js";
+import { connect, openStore, startNode } from "../../server/index.js";
+import { Exit } from "../../tools/cli/outside.js";
+import { Child, freePorts } from "../../tools/launcher/index.js";
+import { corruptItem } from "../harness/corrupt-item.js";
+import { readText } from "../harness/documents.js";
+import { needs } from "../harness/platform.js";
+import { scratch } from "../harness/process/nodes.js";
+import { PROGRAM } from "../harness/process/processes.js";
+import { until } from "../harness/waiting.js";
+
+const SECRET = "the secret of the recovery page";
+const WAIT_MS = 60_000;
+const LIMIT = { timeoutMs: WAIT_MS };
+
+/** The commands of each section, by heading. */
+const SECTIONS = new Map(
+  readText("docs/operate/recovery.md")
+    .split(/^#+ /m)
+    .map((section) => [section.split("\n")[0], section.match(/^(npx kvraft|diff|mv) .*/gm) ?? []] as const)
+    .filter(([, commands]) => commands.length > 0),
+);
+
+const PLAIN = ["When something breaks", "A damaged file", "A full disk", "A node does not start", "A lost majority"];
+const CONFLICT = "A conflict that remains";
+const SINGLE = ["A damaged only copy"];
+const SHARDED = ["A move that does not finish", "A lost shard group"];
+
+/** A folder in which an operator works. `nodes` is the cluster that the commands reach. */
+function terminal(nodes: string) {
+  needs("shell");
+  const cwd = scratch();
+  const env = { PATH: process.env["PATH"], KVRAFT_SECRET: SECRET, KVRAFT_NODES: nodes };
+  const type = (line: string, variables = {}): Child => {
+    const script = line.replace(/^npx kvraft/, () => shell`exec ${process.execPath} ${PROGRAM}`);
+    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...variables } });
+    onTestFinished(() => child.signal("SIGKILL"));
+    return child;
+  };
+  const run = async (line: string, code: number = Exit.ok): Promise<string> => {
+    const child = type(line);
+    expect(await child.ended, `${line}\n${child.tail}`).toBe(code);
+    return child.stdout;
+  };
+  const serve = (myid: number, own = nodes, dataDir = "kvraft-data"): Child =>
+    type(`npx kvraft serve --myid ${myid} --data-dir ${dataDir}`, { KVRAFT_NODES: own });
+  const client = connect(nodes, { secret: SECRET, connectTimeoutMs: WAIT_MS });
+  onTestFinished(() => client.close());
+  return { cwd, type, run, serve, client };
+}
+
+/** Changes the stored text `from` in a node's first log file. */
+function damage(cwd: string, id: number, from: string): void {
+  const folder = join(cwd, "kvraft-data", `node-${id}`, "kv");
+  const logs = readdirSync(folder).filter((name) => name.startsWith("wal-"));
+  const file = logs.map((name) => join(folder, name)).find((path) => readFileSync(path).includes(from))!;
+  const bytes = readFileSync(file);
+  bytes[bytes.indexOf(from)]! ^= 1;
+  writeFileSync(file, bytes, { flag: "r+" });
+}
+
+test("each section with commands is run below", () => {
+  expect([...SECTIONS.keys()].sort()).toEqual([...PLAIN, CONFLICT, ...SINGLE, ...SHARDED].sort());
+});
+
+test("three nodes: a damaged file, a node that does not start, and a lost majority", async () => {
+  const [[status], [verify], [remove], [inspect, replace], majority] = PLAIN.map((name) => SECTIONS.get(name)!);
+  const nodes = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`).join(",");
+  const { cwd, type, run, serve, client } = terminal(nodes);
+  const children = [1, 2, 3].map((id) => serve(id));
+  const untilWell = () =>
+    until(WAIT_MS, "all nodes are well", async () => (await client.members.list()).failuresTolerated === 1);
+  await client.clerk.put("old/key", "first value", LIMIT);
+  await untilWell();
+  expect(await run(status)).toContain("1 more voter may fail");
+
+  damage(cwd, 3, "first value");
+  expect(await run(verify, Exit.no)).toContain("node 3, group kv: it replaces the damaged files by itself");
+  await until(WAIT_MS, "the file is replaced", async () => (await client.verify()).isIntact);
+  await run(remove);
+  expect(await client.clerk.list("")).toMatchObject({ entries: [] });
+
+  await client.clerk.put("account", "second value");
+  await client.verify();
+  await children[1].kill();
+  damage(cwd, 2, "second value");
+  expect(await serve(2).ended).toBe(Exit.node);
+  expect(await run(inspect, Exit.node)).toContain("checksum");
+  writeFileSync(join(cwd, "config.json"), JSON.stringify({ myid: 2 }));
+  children[1] = type(replace);
+  await until(WAIT_MS, "node 2 is replaced", () => children[1].stderr.includes("the cluster has replaced this node"));
+  await untilWell();
+  expect(await run(verify)).toContain("all replicas agree");
+
+  await Promise.all(children.map((child) => child.kill()));
+  for (const line of majority) await run(line);
+  expect(readdirSync(join(cwd, "rebuilt")).sort()).toEqual(["node-1", "node-2", "node-3"]);
+  const restored = [1, 2, 3].map((id) => serve(id, nodes, "rebuilt"));
+  expect(await run("npx kvraft get account --timeout 30s"), restored[0].tail).toBe("second value");
+});
+
+test("a conflict: the operator sees the key that differs, and keeps one replica", async () => {
+  const commands = SECTIONS.get(CONFLICT)!;
+  const [diff, transfer, moveAside, replace, verify] = commands.slice(-5);
+  const nodes = (await freePorts(3)).map((port, i) => `${i + 1}=127.0.0.1:${port}`).join(",");
+  const { cwd, type, run, client } = terminal(nodes);
+  // These nodes run in this process, so that the test can change their memory.
+  const dataDir = join(cwd, "kvraft-data");
+  const running = await Promise.all([1, 2, 3].map((myid) => startNode({ myid, nodes, dataDir, secret: SECRET })));
+  for (const node of running) onTestFinished(() => node.close());
+  const untilWell = () =>
+    until(WAIT_MS, "all nodes are well", async () => (await client.members.list()).failuresTolerated === 1);
+  await client.clerk.put("account", "right", LIMIT);
+  await client.clerk.put("other", "the same");
+  await until(WAIT_MS, "all nodes have the keys", async () => (await client.verify()).isIntact);
+  for (const node of running.slice(0, 2))
+    corruptItem(node.groupOf("kv").kv!.store, "account", { value: `bad ${node.id}` });
+  expect(await run(verify, Exit.no)).toContain("choose a replica");
+  expect(await run("npx kvraft status")).toContain("group kv: the replicas differ");
+
+  for (const line of commands.slice(0, -5)) await run(line);
+  expect((await run(diff, 1)).match(/^[<>].*/gm)).toEqual(["< account\tbad 1", "> account\tright"]);
+  for (const node of running.slice(0, 2)) {
+    await node.close();
+    await run(transfer);
+    await run(moveAside.replaceAll("node-1", `node-${node.id}`));
+    writeFileSync(join(cwd, "config.json"), JSON.stringify({ myid: node.id }));
+    type(replace);
+    await untilWell();
+  }
+  expect(await run(verify)).toContain("all replicas agree");
+  expect(await client.clerk.get("account")).toBe("right");
+});
+
+test("one node: a damaged only copy", async () => {
+  const { cwd, run } = terminal("1=127.0.0.1:1");
+  const dataDir = join(cwd, "kvraft-data");
+  mkdirSync(dataDir);
+  const store = await openStore({ dataDir });
+  await store.put("early", "first value");
+  await store.put("late", "second value");
+  await store.close();
+  damage(cwd, 1, "second value");
+  await expect(openStore({ dataDir })).rejects.toMatchObject({ code: "CORRUPT_LOG" });
+  for (const line of SECTIONS.get(SINGLE[0])!) await run(line);
+  await using restored = await openStore({ dataDir: join(cwd, "restored") });
+  expect((await restored.list("")).entries).toMatchObject([{ key: "early", value: "first value" }]);
+});
+
+test("a sharded store: a target that is gone, and a lost shard group", async () => {
+  const [[shards, leave], [dryRun, abandon]] = SHARDED.map((name) => SECTIONS.get(name)!);
+  const [east, west, north] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+  const { run, serve, client } = terminal(`1=${east}`);
+  const [, westNode, northNode] = [east, west, north].map((address, i) => serve(1, `1=${address}`, `data-${i}`));
+  await until(WAIT_MS, "all nodes run", () => [westNode, northNode].every(({ stderr }) => stderr.includes("leads")));
+  await client.shards.init({ count: 6, ...LIMIT });
+  await client.shards.join("east", east, LIMIT);
+  await client.shards.join("west", west, LIMIT);
+  const keys = Array.from({ length: 30 }, (_, i) => `folder-${i}/key`);
+  await Promise.all(keys.map((key) => client.clerk.put(key, key)));
+  expect(await run("npx kvraft verify")).toContain("shard group west:");
+  await run("npx kvraft backup kv.backup");
+
+  // The pause keeps the mover from finishing before the target dies.
+  const controller = client.shards.controller();
+  await controller.whilePaused(async () => {
+    await client.shards.join("north", north, { wait: false, ...LIMIT });
+    await northNode.kill();
+  });
+  expect(await run(shards, Exit.no)).toContain("north");
+  await run(leave);
+
+  await westNode.kill();
+  expect(await run(dryRun)).toContain("west");
+  await run(abandon);
+  expect(await Promise.all(keys.map((key) => client.clerk.get(key)))).toEqual(keys);
+  await run(shards);
+});

@@ -1,0 +1,98 @@
+// @module-tag slow
+
+// Runs the functions that the examples export under simulateStore's default faults.
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { expect, test } from "vitest";
+
+import type { Clerk, Job, JobRun } from "../../kvraft/index.js";
+import { simulateStore } from "../../testing/index.js";
+
+interface WorkQueue {
+  readonly enqueue: (clerk: Clerk, task: number) => Promise<void>;
+  readonly work: (
+    clerk: Clerk,
+    handle: (task: number, signal: AbortSignal) => Promise<string>,
+    signal: AbortSignal,
+  ) => Promise<void>;
+}
+
+interface Cron {
+  readonly PERIOD_MS: number;
+  readonly scheduleReports: (
+    clerk: Clerk,
+    write: (run: JobRun) => Promise<string>,
+    onError: (error: unknown) => void,
+  ) => Job;
+}
+
+const load = (name: string): Promise<unknown> => import(`../../examples/${name}.mjs`);
+const { enqueue, work } = (await load("work-queue")) as WorkQueue;
+const { PERIOD_MS, scheduleReports } = (await load("cron")) as Cron;
+
+const SEEDS = 20;
+const PROCESSES = 3;
+const CHAOS_MS = 40_000;
+/** Long enough for the leases of crashed processes to expire, and for the others to catch up. */
+const RECOVERY_MS = 40_000;
+
+test.for([
+  ["stops", true],
+  ["goes on", false],
+] as const)("the work queue finishes each task once, if a handler %s when its lease ends", ([, obeys], { signal }) =>
+  simulateStore({ seeds: SEEDS, signal }, async (cluster) => {
+    const tasks = Array.from({ length: 30 }, (_, task) => task);
+    const handle = (task: number, lost: AbortSignal): Promise<string> =>
+      sleep(Math.random() * 3000, `done ${task}`, obeys ? { signal: lost } : {});
+    for (let i = 0; i < PROCESSES; i++) cluster.spawn((clerk) => work(clerk, handle, new AbortController().signal));
+
+    const clerk = cluster.clerk();
+    const chaos = cluster.chaos(CHAOS_MS);
+    for (const task of tasks) {
+      await enqueue(clerk, task);
+      await sleep(1000);
+    }
+    await chaos;
+    await sleep(RECOVERY_MS);
+
+    const { entries: results } = await clerk.list("mail/results/");
+    expect(results.map(({ value }) => value)).toEqual(tasks.map((task) => `done ${task}`));
+    expect(results.filter(({ created, modified }) => created !== modified)).toEqual([]);
+    expect((await clerk.list("mail/tasks/")).entries).toEqual([]);
+    expect((await clerk.list("mail/claims/")).entries).toEqual([]);
+  }),
+);
+
+test("the cron job leaves no period out, and no former holder overwrites a report", ({ signal }) =>
+  simulateStore({ seeds: SEEDS, signal }, async (cluster) => {
+    const errors: unknown[] = [];
+    const started: number[] = [];
+    let writer: number | undefined;
+    const write = (program: number, { dueMs, token }: JobRun): Promise<string> => {
+      writer = program;
+      started.push(dueMs);
+      return sleep((0.1 + Math.random() / 2) * PERIOD_MS, String(token));
+    };
+    const onError = (error: unknown): void => void errors.push(error);
+    const programs = Array.from({ length: PROCESSES }, (_, program) =>
+      cluster.spawn((clerk) => void scheduleReports(clerk, (run) => write(program, run), onError)),
+    );
+    // Random faults seldom stop a run for longer than the TTL of its lock, so each seed begins with such a pause.
+    while (started.length === 0) await sleep(PERIOD_MS / 20);
+    const sleeper = programs[writer!]!;
+    sleeper.pause();
+    await sleep(15_000);
+    sleeper.resume();
+    await cluster.chaos(CHAOS_MS);
+    // The job may be a minute behind, and gains less than two periods per second.
+    await sleep(1.5 * RECOVERY_MS);
+
+    const { entries } = await cluster.clerk().list("archive/");
+    const reports = entries.filter(({ key }) => key !== "archive/token");
+    const periods = reports.map(({ key }) => Number(key.slice("archive/".length)));
+    expect(periods).toEqual(periods.map((_, i) => started[0]! + i * PERIOD_MS));
+    expect(periods.at(-1)).toBeGreaterThan(Date.now() - 3 * PERIOD_MS);
+    const tokens = reports.toSorted((a, b) => a.modified - b.modified).map(({ value }) => Number(value));
+    expect(tokens).toEqual(tokens.toSorted((a, b) => a - b));
+    expect(errors).toEqual([]);
+  }));

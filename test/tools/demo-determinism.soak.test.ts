@@ -1,4 +1,0 @@
-import { FULL } from "../harness/runner/size.js";
-import { sizedTests } from "./demo-determinism.shared.js";
-
-sizedTests(FULL);

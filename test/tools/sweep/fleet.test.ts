@@ -1,0 +1,99 @@
+// @module-tag quick
+
+import { describe, expect, test } from "vitest";
+
+import { pairLines } from "../../../tools/cli/sweep/fleet.js";
+import { parseSeedList } from "../../../tools/cli/sweep/seed-list.js";
+import { checkFleetPlan, FEATURES, generateFleetPlan, pairsOf } from "../../../tools/sweep/fleet/index.js";
+import { Ledger } from "../../../tools/sweep/fleet/ledger.js";
+import type { Outcome } from "../../../tools/sweep/index.js";
+import { shrinkFleet, Tally } from "../../../tools/sweep/runner/index.js";
+
+const PASSED: Outcome = {
+  seed: 1,
+  ok: true,
+  violation: null,
+  hash: "",
+  events: 0,
+  steps: 0,
+  simulatedMs: 0,
+  operations: 0,
+  unanswered: 0,
+  coverage: {},
+};
+
+describe("the ledger", () => {
+  /** Appends 0 and 2 are acknowledged at 10 and 30 ms, and 1 has no reply. */
+  function threeAppends(): Ledger {
+    const ledger = new Ledger();
+    for (const atMs of [10, null, 30]) ledger.begin("k").acknowledgedAtMs = atMs;
+    return ledger;
+  }
+
+  test.each(["0 2 ", "0 1 2 "])("accepts %j", (value) => {
+    expect(threeAppends().problemOf("k", value, 40)).toBeNull();
+  });
+
+  test.each([
+    ["0 1 ", "the append of 2 was acknowledged"],
+    ["", "the append of 0 was acknowledged"],
+    ["0 0 2 ", "0 is repeated"],
+    ["2 0 ", "0 is repeated, out of order"],
+    ["0 2 3 ", "3 is repeated, out of order or invented"],
+  ])("rejects %j", (value, problem) => {
+    expect(threeAppends().problemOf("k", value, 40)).toContain(problem);
+  });
+
+  test("excuses only the writes that a restored backup may lack", () => {
+    const ledger = threeAppends();
+    ledger.restore(20);
+    expect(ledger.problemOf("k", "0 ", 40)).toBeNull();
+    expect(ledger.problemOf("k", "2 ", 40)).toContain("the append of 0 was acknowledged");
+  });
+});
+
+describe("the plan of a fleet", () => {
+  test("survives being saved", () => {
+    for (let seed = 1; seed <= 50; seed++) {
+      const plan = generateFleetPlan(seed);
+      expect(checkFleetPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
+    }
+  });
+
+  test("is refused if its clusters need more machines than it has", () => {
+    const plan = generateFleetPlan(1);
+    expect(() => checkFleetPlan({ ...plan, stores: [...plan.stores, ...plan.stores], machines: 1 })).toThrow(
+      "machines must be at least",
+    );
+  });
+
+  test("is refused if it has a fault that a fleet cannot inject", () => {
+    const plan = generateFleetPlan(1);
+    const steps = [{ ...plan.steps[0]!, faults: [{ kind: "stepDown", atMs: 0, forMs: 0 }] }];
+    expect(() => checkFleetPlan({ ...plan, steps })).toThrow("steps[0].faults[0].kind");
+  });
+
+  test("shrinks to the step that its failure needs", async () => {
+    const before = generateFleetPlan(1);
+    const { choices } = before.steps[2]!;
+    const failed = { ...PASSED, ok: false, violation: { rule: "a rule", message: "", atMs: 0, seq: 1 } };
+    const shrunk = await shrinkFleet(before, async ({ steps }) =>
+      steps.some((step) => step.choices === choices) ? failed : PASSED,
+    );
+    expect(shrunk?.plan.steps).toMatchObject([{ choices, faults: [] }]);
+  });
+});
+
+test("the table of pairs has a count for each supported pair, and a dash for etcd with shards", () => {
+  const tally = new Tally();
+  tally.add({ ...PASSED, coverage: Object.fromEntries(pairsOf(["add", "etcd"]).map((pair) => [pair, 1])) });
+  const row = pairLines(tally).find((line) => / etcd /.test(line))!;
+  const [, , ...cells] = row.trim().split(/ +/);
+  const cellOf = (feature: (typeof FEATURES)[number]) => cells[FEATURES.indexOf(feature)];
+  expect([cellOf("add"), cellOf("remove"), cellOf("sharded"), cellOf("etcd")]).toEqual(["1", "0", "-", "1"]);
+});
+
+test("a list of seeds keeps those of fleets apart", () => {
+  const list = "1 plain\nfleet 2 a stranger\nfleet paxos 3 another\nshards 4 a move\n";
+  expect([parseSeedList(list, "raft", "fleet"), parseSeedList(list, "paxos", "fleet")]).toEqual([[2], [3]]);
+});
