@@ -27,6 +27,25 @@ once() { # NAME COMMAND...
   step "$@"
 }
 
+by_depth() { # SHALLOW DEEP
+  if [ "$TEST_DEPTH" = deep ]; then echo "$2"; else echo "$1"; fi
+}
+
+# Runs the functions stage_NAME, and records the time of each.
+run_stages() { # NAME...
+  local name TIMEFORMAT
+  for name in "$@"; do
+    TIMEFORMAT="$name %0R %0U %0S"
+    { time "stage_$name" 2>&3; } 3>&2 2>>"$scratch/times"
+  done
+}
+
+print_times() {
+  printf '\n%-10s %8s %12s\n' stage seconds "CPU seconds"
+  awk '{ printf "%-10s %8d %12d\n", $1, $2, $3 + $4 }' "$scratch/times"
+  printf '%-10s %8d\n' "whole run" $SECONDS
+}
+
 # Counts each test of a vitest run separately. A run also fails if it cannot start, runs no test, or skips one.
 count_tests() { # NAME COMMAND...
   local name=$1 log start=$SECONDS code good bad skipped

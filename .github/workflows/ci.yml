@@ -9,44 +9,36 @@ permissions:
   contents: read
 
 jobs:
+  stages:
+    runs-on: ubuntu-latest
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v7
+      - id: list
+        run: echo "names=$(.ci/run --list | jq -cnR '[inputs]')" >>"$GITHUB_OUTPUT"
+
   stage:
     name: ${{ matrix.stage }}
+    needs: stages
     strategy:
       fail-fast: false
       matrix:
-        stage:
-          [
-            check,
-            test,
-            package,
-            docs,
-            deploy,
-            host,
-            newest,
-            slow,
-            sweep,
-            simulated,
-            tools,
-            soak,
-            browser,
-            releases,
-            etcd,
-            mutants,
-          ]
+        stage: ${{ fromJSON(needs.stages.outputs.names) }}
     runs-on: ubuntu-latest
     # The judges are Debian's packages.
     container: ${{ matrix.stage == 'etcd' && 'node:20-bookworm' || '' }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The release checks build earlier commits.
           fetch-depth: 0
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
       # .ci/run installs actionlint and Kubernetes with micromamba.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run ${{ matrix.stage }}
         if: matrix.stage != 'host'
       # On Ubuntu, only root may create namespaces.
@@ -61,13 +53,11 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
       - run: npm ci
       - run: npm run build
       - run: npm run test:quick
       - run: npx vitest run platforms.test node-disk lock-command system/processes
-        env:
-          FULL_SOAK: "1"

@@ -28,7 +28,7 @@ export async function findFailingTest(job: ScriptJob, tell: Tell): Promise<Told>
       tags: TAGS,
       ...(job.only !== undefined && { testNamePattern: patternOf(job.only) }),
       bail: 1,
-      env: { NODE_EXTRA_CA_CERTS: "" },
+      env: { NODE_EXTRA_CA_CERTS: "", TEST_LIMIT_MS: "60000" },
       expect: { poll: { timeout: 20_000 } },
       // Transforming the modules takes longer than most tests.
       experimental: { fsModuleCache: true, fsModuleCachePath: job.cache },

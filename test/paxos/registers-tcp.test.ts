@@ -105,7 +105,7 @@ test("slides 33 and 34 over TCP, with acceptors that are restarted between any t
   expect(await y.phase2(200, only(1, 2))).toMatchObject({ ok: true });
   await restart();
   expect(await x.runPaxos(100)).toEqual({ value: 200, ours: false });
-}, 60_000);
+});
 
 test("a store over TCP: an acceptor is down, comes back with what it promised, and another goes", async () => {
   await using acceptors = await TcpAcceptors.start();
@@ -127,7 +127,7 @@ test("a store over TCP: an acceptor is down, comes back with what it promised, a
   await ends[1]?.ready(limits);
   await acceptors.stop(2);
   await expect(kv.get("k", 7, limits)).rejects.toMatchObject({ code: "TRIMMED", below: 29 });
-}, 60_000);
+});
 
 test("an invalid message over TCP gets a RemoteError, and the acceptor keeps serving", async () => {
   await using acceptors = await TcpAcceptors.start();
@@ -139,4 +139,4 @@ test("an invalid message over TCP gets a RemoteError, and the acceptor keeps ser
     });
   }
   expect(await end.call(METHODS.versions, { key: "k" })).toEqual({ floor: 0, versions: [] });
-}, 60_000);
+});

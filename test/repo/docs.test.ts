@@ -12,7 +12,14 @@ import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
 import { anchorsOf, bare, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
-const GUIDES = ["develop/testing", "develop/sweep", "develop/mutants", "learn/timeline", "reference/platforms"];
+const GUIDES = [
+  "develop/testing",
+  "develop/test-kinds",
+  "develop/sweep",
+  "develop/mutants",
+  "learn/timeline",
+  "reference/platforms",
+];
 const [, recordedHistories] = readText("docs/use/histories.md").split("## Recorded histories");
 const guide = [...GUIDES.map((name) => readText(`docs/${name}.md`)), recordedHistories].join("\n");
 const reference = readText("docs/reference/sweep.md");

@@ -120,5 +120,5 @@ describe("the real disk", () => {
     await using storage = await openStorage({ dir });
     expect(storage.load().rows).toHaveLength(3);
     expect(readdirSync(dir).filter((name) => name.startsWith("lock"))).toHaveLength(1);
-  }, 30_000);
+  });
 });

@@ -10,7 +10,9 @@ const PORTS = 20_000;
 /** Test files run concurrently in processes that vitest numbers. Each process cycles through its own port range. */
 const PROCESSES = 16;
 const PORTS_OF_A_PROCESS = PORTS / PROCESSES;
-const OWN_PORTS = FIRST_PORT + (Number(process.env["VITEST_POOL_ID"] ?? 0) % PROCESSES) * PORTS_OF_A_PROCESS;
+/** If two runs of vitest share a machine, TEST_FIRST_WORKER shifts the numbers of one. */
+const WORKER = Number(process.env["TEST_FIRST_WORKER"] ?? 0) + Number(process.env["VITEST_POOL_ID"] ?? 0);
+const OWN_PORTS = FIRST_PORT + (WORKER % PROCESSES) * PORTS_OF_A_PROCESS;
 
 /** The offset depends on the parent process, so that concurrent runs rarely collide. */
 let portsGiven = process.ppid * 97;

@@ -4,7 +4,7 @@ import { byDepth } from "./depth.js";
 import { withinRunLimit } from "./run-limit.js";
 
 /** This limit only ends a test that hangs, so it leaves room for a machine that is several times slower. */
-const LIMIT_MS = byDepth(120_000, 600_000);
+const LIMIT_MS = Number(process.env["TEST_LIMIT_MS"] ?? byDepth(120_000, 600_000));
 
 export default class Runner extends TestRunner {
   declare onCollected: (files: RunnerTestFile[]) => unknown;
