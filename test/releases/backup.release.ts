@@ -8,7 +8,7 @@ import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { backupFromDirectory } from "../../server/index.js";
 import { collect, contentsOf } from "../harness/backups.js";
 import { scratch } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_2, SINCE_0_2, type Outcome } from "./build.js";
+import { Build, current, FORMAT_2, isBehind, SINCE_0_2, type Outcome } from "./build.js";
 import { awaitClusterVersion, codeOf, LIMIT, MixedCluster, SECRET } from "./cluster.js";
 import { writeSample } from "./sample.js";
 import { moveFolder, ShardedStore } from "./sharded-store.js";
@@ -60,22 +60,23 @@ test.each(SINCE_0_2)(
     const restoreInto = (target: MixedCluster, build: Build, file: string): Promise<Outcome> =>
       build.run("restore", file, "--config", target.configOf(1));
 
-    for (const [writer, reader] of [
-      [released, current],
-      [current, released],
-    ] as const) {
+    async function expectRestored(build: Build, file: string): Promise<void> {
       const target = await MixedCluster.create({ engine: "raft" }, 1);
-      expect(await restoreInto(target, reader, await backUp(writer, source, 1))).toMatchObject({ exit: 0 });
-      await target.startWith(reader);
-      expect(await contentsIn(target.clientOf(reader).clerk)).toEqual(contents);
+      expect(await restoreInto(target, build, file)).toMatchObject({ exit: 0 });
+      await target.startWith(build);
+      expect(await contentsIn(target.clientOf(build).clerk)).toEqual(contents);
+      await target.crash();
     }
+    await expectRestored(current, await backUp(released, source, 1));
+    await expectRestored(released, await backUp(current, source, 1));
 
     await source.restartWith(1, current);
     await awaitClusterVersion(source.clientOf(current));
-    // The old command can still take a backup, which only the current one can restore.
+    // The old command can still take a backup. It can restore that only if the cluster version has stayed.
     const file = await backUp(released, source, 1);
     const target = await MixedCluster.create({}, 1);
-    expectTooNew(await restoreInto(target, released, file));
+    if (isBehind(release)) expectTooNew(await restoreInto(target, released, file));
+    else await expectRestored(released, file);
     expect(await restoreInto(target, current, file)).toMatchObject({ exit: 0 });
   },
 );
@@ -109,7 +110,8 @@ test.each(SINCE_0_2)(
     await source.west.restartWith(1, current);
     await awaitClusterVersion(source.west.clientOf(current));
     const file = await backUp(current, source.east, 2);
-    expectTooNew(await (await ShardedStore.create("raft")).restore(released, file));
+    if (isBehind(release)) expectTooNew(await (await ShardedStore.create("raft")).restore(released, file));
+    else await expectRestored(released, file);
     await expectRestored(current, file);
   },
 );

@@ -1,13 +1,18 @@
 import { execFile } from "node:child_process";
-import { readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { join, posix } from "node:path";
+import { dirname, join, posix } from "node:path";
 
 import type * as Server from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/versions.js";
+import type * as Cli from "../../tools/cli/main.js";
+import type { Outside } from "../../tools/cli/outside.js";
 import { releaseDirectory, RELEASES, type Release } from "../../tools/launcher/index.js";
 import { ROOT } from "../harness/documents.js";
+import { bundledNodeIn } from "../harness/process/bundled-node.js";
 import { scratch } from "../harness/process/nodes.js";
-import { copyPackage, CURRENT_DIRECTORY, readManifest } from "./directories.js";
+import { byDepth } from "../harness/runner/depth.js";
+import { bundleDirectory, copyPackage, CURRENT_DIRECTORY, mainOf, readManifest } from "./directories.js";
 
 /** A replacement in every file under `dist/` whose path matches `files`. */
 export interface Damage {
@@ -21,6 +26,8 @@ export class Build {
   readonly directory: string;
   /** The script of the `kvraft` command. */
   readonly script: string;
+  /** The script that starts a node. A shallow run uses the bundle of the same code, which a damaged copy lacks. */
+  readonly nodeScript: string;
   /** The declaration file of each import specifier, such as "kvraft/server". */
   readonly declarations = new Map<string, string>();
 
@@ -28,6 +35,8 @@ export class Build {
     this.directory = realpathSync(directory);
     const { bin, exports } = readManifest(directory);
     this.script = join(this.directory, bin.kvraft);
+    const bundle = bundledNodeIn(bundleDirectory(this.directory));
+    this.nodeScript = existsSync(bundle) ? byDepth(bundle, this.script) : this.script;
     for (const [subpath, entry] of Object.entries(exports)) {
       if (typeof entry === "string") continue;
       const types = typeof entry.types === "string" ? entry.types : entry.types.default;
@@ -52,6 +61,15 @@ export class Build {
   /** Runs the `kvraft` command. */
   run(...args: readonly string[]): Promise<Outcome> {
     return runNode([this.script, ...args], this.directory);
+  }
+
+  /** Returns the output of `kvraft WORDS --help`. It runs the command's bundle in this process, because there are dozens of commands. */
+  async help(...words: readonly string[]): Promise<string> {
+    const { main } = this.load(join(dirname(mainOf(this.directory)), "kvraft.cjs")) as typeof Cli;
+    let text = "";
+    const outside = { out: (more: string) => void (text += more), err() {}, setExitCode() {}, env: {} };
+    await main([...words, "--help"], outside as unknown as Outside);
+    return text;
   }
 
   /** Returns the paths of the files under `folder` that match `pattern`. */
@@ -82,11 +100,22 @@ export class Build {
 
 export const current = new Build(CURRENT_DIRECTORY);
 
-export const [FORMAT_1, FORMAT_2, RELEASE_0_2, RELEASE_0_3] = RELEASES as readonly [Release, Release, Release, Release];
+export const [FORMAT_1, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4] = RELEASES;
 /** The releases that have shards and online backups. */
 export const SINCE_0_2 = RELEASES.slice(RELEASES.indexOf(RELEASE_0_2));
 export const LATEST = RELEASES.at(-1)!;
 export const latest = Build.of(LATEST);
+
+/** Whether a cluster of this release rises to a higher cluster version when it is upgraded. */
+export const isBehind = ({ clusterVersion }: Release): boolean => clusterVersion < CLUSTER_VERSION;
+
+/**
+ * Chooses the releases whose nodes run beside current ones, from those that have the tested feature, oldest first. A shallow run
+ * takes the oldest and the latest, so that its cost does not grow with each release.
+ */
+export function toMixWith(releases: readonly Release[]): readonly Release[] {
+  return byDepth([...new Set([releases[0], releases.at(-1)!])], releases);
+}
 
 /** Leaves the build no protocol version in common with any release. */
 export const OTHER_PROTOCOL: Damage = { files: /\.js$/, from: /(const \w*PROTOCOL\w* = )\d+/g, to: "$1999" };

@@ -1,17 +1,23 @@
+import { dirname, join } from "node:path";
+
 import { expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
 import { connect, type KvClient } from "../../server/index.js";
-import { Build, current, FORMAT_2, latest, OTHER_PROTOCOL, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
+import { scratch } from "../harness/process/nodes.js";
+import { until } from "../harness/waiting.js";
+import { Build, current, FORMAT_2, latest, OTHER_PROTOCOL, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 } from "./build.js";
 import {
   awaitClusterVersion,
   codeOf,
+  FEW_NODES,
   LIMIT,
   makeLeader,
   MixedCluster,
   SECRET,
   statuses,
   takeSnapshots,
+  WAIT_MS,
 } from "./cluster.js";
 import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 
@@ -32,7 +38,7 @@ async function checkCallsOfVersion3(client: KvClient): Promise<void> {
 
 /** Uses the library and the command line of one build against the nodes of another. */
 async function checkClient(clientBuild: Build, nodeBuild: Build, engine: EngineName): Promise<void> {
-  const cluster = await MixedCluster.create({ engine, secret: SECRET });
+  const cluster = await MixedCluster.create({ engine, secret: SECRET }, FEW_NODES);
   await cluster.startWith(nodeBuild);
   const client = cluster.clientOf(clientBuild);
   const native = cluster.clientOf(nodeBuild);
@@ -63,6 +69,7 @@ test.each([
   [FORMAT_2.name, "raft", FORMAT_2],
   [RELEASE_0_2.name, "paxos", RELEASE_0_2],
   [RELEASE_0_3.name, "raft", RELEASE_0_3],
+  [RELEASE_0_4.name, "paxos", RELEASE_0_4],
 ] as const)("a client of %s works with current nodes (%s)", (_, engine, release) =>
   checkClient(Build.of(release), current, engine),
 );
@@ -71,6 +78,7 @@ test.each([
   [FORMAT_2.name, "paxos", FORMAT_2],
   [RELEASE_0_2.name, "raft", RELEASE_0_2],
   [RELEASE_0_3.name, "paxos", RELEASE_0_3],
+  [RELEASE_0_4.name, "raft", RELEASE_0_4],
 ] as const)("the current client works with nodes of %s (%s)", (_, engine, release) =>
   checkClient(current, Build.of(release), engine),
 );
@@ -92,4 +100,49 @@ test("a client without ids works with a mixed cluster, whichever node leads", as
     await client.clerk.append("k", String(id), LIMIT);
   }
   expect(await client.clerk.get("k", LIMIT)).toBe(cluster.ids.join(""));
+});
+
+// Clients of 0.1.0 do not tell restored clusters apart, and later ones than 0.2.0 recognize a trial by themselves.
+test("a client of 0.2.0 follows its upgraded cluster through a real restore, but not into a trial", async () => {
+  const released = Build.of(RELEASE_0_2);
+  const cluster = await MixedCluster.create({ engine: "paxos", secret: SECRET }, FEW_NODES);
+  await cluster.startWith(released);
+  const admin = cluster.clientOf(released);
+  const key = "restored";
+  const secret = (await admin.users.set("app", { read: [key], write: [key] }, LIMIT))!;
+  const old = cluster.clientOf(released, { secret });
+  await old.clerk.put(key, "first", LIMIT);
+  await cluster.kill(...cluster.ids);
+  await cluster.startWith(current);
+  await until(WAIT_MS, "all nodes have the cluster's identity", async () =>
+    (await statuses(admin)).every(({ clusterIdentity }) => typeof clusterIdentity === "string"),
+  );
+
+  const { clerk } = old;
+  const file = join(scratch(), "kv.backup");
+  await clerk.put(key, "saved", LIMIT);
+  expect(await current.run("backup", file, "--config", cluster.configOf(1))).toMatchObject({ exit: 0 });
+  await clerk.put(key, "later", LIMIT);
+
+  /** Replaces the cluster with one node at the address of node 1. */
+  async function restore(...flags: readonly string[]): Promise<void> {
+    await cluster.kill(...cluster.runningIds);
+    cluster.wipe(1);
+    const place = ["--nodes", cluster.listOf(1), "--data-dir", dirname(cluster.dataOf(1))];
+    expect(await current.run("restore", file, ...place, ...flags)).toMatchObject({ exit: 0 });
+    await cluster.start(1);
+  }
+
+  await restore("--trial");
+  const tester = cluster.clientOf(current);
+  expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
+  // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old client.
+  const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
+  expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);
+  expect(old.whyNot()).toContain("belongs to a trial restore");
+  expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
+  await tester.close();
+
+  await restore();
+  expect(await clerk.get(key, LIMIT)).toBe("saved");
 });

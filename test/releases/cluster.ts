@@ -4,6 +4,7 @@ import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../serv
 import { CLUSTER_VERSION } from "../../service/versions.js";
 import { addresses, freePorts } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
 
@@ -11,6 +12,10 @@ import type { Build } from "./build.js";
 export const WAIT_MS = 40_000;
 export const LIMIT = { timeoutMs: WAIT_MS };
 export const SECRET = "the secret of the release tests";
+/** The size of a cluster that needs a leader and a follower, but no majority while a node is down. */
+export const FEW_NODES = byDepth(2, 3);
+/** A node's status is large, so polling it more often would take CPU time from the work that is awaited. */
+const STATUS_POLL_MS = 75;
 
 /** A cluster of processes, each of which may run another build. */
 export class MixedCluster extends ProcessCluster {
@@ -46,14 +51,14 @@ export class MixedCluster extends ProcessCluster {
 
   /** Starts all nodes from one build, and resolves once a leader is elected. */
   async startWith(build: Build): Promise<void> {
-    for (const id of this.ids) this.scripts.set(id, build.script);
+    for (const id of this.ids) this.scripts.set(id, build.nodeScript);
     await this.startAll();
   }
 
   /** Stops a node gracefully, and starts it from another build. */
   async restartWith(id: number, build: Build): Promise<void> {
     await this.terminate(id);
-    this.scripts.set(id, build.script);
+    this.scripts.set(id, build.nodeScript);
     await this.start(id);
   }
 
@@ -116,19 +121,19 @@ export function statuses(client: KvClient): Promise<NodeStatus[]> {
 /** Has these nodes take a snapshot of the client's group, and resolves once the snapshots are on disk. */
 export async function takeSnapshots(client: KvClient, ids: readonly number[]): Promise<void> {
   for (const id of ids) await client.snapshot(id, LIMIT);
-  await until(WAIT_MS, "the snapshots are saved", async () => {
+  const areSaved = async (): Promise<boolean> => {
     const nodes = (await client.status()).filter(({ id }) => ids.includes(id));
     return nodes.every(
       ({ status }) => status && Object.values(status.groups).every(({ disk }) => !disk?.isSavingSnapshot),
     );
-  });
+  };
+  await until(WAIT_MS, "the snapshots are saved", areSaved, STATUS_POLL_MS);
 }
 
 /** Resolves once all nodes are at this cluster version, which by default is the newest. Nodes of 0.1.0 report none, and have 1. */
 export async function awaitClusterVersion(client: KvClient, version = CLUSTER_VERSION): Promise<void> {
-  await until(WAIT_MS, `all nodes are at cluster version ${version}`, async () =>
-    (await statuses(client)).every(({ clusterVersion = 1 }) => clusterVersion === version),
-  );
+  const areThere = async () => (await statuses(client)).every(({ clusterVersion = 1 }) => clusterVersion === version);
+  await until(WAIT_MS, `all nodes are at cluster version ${version}`, areThere, STATUS_POLL_MS);
 }
 
 /** Resolves to the code of the error, or to "ok". */

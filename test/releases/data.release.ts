@@ -4,11 +4,13 @@ import type { Clerk } from "../../kvraft/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../server/config/settings.js";
 import type { KvClient } from "../../server/index.js";
 import { RELEASES } from "../../tools/launcher/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 import { Build, current, latest } from "./build.js";
 import {
   awaitClusterVersion,
   codeOf,
+  FEW_NODES,
   LIMIT,
   makeLeader,
   MixedCluster,
@@ -19,7 +21,8 @@ import {
 } from "./cluster.js";
 import { expectSample, readSample, useSample, writeSample, type Sample } from "./sample.js";
 
-const GROUPS = ["kv", "second"];
+/** The directories of groups are laid out alike on both engines, so a shallow run has the second group on only one. */
+const GROUPS = { raft: byDepth(["kv"], ["kv", "second"]), paxos: ["kv", "second"] };
 
 /** The samples of one group, and the results of reading them. */
 interface Stored {
@@ -56,9 +59,9 @@ async function addUsers({ users }: KvClient) {
 
 /** Lets a release write its data, and kills it while a write is in flight. `damage` runs after the data is recorded. */
 async function writeAndCrash(build: Build, engine: EngineName, damage?: (clerk: Clerk) => Promise<unknown>) {
-  const cluster = await MixedCluster.create({ engine, groups: GROUPS, secret: SECRET });
+  const cluster = await MixedCluster.create({ engine, groups: GROUPS[engine], secret: SECRET }, FEW_NODES);
   await cluster.startWith(build);
-  const groups = await Promise.all(GROUPS.map((group) => fillGroup(cluster, build, group)));
+  const groups = await Promise.all(GROUPS[engine].map((group) => fillGroup(cluster, build, group)));
   const client = cluster.clientOf(build);
   const users = await addUsers(client);
   await damage?.(client.clerk);

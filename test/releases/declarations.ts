@@ -14,6 +14,26 @@ const { ObjectFlags, SignatureKind, SymbolFlags, TypeFlags } = ts;
 const MAX_DEPTH = 7;
 const MAX_TYPE_ARGUMENT_DEPTH = 4;
 
+const OPTIONS: ts.CompilerOptions = {
+  strict: true,
+  module: ts.ModuleKind.NodeNext,
+  target: ts.ScriptTarget.ESNext,
+  lib: ["lib.esnext.d.ts"],
+  types: ["node"],
+  typeRoots: [join(ROOT, "node_modules/@types")],
+};
+
+/** All comparisons need the declarations of the language, of Node and of the current build, so each file is parsed only once. */
+const parsed = new Map<string, ts.SourceFile | undefined>();
+const uncached = ts.createCompilerHost(OPTIONS);
+const host: ts.CompilerHost = {
+  ...uncached,
+  getSourceFile(name, ...rest) {
+    if (!parsed.has(name)) parsed.set(name, uncached.getSourceFile(name, ...rest));
+    return parsed.get(name);
+  },
+};
+
 /** A named type alone is "either": only its use in a function says whether callers pass it in or receive it. */
 type Direction = "input" | "output" | "either";
 const OPPOSITE = { input: "output", output: "input", either: "either" } as const;
@@ -44,14 +64,8 @@ class Comparison {
   constructor(release: Build, build: Build) {
     this.#release = release;
     this.#build = build;
-    this.#program = ts.createProgram([...release.declarations.values(), ...build.declarations.values()], {
-      strict: true,
-      module: ts.ModuleKind.NodeNext,
-      target: ts.ScriptTarget.ESNext,
-      lib: ["lib.esnext.d.ts"],
-      types: ["node"],
-      typeRoots: [join(ROOT, "node_modules/@types")],
-    });
+    const roots = [...release.declarations.values(), ...build.declarations.values()];
+    this.#program = ts.createProgram(roots, OPTIONS, host);
     this.#checker = this.#program.getTypeChecker();
   }
 

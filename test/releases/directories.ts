@@ -1,9 +1,18 @@
-import { cpSync, existsSync, readFileSync, symlinkSync } from "node:fs";
+import { cpSync, existsSync, readFileSync, realpathSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 
 import { ROOT } from "../harness/documents.js";
 
 export const CURRENT_DIRECTORY = join(ROOT, "build/releases/current");
+
+/** Returns the folder of the bundle from which a shallow run starts the nodes of the build in `directory`. */
+export const bundleDirectory = (directory: string): string => join(directory, "bundled-node");
+
+/** Returns the module that the `kvraft` command of a build runs as a node. Its place differs between releases. */
+export function mainOf(directory: string): string {
+  const places = ["dist/tools/cli/main.js", "dist/cli/main.js", "dist/server/cli.js"];
+  return realpathSync(places.map((place) => join(directory, place)).find((path) => existsSync(path))!);
+}
 
 export interface Manifest {
   readonly version: string;

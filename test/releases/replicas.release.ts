@@ -10,8 +10,9 @@ import { Internal, SeededRandom } from "../../runtime/index.js";
 import type { Release } from "../../tools/launcher/index.js";
 import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
+import { byDepth, SEED } from "../harness/runner/depth.js";
 import { stamped } from "../harness/stamped-store.js";
-import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
+import { Build, FORMAT_2, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
@@ -31,12 +32,20 @@ function answerOf(store: KvStore, query: Query): unknown {
   return [revision, [...rows, ...rest[1]], rest[2]];
 }
 
+/** The title shows the case's own seed, which also chooses its limits. TEST_SEED shifts all of them. */
+const randomOf = (seed: number): SeededRandom => new SeededRandom(SEED - 1 + seed);
+
 const withSeeds = (release: Release, ...seeds: number[]) => seeds.map((seed) => [release.name, seed, release] as const);
 
-test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3), ...withSeeds(RELEASE_0_3, 2, 3)])(
+test.each([
+  ...withSeeds(FORMAT_2, 2, 3, 4, 6),
+  ...withSeeds(RELEASE_0_2, 2, 3),
+  ...withSeeds(RELEASE_0_3, 2, 3),
+  ...withSeeds(RELEASE_0_4, 2, 3),
+])(
   "the store of %s and the current one stay equal at that release's cluster version (seed %i)",
   async (_, seed, release) => {
-    const random = new SeededRandom(seed);
+    const random = randomOf(seed);
     const stores = [await releasedStore(release), new KvStore()] as const;
     // From 0.2.0 on, a server lets its store defer work.
     // Releases have their hooks on the store itself.
@@ -47,7 +56,8 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3), 
       keys: Infinity,
       historyBytes: 1e9,
     };
-    for (let round = 0; round < 1500; round++) {
+    const rounds = byDepth(300, 1500);
+    for (let round = 1; round <= rounds; round++) {
       for (const op of randomWrites(random)) {
         const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
         expect(is, JSON.stringify(op)).toEqual(was);
@@ -55,7 +65,7 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3), 
       const query = randomQuery(random, stores[0].revision, false);
       expect(answerOf(stores[1], query), JSON.stringify(query)).toEqual(stores[0].query(query));
       if (random.next() < 0.05) for (const store of stores) store.work?.();
-      if (round % 500 !== 499) continue;
+      if (round % (rounds / 3) !== 0) continue;
       // Each restores the other's snapshot.
       const snapshots = stores.map(copyOf).reverse();
       for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
@@ -64,48 +74,57 @@ test.each([...withSeeds(FORMAT_2, 2, 3, 4, 6), ...withSeeds(RELEASE_0_2, 2, 3), 
   },
 );
 
-test.each([...withSeeds(FORMAT_2, 1, 2), ...withSeeds(RELEASE_0_2, 1, 2), ...withSeeds(RELEASE_0_3, 1, 2)])(
-  "keys of all planes have the order and size that %s gives them (seed %i)",
+test.each([
+  ...withSeeds(FORMAT_2, 1, 2),
+  ...withSeeds(RELEASE_0_2, 1, 2),
+  ...withSeeds(RELEASE_0_3, 1, 2),
+  ...withSeeds(RELEASE_0_4, 1, 2),
+])("keys of all planes have the order and size that %s gives them (seed %i)", async (_, seed, release) => {
+  const random = randomOf(seed);
+  const stores = [await releasedStore(release), new KvStore()] as const;
+  const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
+  const rounds = byDepth(120, 600);
+  for (let round = 1; round <= rounds; round++) {
+    for (const op of randomKeyWrites(random)) {
+      const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+      expect(is, JSON.stringify(op)).toEqual(was);
+    }
+    const query = randomKeyQuery(random, stores[0].revision);
+    expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
+    if (round % (rounds / 3) !== 0) continue;
+    const snapshots = stores.map(copyOf).reverse();
+    // Each replica collects deleted keys at its own pace, and they count until then.
+    for (const store of stores) store.collectAll?.();
+    const [was, is] = stores.map((store) => [store.bytes, Array.from(store.entries(), ({ key }) => key)]);
+    expect(is).toEqual(was);
+    for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
+  }
+});
+
+test.each([...withSeeds(RELEASE_0_3, 1, 2, 3), ...withSeeds(RELEASE_0_4, 1, 2, 3)])(
+  "%s and the current store agree on TTLs, digests and a full heap (seed %i)",
   async (_, seed, release) => {
-    const random = new SeededRandom(seed);
+    const random = randomOf(seed);
     const stores = [await releasedStore(release), new KvStore()] as const;
-    const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
-    for (let round = 0; round < 600; round++) {
-      for (const op of randomKeyWrites(random)) {
-        const [was, is] = stores.map((store) => store.apply(op, { rules: release.clusterVersion, limits }));
+    for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
+    const limits = { valueBytes: 200, stateBytes: 1e9, heapBytes: seed * 110_000, keys: Infinity, historyBytes: 1e6 };
+    const digestOf = (store: KvStore): string =>
+      Array.from(store.canonicalSnapshot(), (chunk) => Buffer.from(chunk).toString("hex")).join("");
+    const rounds = byDepth(400, 1500);
+    for (let round = 1; round <= rounds; round++) {
+      const key = `a/${random.int(0, 6)}`;
+      const ttl: WriteOp = [OpKind.putFor, key, "ttl", random.int(1, 12), 1000];
+      for (const op of round % 5 === 0 ? [ttl] : randomWrites(random)) {
+        const [was, is] = stores.map((store) =>
+          store.apply(stamped(op, round), { rules: release.clusterVersion, limits }),
+        );
         expect(is, JSON.stringify(op)).toEqual(was);
       }
-      const query = randomKeyQuery(random, stores[0].revision);
-      expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
-      if (round % 200 !== 199) continue;
+      if (round % 20 === 0) expect(digestOf(stores[1]) === digestOf(stores[0]), `round ${round}`).toBe(true);
+      if (random.next() < 0.05) stores[random.int(0, 1)]!.work();
+      if (round % (rounds / 5) !== 0) continue;
       const snapshots = stores.map(copyOf).reverse();
-      // Each replica collects deleted keys at its own pace, and they count until then.
-      for (const store of stores) store.collectAll?.();
-      const [was, is] = stores.map((store) => [store.bytes, Array.from(store.entries(), ({ key }) => key)]);
-      expect(is).toEqual(was);
       for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
     }
   },
 );
-
-test.each([1, 2, 3])("0.3.0 and the current store agree on TTLs, digests and a full heap (seed %i)", async (seed) => {
-  const random = new SeededRandom(seed);
-  const stores = [await releasedStore(RELEASE_0_3), new KvStore()] as const;
-  for (const store of stores) (store[Internal.hooks] ?? store).onWork = () => {};
-  const limits = { valueBytes: 200, stateBytes: 1e9, heapBytes: seed * 110_000, keys: Infinity, historyBytes: 1e6 };
-  const digestOf = (store: KvStore): string =>
-    Array.from(store.canonicalSnapshot(), (chunk) => Buffer.from(chunk).toString("hex")).join("");
-  for (let round = 1; round <= 1500; round++) {
-    const key = `a/${random.int(0, 6)}`;
-    const ttl: WriteOp = [OpKind.putFor, key, "ttl", random.int(1, 12), 1000];
-    for (const op of round % 5 === 0 ? [ttl] : randomWrites(random)) {
-      const [was, is] = stores.map((store) => store.apply(stamped(op, round), { rules: 3, limits }));
-      expect(is, JSON.stringify(op)).toEqual(was);
-    }
-    if (round % 20 === 0) expect(digestOf(stores[1]) === digestOf(stores[0]), `round ${round}`).toBe(true);
-    if (random.next() < 0.05) stores[random.int(0, 1)]!.work();
-    if (round % 300 !== 0) continue;
-    const snapshots = stores.map(copyOf).reverse();
-    for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
-  }
-});

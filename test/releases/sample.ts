@@ -64,6 +64,7 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
     LIMIT,
   );
   await clerk.put(key("ttl"), "stays", HOUR);
+  await writePages(clerk, key);
   const live = await clerk.lease(leaseIn(prefix));
   const released = await clerk.lease(leaseIn(prefix));
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
@@ -76,6 +77,22 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
   const lastRevision = (await clerk.entry(key("last"), LIMIT))!.modified;
   const ids = { liveLease: live.id, releasedLease: released.id, releasedToken: lock.token };
   return { prefix, keys: [...keys], coordination: { firstRevision, lastRevision, ...ids } };
+}
+
+/**
+ * From cluster version 4 on, a snapshot holds short entries and their TTLs in pages of 16 KiB, and long ones beside the pages.
+ * This fills several pages, leaves a hole in one, and writes keys and values on both sides of the limits of a short entry.
+ */
+async function writePages(clerk: Clerk, key: (name: string) => string): Promise<void> {
+  const puts = Array.from({ length: 20 }, (_, i) => ["put", key(`paged/${i}`), String(i).padEnd(1000, ".")] as const);
+  await clerk.compare([], puts, [], LIMIT);
+  await Promise.all([
+    clerk.delete(key("paged/7"), LIMIT),
+    clerk.put(key("paged/short"), "s".repeat(1023), HOUR),
+    clerk.put(key("paged/long"), "l".repeat(1024), HOUR),
+    clerk.put(key(`paged/${"k".repeat(513)}`), "long key", HOUR),
+    clerk.put(key("paged/bytes"), new Uint8Array(1024).fill(0xfe), HOUR),
+  ]);
 }
 
 /** Reads the sample in every way that its release could. The result is plain data, which can be compared across builds. */

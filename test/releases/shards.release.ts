@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { ENGINE_NAMES } from "../../server/config/settings.js";
 import { connect } from "../../server/index.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_2, SINCE_0_2 } from "./build.js";
+import { Build, current, FORMAT_2, SINCE_0_2, toMixWith } from "./build.js";
 import { awaitClusterVersion, codeOf, LIMIT, makeLeader, MixedCluster, takeSnapshots } from "./cluster.js";
 import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 import { moveFolder, ShardedStore } from "./sharded-store.js";
@@ -61,7 +61,7 @@ test.each(SINCE_0_2.flatMap((release) => ENGINE_NAMES.map((engine) => [release.n
   },
 );
 
-test.each(SINCE_0_2)(
+test.each(toMixWith(SINCE_0_2))(
   "a sharded store of $name upgrades node by node under load, and moves shards between cluster versions",
   async (release) => {
     const released = Build.of(release);

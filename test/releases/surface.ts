@@ -50,7 +50,7 @@ function* documentedNamesOf(build: Build, manual: string): Iterable<string> {
 
 /** Reads commands, aliases and flags from `--help`. A flag that the help omits counts as gone. */
 async function commandsOf(build: Build, words: readonly string[]): Promise<string[]> {
-  const { stdout: help } = await build.run(...words, "--help");
+  const help = await build.help(...words);
   const command = ["kvraft", ...words].join(" ");
   const aliases = /^Usage: \S+ ([\w|-]+)/m.exec(help)?.[1]?.split("|") ?? [];
   const lines = aliases.map((alias) => `command: kvraft ${alias}`);
@@ -99,7 +99,9 @@ async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
 async function shardedSurfaceOf(build: Build): Promise<string[]> {
   if (!build.declarations.has("kvraft/shards")) return [];
   const cluster = await MixedCluster.create({}, 1);
-  await cluster.startWith(build);
+  // This node starts from the `kvraft` command itself at every depth.
+  cluster.scripts.set(1, build.script);
+  await cluster.startAll();
   const { clerk, shards } = cluster.clientOf(build);
   await shards.init({ ...LIMIT, count: 2 });
   await shards.join("only", cluster.addressOf(1), LIMIT);

@@ -1,16 +1,14 @@
-import { dirname, join } from "node:path";
-
 import { describe, expect, test } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
-import type { KvClient } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
-import { until, within, type Release } from "../../tools/launcher/index.js";
-import { scratch } from "../harness/process/nodes.js";
-import { Build, current, FORMAT_2, LATEST, OTHER_PROTOCOL, RELEASE_0_2, RELEASE_0_3 } from "./build.js";
+import { COMPATIBLE_RELEASES, until, within, type Release } from "../../tools/launcher/index.js";
+import { byDepth } from "../harness/runner/depth.js";
+import { Build, current, FORMAT_2, isBehind, LATEST, OTHER_PROTOCOL, toMixWith } from "./build.js";
 import {
   awaitClusterVersion,
   codeOf,
+  FEW_NODES,
   LIMIT,
   makeLeader,
   MixedCluster,
@@ -24,9 +22,9 @@ import { expectSample, readSample, useSample, writeSample } from "./sample.js";
 import { Workload, WORKLOAD_PREFIXES } from "./workload.js";
 
 /** Starts a cluster of a release, and a workload on that release's client. */
-async function startUnderLoad(release: Release, engine: EngineName, hasSecret: boolean) {
+async function startUnderLoad(release: Release, engine: EngineName, hasSecret: boolean, size = 3) {
   const old = Build.of(release);
-  const cluster = await MixedCluster.create({ engine, ...(hasSecret && { secret: SECRET }) });
+  const cluster = await MixedCluster.create({ engine, ...(hasSecret && { secret: SECRET }) }, size);
   await cluster.startWith(old);
   const admin = cluster.clientOf(old);
   const rights = { read: WORKLOAD_PREFIXES, write: WORKLOAD_PREFIXES };
@@ -41,7 +39,7 @@ async function startUnderLoad(release: Release, engine: EngineName, hasSecret: b
     await workload.progress();
     // The others compact their logs, so the node has to install a snapshot that another build may have taken.
     await takeSnapshots(admin, cluster.others(id));
-    cluster.scripts.set(id, build.script);
+    cluster.scripts.set(id, build.nodeScript);
     const node = await cluster.start(id, ...flags);
     await until(WAIT_MS, `node ${id} is ready`, async () => {
       const refusal = /^.*protocol version.*$/m.exec(node.errors);
@@ -54,50 +52,28 @@ async function startUnderLoad(release: Release, engine: EngineName, hasSecret: b
       if (hasSecret) expect(await codeOf(user.clerk.get("forbidden", LIMIT))).toBe("NOT_PERMITTED");
     }
   }
-  return { cluster, admin, user, workload, replaceNode };
-}
-
-/** Replaces the cluster with one node at the address of node 1: first a trial, and then a real restore. */
-async function expectToFollowRealRestoreOnly(cluster: MixedCluster, old: KvClient): Promise<void> {
-  const { clerk } = old;
-  const key = `${WORKLOAD_PREFIXES[0]}restored`;
-  const file = join(scratch(), "kv.backup");
-  await clerk.put(key, "saved", LIMIT);
-  expect(await current.run("backup", file, "--config", cluster.configOf(1))).toMatchObject({ exit: 0 });
-  await clerk.put(key, "later", LIMIT);
-  async function restore(...flags: readonly string[]): Promise<void> {
-    await cluster.kill(...cluster.runningIds);
-    cluster.wipe(1);
-    const place = ["--nodes", cluster.listOf(1), "--data-dir", dirname(cluster.dataOf(1))];
-    expect(await current.run("restore", file, ...place, ...flags)).toMatchObject({ exit: 0 });
-    await cluster.start(1);
-  }
-
-  await restore("--trial");
-  const tester = cluster.clientOf(current);
-  expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
-  // A call that waits for the connection is sent as soon as the handshake ends, so the trial itself must refuse the old client.
-  const calls = [clerk.get(key, { timeoutMs: 2000 }), clerk.put(key, "astray", { timeoutMs: 2000 })];
-  expect(await Promise.all(calls.map(codeOf))).toEqual(["TIMEOUT", "TIMEOUT"]);
-  expect(old.whyNot()).toContain("belongs to a trial restore");
-  expect(await tester.clerk.get(key, LIMIT)).toBe("saved");
-  await tester.close();
-
-  await restore();
-  expect(await clerk.get(key, LIMIT)).toBe("saved");
+  return { cluster, admin, workload, replaceNode };
 }
 
 const { version } = readManifest(current.directory);
 
+const MIXED = toMixWith(COMPATIBLE_RELEASES);
+const BEHIND = COMPATIBLE_RELEASES.filter(isBehind);
+
+/** Releases take turns in their engines, so that both engines are tested without running each release on both. */
+function enginesOf(release: Release): readonly [EngineName, EngineName] {
+  return COMPATIBLE_RELEASES.indexOf(release) % 2 === 0 ? ["raft", "paxos"] : ["paxos", "raft"];
+}
+
+function caseOf(release: Release, engine: EngineName, hasSecret: boolean) {
+  return [release.name, engine, hasSecret ? "with a restricted user" : "without a secret", release, hasSecret] as const;
+}
+
 // Each release meets both engines, with and without users, across this test and the next.
-test.each([
-  [FORMAT_2.name, "raft", "without a secret", FORMAT_2, false],
-  [RELEASE_0_2.name, "paxos", "with a restricted user", RELEASE_0_2, true],
-  [RELEASE_0_3.name, "raft", "with a restricted user", RELEASE_0_3, true],
-] as const)(
+test.each(MIXED.map((release) => caseOf(release, enginesOf(release)[0], release !== FORMAT_2)))(
   "a rolling upgrade from %s goes unnoticed by old clients (%s, %s)",
   async (_, engine, __, release, hasSecret) => {
-    const { cluster, admin, user, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
+    const { cluster, admin, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
     const sample = await writeSample(admin.clerk, "sample/");
     const view = await readSample(admin.clerk, sample);
     for (const id of cluster.ids) {
@@ -114,16 +90,10 @@ test.each([
     await workload.progress();
     await useSample(admin.clerk, sample);
     await workload.finish();
-    // Clients of 0.1.0 do not tell restored clusters apart, and later ones than 0.2.0 recognize a trial by themselves.
-    if (release === RELEASE_0_2) await expectToFollowRealRestoreOnly(cluster, user);
   },
 );
 
-test.each([
-  [FORMAT_2.name, "paxos", "with a restricted user", FORMAT_2, true],
-  [RELEASE_0_2.name, "raft", "without a secret", RELEASE_0_2, false],
-  [RELEASE_0_3.name, "paxos", "without a secret", RELEASE_0_3, false],
-] as const)(
+test.each(MIXED.map((release) => caseOf(release, enginesOf(release)[1], release === FORMAT_2)))(
   "while the cluster version is held back, a rollback to %s is a restart (%s, %s)",
   async (_, engine, __, release, hasSecret) => {
     const { cluster, admin, workload, replaceNode } = await startUnderLoad(release, engine, hasSecret);
@@ -147,17 +117,15 @@ test.each([
   },
 );
 
-test.each([
-  [FORMAT_2.name, "raft", "log", FORMAT_2],
-  [FORMAT_2.name, "paxos", "snapshot", FORMAT_2],
-  [RELEASE_0_2.name, "raft", "snapshot", RELEASE_0_2],
-  [RELEASE_0_2.name, "paxos", "log", RELEASE_0_2],
-  [RELEASE_0_3.name, "raft", "log", RELEASE_0_3],
-  [RELEASE_0_3.name, "paxos", "snapshot", RELEASE_0_3],
-] as const)(
+test.each(
+  toMixWith(BEHIND).flatMap((release) => [
+    [release.name, enginesOf(release)[0], "log", release] as const,
+    [release.name, enginesOf(release)[1], "snapshot", release] as const,
+  ]),
+)(
   "after the cluster version has risen, a node of %s stops and says why (%s, %s)",
   async (_, engine, source, release) => {
-    const cluster = await MixedCluster.create({ engine });
+    const cluster = await MixedCluster.create({ engine }, FEW_NODES);
     await cluster.startWith(Build.of(release));
     await cluster.clientOf(Build.of(release)).clerk.put("key", "old", LIMIT);
     await cluster.crash();
@@ -168,7 +136,7 @@ test.each([
     if (source === "snapshot") await takeSnapshots(client, cluster.ids);
 
     await cluster.terminate(1);
-    cluster.scripts.set(1, Build.of(release).script);
+    cluster.scripts.set(1, Build.of(release).nodeScript);
     const old = cluster.launch(1);
     expect(await within(WAIT_MS, "the old node stops", old.ended)).toBe(Exit.node);
     // An error during the start goes to standard output, and a later one to the log.
@@ -176,59 +144,70 @@ test.each([
     expect(JSON.stringify(startError) + old.errors).toContain("run the release that the others run");
 
     // The attempt has done no harm to the node's data.
-    cluster.scripts.set(1, current.script);
+    cluster.scripts.set(1, current.nodeScript);
     await cluster.start(1);
     await makeLeader(client, 1);
     expect(await client.clerk.get("key", LIMIT)).toBe("old, new");
   },
 );
 
-test("a new cluster with one node of the latest release has that release's cluster version until the node is upgraded", async () => {
-  const cluster = await MixedCluster.create({});
-  cluster.scripts.set(1, current.script).set(2, current.script).set(3, Build.of(LATEST).script);
-  await cluster.startAll();
-  const client = cluster.clientOf(current);
-  for (const id of cluster.ids) {
-    await client.clerk.append("key", String(id), LIMIT);
-    await makeLeader(client, id);
-  }
-  await awaitClusterVersion(client, LATEST.clusterVersion);
-  const { stdout, stderr } = await current.run("status", "--config", cluster.configOf(1));
-  const note = `node 3 holds the cluster version at ${LATEST.clusterVersion}, because of its release ${LATEST.version}`;
-  expect(stdout + stderr).toContain(note);
+/** If the latest release has the current cluster version, only an earlier one holds that version back. */
+const RECENT = [...new Set([BEHIND.at(-1)!, LATEST])].map(
+  (release) => [release === LATEST ? "the latest release" : release.name, release] as const,
+);
 
-  await cluster.restartWith(3, current);
-  await awaitClusterVersion(client, LATEST.clusterVersion + 1);
-  expect(await client.clerk.get("key", LIMIT)).toBe("123");
-});
+test.each(RECENT)(
+  "a new cluster with one node of %s has that release's cluster version until the node is upgraded",
+  async (_, release) => {
+    const cluster = await MixedCluster.create({});
+    cluster.scripts.set(1, current.nodeScript).set(2, current.nodeScript).set(3, Build.of(release).nodeScript);
+    await cluster.startAll();
+    const client = cluster.clientOf(current);
+    for (const id of cluster.ids) {
+      await client.clerk.append("key", String(id), LIMIT);
+      await makeLeader(client, id);
+    }
+    await awaitClusterVersion(client, release.clusterVersion);
+    const { stdout, stderr } = await current.run("status", "--config", cluster.configOf(1));
+    const note = `node 3 holds the cluster version at ${release.clusterVersion}, because of its release ${release.version}`;
+    expect((stdout + stderr).includes(note), stdout + stderr).toBe(isBehind(release));
 
-test("a node that has caught up from a snapshot of the latest release compares with it, and can be rolled back", async () => {
-  const cluster = await MixedCluster.create({});
-  const release = Build.of(LATEST);
-  await cluster.startWith(release);
-  const client = cluster.clientOf(current);
-  await awaitClusterVersion(client, LATEST.clusterVersion);
-  await cluster.terminate(3);
-  await client.clerk.put("missed", "", LIMIT);
-  await makeLeader(client, 1);
-  await client.clerk.get("missed", LIMIT);
-  await makeLeader(client, 2);
-  await takeSnapshots(client, [1, 2]);
-  // After a restart, a node has no entries from before its snapshot.
-  await cluster.kill(1, 2);
-  cluster.scripts.set(3, current.script);
-  await cluster.startAll();
-  const third = async () => (await statuses(client)).find(({ id }) => id === 3)!.groups["kv"]!;
-  await until(WAIT_MS, "node 3 has caught up", async () => (await third()).isCaughtUp);
+    await cluster.restartWith(3, current);
+    await awaitClusterVersion(client);
+    expect(await client.clerk.get("key", LIMIT)).toBe("123");
+  },
+);
 
-  // The release finds the record of the copy in the directory, and leaves it there.
-  for (const build of [release, current]) {
-    await cluster.restartWith(3, build);
-    await until(WAIT_MS, "node 3 is back", async () => (await third()).isCaughtUp);
-  }
-  expect((await client.verify()).isIntact).toBe(true);
-  expect((await third()).comparison).toMatchObject({ isCopy: true, verdict: "agrees" });
-});
+test.each(RECENT)(
+  "a node that has caught up from a snapshot of %s compares with it, and can be rolled back",
+  async (_, release) => {
+    const cluster = await MixedCluster.create({});
+    const released = Build.of(release);
+    await cluster.startWith(released);
+    const client = cluster.clientOf(current);
+    await awaitClusterVersion(client, release.clusterVersion);
+    await cluster.terminate(3);
+    await client.clerk.put("missed", "", LIMIT);
+    await makeLeader(client, 1);
+    await client.clerk.get("missed", LIMIT);
+    await makeLeader(client, 2);
+    await takeSnapshots(client, [1, 2]);
+    // After a restart, a node has no entries from before its snapshot.
+    await cluster.kill(1, 2);
+    cluster.scripts.set(3, current.nodeScript);
+    await cluster.startAll();
+    const third = async () => (await statuses(client)).find(({ id }) => id === 3)!.groups["kv"]!;
+    await until(WAIT_MS, "node 3 has caught up", async () => (await third()).isCaughtUp);
+
+    // The release finds the record of the copy in the directory, and leaves it there.
+    for (const build of [released, current]) {
+      await cluster.restartWith(3, build);
+      await until(WAIT_MS, "node 3 is back", async () => (await third()).isCaughtUp);
+    }
+    expect((await client.verify()).isIntact).toBe(true);
+    expect((await third()).comparison).toMatchObject({ isCopy: true, verdict: "agrees" });
+  },
+);
 
 describe("the check fails", () => {
   test("if the upgraded node refuses the release's protocol", async () => {
@@ -237,19 +216,19 @@ describe("the check fails", () => {
   });
 
   test("if a write is lost", async () => {
-    const { admin, workload } = await startUnderLoad(LATEST, "raft", false);
+    const { admin, workload } = await startUnderLoad(LATEST, "raft", false, byDepth(1, 3));
     await admin.clerk.delete("load/000000", LIMIT);
     await expect(workload.finish()).rejects.toThrow("the store holds every acknowledged write");
   });
 
   test("if the watcher sees a write twice", async () => {
-    const { admin, workload } = await startUnderLoad(LATEST, "raft", false);
+    const { admin, workload } = await startUnderLoad(LATEST, "raft", false, byDepth(1, 3));
     await admin.clerk.put("load/000000", "value", LIMIT);
     await expect(workload.progress()).rejects.toThrow("the watcher sees each write once");
   });
 
   test("if the lock is lost", async () => {
-    const { admin, workload } = await startUnderLoad(LATEST, "raft", false);
+    const { admin, workload } = await startUnderLoad(LATEST, "raft", false, byDepth(1, 3));
     await admin.clerk.deleteRange("locks/", LIMIT);
     await expect(workload.progress()).rejects.toThrow("the lock was lost");
   });

@@ -4,13 +4,14 @@ import { expect, onTestFinished } from "vitest";
 
 import type { Clerk, Lock } from "../../kvraft/index.js";
 import type { KvClient } from "../../server/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 import { LIMIT, WAIT_MS } from "./cluster.js";
 
 const PREFIX = "load/";
 const LOCK = "load";
 /** The pause between writes leaves CPU time for nodes that are starting. */
-const WRITE_PAUSE_MS = 10;
+const WRITE_PAUSE_MS = byDepth(40, 10);
 
 /** The prefixes that a workload's user must be allowed to read and write. */
 export const WORKLOAD_PREFIXES = [PREFIX, `locks/${LOCK}`];
@@ -46,7 +47,7 @@ export class Workload {
 
   /** Resolves once several more writes are acknowledged and watched. Throws if anything has failed so far. */
   async progress(): Promise<void> {
-    const goal = this.#acknowledged.length + 5;
+    const goal = this.#acknowledged.length + byDepth(3, 5);
     await this.#until("the writer goes on", () => this.#acknowledged.length >= goal);
     await this.#expectWatchedAndLocked();
   }

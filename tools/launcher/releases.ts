@@ -1,7 +1,7 @@
 // The releases of kvraft, and how to build them from the git history. The release tests and `bench --rival` run these builds.
 
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
@@ -48,6 +48,13 @@ export const RELEASES: readonly Release[] = [
     dataFormat: 2,
     clusterVersion: 3,
   },
+  {
+    name: "0.4.0",
+    version: "0.4.0",
+    commit: "1f1e1b2d1c802cb0ca59f2a7d4b20acc4ee8c87b",
+    dataFormat: 2,
+    clusterVersion: 4,
+  },
 ];
 
 /** The releases that share a protocol with the current code. Their versions are distinct. */
@@ -58,7 +65,7 @@ export function releaseDirectory(root: string, { commit }: Release): string {
   return join(root, "build/releases", commit);
 }
 
-/** Builds a release in the clone at `root` unless it is cached, and returns its folder. A build needs the npm registry. */
+/** Builds a release in the clone at `root` unless it is cached, and returns its folder. A build may need the npm registry. */
 export async function buildRelease(root: string, release: Release): Promise<string> {
   const { name, commit } = release;
   const directory = releaseDirectory(root, release);
@@ -74,10 +81,47 @@ export async function buildRelease(root: string, release: Release): Promise<stri
   mkdirSync(cwd, { recursive: true });
   await run("git", ["archive", "--output", join(cwd, "sources.tar"), commit], { cwd: root });
   await run("tar", ["-xf", "sources.tar"], { cwd });
-  await run("npm", ["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"], { cwd });
-  await run("npm", ["run", "build"], { cwd });
+  skipTypeCheck(cwd);
+  await withPackages(root, cwd, () => run("npm", ["run", "build"], { cwd }));
   // With its build script beside it, the `kvraft` command would look for changed sources at every start.
   for (const file of ["sources.tar", "compile.mjs", "scripts/build.mjs"]) rmSync(join(cwd, file), { force: true });
   renameSync(cwd, directory);
   return directory;
+}
+
+/** A release has passed its type check, which would take most of the time of its build. */
+function skipTypeCheck(directory: string): void {
+  const file = join(directory, "tsconfig.json");
+  writeFileSync(file, readFileSync(file, "utf8").replace('"compilerOptions": {', '$& "noCheck": true,'));
+}
+
+/** Runs `build` with the packages that the release in `cwd` locks. They come from the clone if that has the same versions. */
+async function withPackages(root: string, cwd: string, build: () => Promise<unknown>): Promise<void> {
+  const inClone = lockedPackages(root);
+  const needed = [...lockedPackages(cwd)];
+  if (needed.some(([path, { version }]) => inClone.get(path)?.version !== version)) {
+    await run("npm", ["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"], { cwd });
+    await build();
+    return;
+  }
+  const link = join(cwd, "node_modules");
+  symlinkSync(join(root, "node_modules"), link, "junction");
+  await build();
+  // The cached build gets copies of what it needs at run time, because the clone's packages may change later.
+  rmSync(link);
+  for (const [path, { dev }] of needed) {
+    if (!dev && existsSync(join(root, path))) cpSync(join(root, path), join(cwd, path), { recursive: true });
+  }
+}
+
+interface LockedPackage {
+  readonly version: string;
+  readonly dev?: boolean;
+}
+
+/** Returns the dependencies in a folder's lock file, by paths such as "node_modules/commander". */
+function lockedPackages(directory: string): Map<string, LockedPackage> {
+  const text = readFileSync(join(directory, "package-lock.json"), "utf8");
+  const { packages } = JSON.parse(text) as { packages: Record<string, LockedPackage> };
+  return new Map(Object.entries(packages).filter(([path]) => path !== ""));
 }
