@@ -211,8 +211,10 @@ test.each(RECENT)(
 
 describe("the check fails", () => {
   test("if the upgraded node refuses the release's protocol", async () => {
+    // Copying a build blocks this process, so it must not happen while the workload has a lock to renew.
+    const damaged = current.damaged(OTHER_PROTOCOL);
     const { replaceNode } = await startUnderLoad(LATEST, "raft", false);
-    await expect(replaceNode(1, current.damaged(OTHER_PROTOCOL))).rejects.toThrow("node 1 cannot join");
+    await expect(replaceNode(1, damaged)).rejects.toThrow("node 1 cannot join");
   });
 
   test("if a write is lost", async () => {
