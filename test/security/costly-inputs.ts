@@ -155,5 +155,5 @@ export function nativeInputs(method: string, bytes: number): unknown[] {
     ChangeMembers: [{ kind: "add", add: { id: 4, host: "h".repeat(bytes), port: 1 }, remove: null, dryRun: true }],
     Register: [["t".repeat(22)]],
   };
-  return [[text, null], times(valuesIn(bytes), () => []), ...(own[method] ?? [])];
+  return [[text, null], Array<unknown>(Math.floor(valuesIn(bytes))).fill([]), ...(own[method] ?? [])];
 }

@@ -29,7 +29,7 @@ export async function countedWalk({ isSharded = false, names = /./ }): Promise<v
     openEtcdFront,
   });
   const [node] = cluster.nodes.addresses;
-  const walk = await Walk.prepare({ node: node!, etcdPort: cluster.port(1), isSharded });
+  const walk = await Walk.prepare({ node: node!, etcdPort: cluster.port(1), isSharded, runtime: stallFreeRuntime() });
   await walk.fill(2000, 40_000);
   const { calls, requests, responses } = memory;
   const excesses: string[] = [];

@@ -2,8 +2,10 @@
 
 import { expect, test } from "vitest";
 
+import { realRuntime } from "../../runtime/index.js";
 import { addresses, freePorts, scratch } from "../harness/process/nodes.js";
 import { Program } from "../harness/process/processes.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { countedWalk } from "./counted-walk.js";
 import { SECRET } from "./etcd-scene.js";
 import { CLUSTER_ID, NOT_GATEWAY, Walk } from "./walk.js";
@@ -14,7 +16,7 @@ test("no method of the JSON gateway lets one caller use up a node", () => counte
 
 test("no method of a sharded store lets one caller use up a node", () => countedWalk({ isSharded: true }));
 
-test("no method of either port lets one caller use up a node", async () => {
+test("no method of either port lets one caller use up a node process with a heap of 128 MiB", async () => {
   const [node] = await addresses(1);
   const [etcdPort] = await freePorts(1);
   const flags = {
@@ -32,11 +34,11 @@ test("no method of either port lets one caller use up a node", async () => {
   });
   await program.event(() => true);
   try {
-    const walk = await Walk.prepare({ node: node!, etcdPort: etcdPort! });
+    const walk = await Walk.prepare({ node: node!, etcdPort: etcdPort!, runtime: realRuntime() });
     await walk.fill(2000, 40_000);
     await walk.oneByOne(20_000, 2, NOT_GATEWAY);
     // Each further step would take more than the heap if it were held at once.
-    await walk.allAtOnce(1_400_000, 1);
+    await walk.allAtOnce(byDepth(600_000, 1_400_000), 1);
     await walk.fill(100_000, 1 << 20);
     await walk.allAtOnce(8_000_000, 3, /^the (command (put|delete)|query watch) /);
     await walk.allAtOnce(40_000, 12, /^((etcd|the gateway)'s range, input 1|the query (list|entry)).*reader/);

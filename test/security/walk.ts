@@ -15,14 +15,16 @@ import { METHODS, type Method } from "../../etcd/wire/methods.js";
 import { encodeFrame } from "../../etcd/wire/protobuf-encode.js";
 import { OpKind, QueryKind } from "../../kvraft/internal.js";
 import { StreamKind } from "../../kvraft/stream-protocol.js";
-import { encode } from "../../runtime/index.js";
+import { encode, type Runtime } from "../../runtime/index.js";
 import { connect, type KvClient, type NodeAddress } from "../../server/index.js";
 import { MAX_COMMANDS } from "../../service/entries.js";
+import { Status } from "../../service/internal.js";
 import { ShardKind } from "../../shards/internal.js";
 import { FrameKind } from "../../transport/frames.js";
 import { connectTo, type TcpEnd } from "../../transport/index.js";
 import { EtcdClient, joined } from "../harness/process/etcd-client.js";
-import { runtime, speak } from "../transport/world.js";
+import { byDepth } from "../harness/runner/depth.js";
+import { speak } from "../transport/world.js";
 import {
   etcdInputs,
   FILLED,
@@ -50,6 +52,11 @@ export interface WalkOptions {
   readonly node: NodeAddress;
   readonly etcdPort: number;
   readonly isSharded?: boolean;
+  /**
+   * The clients' runtime, whose clock must be the node's. If theirs left out stalls and the node's did not, they would ping too
+   * rarely on a busy machine, and the node would close their connections as idle.
+   */
+  readonly runtime: Runtime;
 }
 
 /** The calls of one caller to one method with one input. */
@@ -90,7 +97,10 @@ export class Walk {
     return walk;
   }
 
-  /** Sends each input whose name matches singly, and then `many` times at once, inside `around`. The largest has about `bytes`. */
+  /**
+   * Sends each input whose name matches `many` times at once, inside `around`. The largest has about `bytes`. A deep run first sends
+   * it singly.
+   */
   async oneByOne(
     bytes: number,
     many: number,
@@ -98,7 +108,7 @@ export class Walk {
     around = (_name: string, act: () => Promise<void>) => act(),
   ): Promise<void> {
     for (const { name, send } of this.#floods(bytes, names))
-      for (const copies of [1, many])
+      for (const copies of byDepth([many], [1, many]))
         await around(`${copies} of ${name}`, () => this.#whileRenewing(name, send(copies)));
   }
 
@@ -135,18 +145,18 @@ export class Walk {
       if (!this.#options.isSharded)
         renewals.push(etcd.call("leaseKeepAlive", { id: OTHER_LEASE }).catch((error: unknown) => error));
       expectRenewed(name, await Promise.all(renewals));
-      await Promise.race([over, runtime.clock.sleep(50)]);
+      await Promise.race([over, this.#options.runtime.clock.sleep(50)]);
     } while (!state.isOver);
   }
 
   async #prepare(): Promise<void> {
-    const { node, etcdPort } = this.#options;
+    const { node, etcdPort, runtime } = this.#options;
     const { users } = (this.#owner = closed(connect({ nodes: [node], clusterId: CLUSTER_ID, secret: SECRET.peer })));
     const logIn = async (name: string, read: string[], write: string[]) => {
       const secret = (await users.set(name, { read, write })) as string;
       const etcd = closed(new EtcdClient({ port: etcdPort }));
       await etcd.login(name, secret);
-      const limits = { connectWaitMs: 20_000, rpcTimeoutMs: 60_000, idleMs: 60_000 };
+      const limits = { connectWaitMs: 20_000, rpcTimeoutMs: 60_000, handshakeMs: 20_000, idleMs: 60_000 };
       const end = connectTo({ runtime, ...node, clusterId: CLUSTER_ID, as: "client", secret, limits });
       onTestFinished(() => end.close());
       return { name, etcd, end, token: etcd.token as string };
@@ -192,6 +202,8 @@ export class Walk {
   }
 
   *#etcdFloods({ name, token }: Sender, bytes: number): Generator<Flood> {
+    // These are made once, because the other user's client cannot run meanwhile.
+    const texts = jsonInputs(bytes);
     for (const method of Object.values(METHODS)) {
       const inputs = etcdInputs(method, bytes);
       for (const [i, input] of inputs.entries()) {
@@ -200,7 +212,7 @@ export class Walk {
         yield { name: `etcd's ${method.name}, input ${i}, from the ${name}`, send };
       }
       if (method.jsonPaths.length === 0) continue;
-      for (const [i, input] of [...inputs, ...jsonInputs(bytes)].entries()) {
+      for (const [i, input] of [...inputs, ...texts].entries()) {
         const send = (copies: number) => {
           const body = typeof input === "string" ? input : joined(encodeJson(method.request, input));
           return Promise.all(times(copies, () => this.#callGateway(method, token, body)));
@@ -221,7 +233,7 @@ export class Walk {
         stream.resume().end(body, () => mayNotEnd(method) && resolve(undefined));
       });
     await Promise.all(times(copies, call));
-    if (mayNotEnd(method)) await new Promise((resolve) => session.ping(resolve));
+    if (mayNotEnd(method) && !session.destroyed) await new Promise((resolve) => session.ping(resolve));
     session.destroy();
   }
 
@@ -232,7 +244,7 @@ export class Walk {
     const request = http1Request({ ...target, method: "POST", headers, agent: false }, (response) => response.resume());
     await new Promise((resolve) => {
       request.on("error", resolve).on("close", resolve);
-      request.end(body, () => mayNotEnd(method) && resolve(runtime.clock.sleep(LINGER_MS)));
+      request.end(body, () => mayNotEnd(method) && resolve(this.#options.runtime.clock.sleep(LINGER_MS)));
     });
     request.destroy();
   }
@@ -297,7 +309,8 @@ export class Walk {
 }
 
 function expectRenewed(name: string, renewals: unknown[]): void {
-  const renewed = [[0, expect.anything(), [600_000]], { ttl: 600 }];
+  // A native renewal that overtakes a backlog of writes has a fourth field, the empty list of unanswered queries.
+  const renewed = [{ 0: Status.ok, 2: [600_000] }, { ttl: 600 }];
   expect({ name, renewals }).toMatchObject({ name, renewals: renewed.slice(0, renewals.length) });
 }
 
