@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { withNodes } from "../harness/sim/node-story.js";
 
 const DISK = { syncMs: [0.3, 0.6] as [number, number] };
@@ -17,11 +18,13 @@ interface Heavy {
   readonly act: "put" | "get";
 }
 
+/** Returns how long to simulate a load. Large values take much real time for each simulated millisecond. */
+const durationFor = ({ valueBytes }: Heavy, fullMs: number): number =>
+  valueBytes < 1000 ? fullMs : byDepth(fullMs / 4, fullMs);
+
 /** Keeps all clerks busy. Returns a function that counts their completed operations. */
-async function burden(
-  cluster: NodeCluster,
-  { clerks: count, connections, valueBytes, act }: Heavy,
-): Promise<() => number> {
+async function burden(cluster: NodeCluster, heavy: Heavy): Promise<() => number> {
+  const { clerks: count, connections, valueBytes, act } = heavy;
   const clients = Array.from({ length: connections }, () => cluster.connect());
   const clerks = Array.from({ length: count }, (_, i) => clients[i % connections]!.makeClerk());
   const value = "v".repeat(valueBytes);
@@ -35,7 +38,7 @@ async function burden(
     }
   };
   for (const [i, clerk] of clerks.entries()) void work(clerk, i);
-  await cluster.runtime.clock.sleep(500);
+  await cluster.runtime.clock.sleep(durationFor(heavy, 500));
   return () => done;
 }
 
@@ -79,10 +82,10 @@ const LARGE = { processor: { bytesPerMs: 200_000 }, disk: { ...DISK, bytesPerMs:
 const MEASURED_MS = 600;
 
 /** Measures the p99 latency of eight clients, each of which writes and reads small values sequentially. */
-async function lightP99(cluster: NodeCluster, clerks: readonly Clerk[]): Promise<number> {
+async function lightP99(cluster: NodeCluster, clerks: readonly Clerk[], heavy: Heavy): Promise<number> {
   const { clock } = cluster.runtime;
   const waits: number[] = [];
-  const end = clock.now() + MEASURED_MS;
+  const end = clock.now() + durationFor(heavy, MEASURED_MS);
   const client = async (clerk: Clerk, i: number): Promise<void> => {
     await clock.sleep(i);
     while (clock.now() < end) {
@@ -111,9 +114,9 @@ describe("one heavy client cannot starve others: their p99 stays below five time
         await cluster.startAll();
         const clerks = Array.from({ length: 8 }, () => cluster.connect().clerk);
         await Promise.all(clerks.map((clerk) => clerk.put("k", "v")));
-        const normal = await lightP99(cluster, clerks);
+        const normal = await lightP99(cluster, clerks, heavy);
         await burden(cluster, heavy);
-        const burdened = await lightP99(cluster, clerks);
+        const burdened = await lightP99(cluster, clerks, heavy);
         expect(burdened).toBeLessThan(5 * normal);
       },
       heavy.valueBytes < 1000 ? SMALL : LARGE,
