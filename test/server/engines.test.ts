@@ -119,7 +119,8 @@ function eventsOf(node: KvNode): SnapshotEvent[] {
 
 describe("a Paxos cluster reports on its log", { tags: "slow" }, () => {
   test("status, transfer, snapshots taken and installed, inspect", async () => {
-    const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0 });
+    // A slow disk must cause no election, which would add an entry and might replace the leader.
+    const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0, timeout: 1000 });
     await using client = connect({ nodes: nodes.addresses });
     for (let i = 0; i < 20; i++) await client.clerk.put(`key ${i % 7}`, `value ${i}`);
     const target = 1 + ((await nodes.leader()).id % 3);
@@ -131,6 +132,7 @@ describe("a Paxos cluster reports on its log", { tags: "slow" }, () => {
     // Write more than the log that is retained for lagging followers.
     for (const key of ["a", "b", "c"]) await client.clerk.put(key, "v".repeat(4 << 20));
     const own = eventsOf(nodes.node(target));
+    await nodes.caughtUp(other);
     for (const id of [target, other]) await client.snapshot(id);
     const index = group(target).appliedIndex;
     await until(WAIT_MS, "the snapshot is on the disk", () => group(target).disk?.isSavingSnapshot === false);
