@@ -15,13 +15,17 @@ import { openStore, startNode } from "../../server/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { ROOT } from "../harness/documents.js";
+import { byDepth } from "../harness/runner/depth.js";
 
 const MAIN = `${ROOT}dist/tools/cli/main.js`;
 const SERVER = pathToFileURL(`${ROOT}dist/server/index.js`).href;
-const WRITES = 40_000;
+/** Keys of more than 512 bytes are held on the heap. Longer ones fill it with fewer writes. */
+const KEY_BYTES = byDepth(4000, 800);
+/** Returns the number of keys that take so many megabytes. */
+const keysIn = (megabytes: number): number => (megabytes * 1_000_000) / KEY_BYTES;
+const WRITES = keysIn(32);
 const BATCH = 200;
-/** Keys of more than 512 bytes are held on the heap. */
-const keyOf = (i: number): string => String(i).padEnd(800, "x");
+const keyOf = (i: number): string => String(i).padEnd(KEY_BYTES, "x");
 
 function newPaths(): { dataDir: string; backup: string } {
   const root = mkdtempSync(join(tmpdir(), "kvraft-heap-"));
@@ -84,24 +88,30 @@ test("a log that cannot fit fails the calls of openStore, and loses nothing", as
 
 test.each([
   ["no log", 0],
-  ["a log", 4000],
+  ["a log", keysIn(3.2)],
 ])("a snapshot with %s after it is refused in every heap up to the first that holds it", async (_, logged) => {
   const { dataDir } = newPaths();
   const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
   const node = await startNode({ nodes, myid: 1, dataDir, maxRaftState: 1 << 28, maxHistoryBytes: 0 });
-  await fill(node.clerk, 14_000, keyOf);
+  await fill(node.clerk, keysIn(11.2), keyOf);
   await node.snapshot("kv");
   await fill(node.clerk, logged, (i) => keyOf(-1 - i));
   await node.close();
 
-  const outcomes: string[] = [];
-  for (let heapMiB = 27; heapMiB <= 48 && !outcomes.includes("value"); heapMiB++)
-    outcomes.push(readInSmallHeap(dataDir, heapMiB));
-  expect([...new Set(outcomes)]).toEqual(["HEAP_TOO_SMALL", "value"]);
+  // A heap in which the process would abort lies between those that refuse and those that suffice, so a bisection finds it too.
+  const outcomes = new Map<number, string>();
+  for (let tooSmall = 26, enough = 49; enough - tooSmall > 1;) {
+    const heapMiB = byDepth((tooSmall + enough) >> 1, tooSmall + 1);
+    outcomes.set(heapMiB, readInSmallHeap(dataDir, heapMiB));
+    if (outcomes.get(heapMiB) === "value") enough = heapMiB;
+    else tooSmall = heapMiB;
+  }
+  const byHeap = [...outcomes].sort(([a], [b]) => a - b).map(([, outcome]) => outcome);
+  expect([...new Set(byHeap)]).toEqual(["HEAP_TOO_SMALL", "value"]);
 });
 
 test("garbage does not count", async () => {
-  const { dataDir } = await written(4000, -1);
+  const { dataDir } = await written(keysIn(3.2), -1);
   expect(readInSmallHeap(dataDir)).toBe("value");
 });
 
