@@ -13,7 +13,7 @@ import { Child, freePorts } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { scratch } from "../harness/process/nodes.js";
-import { PROGRAM } from "../harness/process/processes.js";
+import { scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 
 const SECRET = "the secret of the advice test";
@@ -41,8 +41,7 @@ test("the commands in messages work as they are printed", async () => {
   writeFileSync(secretFile, SECRET, { mode: 0o600 });
   const children: Child[] = [];
   const type = (line: string, variables = {}): Child => {
-    const script = line.replace(/^kvraft/, () => shell`exec ${process.execPath} ${PROGRAM}`);
-    const child = new Child("sh", ["-c", script], { cwd, env: { PATH: process.env["PATH"], ...variables } });
+    const child = new Child("sh", ["-c", scriptFor(line)], { cwd, env: { PATH: process.env["PATH"], ...variables } });
     onTestFinished(() => child.signal("SIGKILL"));
     children.push(child);
     return child;

@@ -7,7 +7,6 @@ import { join } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { shell } from "../../runtime/index.js";
 import { connect, openStore, startNode } from "../../server/index.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { Child, freePorts } from "../../tools/launcher/index.js";
@@ -15,7 +14,7 @@ import { corruptItem } from "../harness/corrupt-item.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { scratch } from "../harness/process/nodes.js";
-import { PROGRAM } from "../harness/process/processes.js";
+import { scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 
 const SECRET = "the secret of the recovery page";
@@ -41,8 +40,7 @@ function terminal(nodes: string) {
   const cwd = scratch();
   const env = { PATH: process.env["PATH"], KVRAFT_SECRET: SECRET, KVRAFT_NODES: nodes };
   const type = (line: string, variables = {}): Child => {
-    const script = line.replace(/^npx kvraft/, () => shell`exec ${process.execPath} ${PROGRAM}`);
-    const child = new Child("sh", ["-c", script], { cwd, env: { ...env, ...variables } });
+    const child = new Child("sh", ["-c", scriptFor(line)], { cwd, env: { ...env, ...variables } });
     onTestFinished(() => child.signal("SIGKILL"));
     return child;
   };

@@ -10,14 +10,13 @@ import { promisify } from "node:util";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { shell } from "../../runtime/index.js";
 import { connect } from "../../server/index.js";
 import { addresses, freePorts, LocalCluster } from "../../tools/launcher/index.js";
 import { readText } from "../harness/documents.js";
 import { needs } from "../harness/platform.js";
 import { EtcdClient } from "../harness/process/etcd-client.js";
 import { scratch } from "../harness/process/nodes.js";
-import { PROGRAM } from "../harness/process/processes.js";
+import { PROGRAM, scriptFor } from "../harness/process/processes.js";
 import { until } from "../harness/waiting.js";
 import { EtcdProgram, NativeProgram } from "./steady-programs.js";
 
@@ -31,7 +30,7 @@ const [bothAuthorities, newCertificates, withdrawAuthority, ...untested] = ofCer
 /** Stand-ins for the programs that reach other machines. */
 const COMMANDS = {
   // The first election alone can take longer than the default timeout.
-  npx: `shift; exec ${shell`${process.execPath} ${PROGRAM}`} "$@" --timeout 60s`,
+  npx: scriptFor('"$@" --timeout 60s'),
   ssh: 'cd "$MACHINES/$1" && shift && exec "$@"',
   systemctl: '[ "$*" = "reload kvraft" ] && if [ -f pid ]; then kill -HUP "$(cat pid)"; fi',
   scp: [

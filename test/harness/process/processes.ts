@@ -3,6 +3,7 @@ import { fileURLToPath } from "node:url";
 
 import { onTestFinished } from "vitest";
 
+import { shell } from "../../../runtime/index.js";
 import { Program as LaunchedProgram, type ProgramOptions } from "../../../tools/launcher/index.js";
 
 export type { Json } from "../../../tools/launcher/index.js";
@@ -14,6 +15,19 @@ export const PROGRAM = join(root, "dist/tools/cli/main.js");
 
 /** The bundle from which `kvraft` runs short commands. It starts in less than half the time. */
 export const BUNDLED_PROGRAM = join(root, "dist/tools/cli/kvraft.cjs");
+
+/**
+ * The command `kvraft` as a shell script. Like the installed command, it runs nodes from `PROGRAM` and the other commands from the
+ * bundle. It names the compile cache itself, because the tests give their shells almost no variables.
+ */
+const KVRAFT_SCRIPT = shell`program=${BUNDLED_PROGRAM}
+case $1 in serve | cluster) program=${PROGRAM} ;; esac
+NODE_COMPILE_CACHE=${process.env["NODE_COMPILE_CACHE"] ?? ""} exec ${process.execPath} "$program" "$@"`;
+
+/** Returns a script that runs `line`. If that begins with `kvraft` or `npx kvraft`, the program replaces the shell. */
+export function scriptFor(line: string): string {
+  return `kvraft() {\n${KVRAFT_SCRIPT}\n}\n${line.replace(/^npx /, "")}`;
+}
 
 /** A `kvraft --json` process that is killed when the test ends. Its default script is `PROGRAM`. */
 export class Program extends LaunchedProgram {
