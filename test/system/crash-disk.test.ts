@@ -5,8 +5,9 @@ import { beforeEach, expect } from "vitest";
 import { DEFAULT_ENGINE } from "../../server/config/settings.js";
 import { until } from "../../tools/launcher/index.js";
 import { needs } from "../harness/platform.js";
-import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
 import { smallDisks, type SmallDisk } from "../harness/process/small-disks.js";
+import { byDepth } from "../harness/runner/depth.js";
 
 beforeEach(() => needs("linux"));
 
@@ -22,7 +23,7 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
     await cluster.leader(before.term);
     await cluster.until(victim, "leads no longer", (group) => group.role !== "leader");
   }
-  await load.progress(400);
+  await load.progress(byDepth(100, 400));
   expect(cluster.running(victim).errors).toMatch(/"the disk is full"/);
   expect(cluster.running(victim).errors).toMatch(/node-\d\/kv[^"]*(space|size)[^"]*writing then resumes automatically/);
   expect(await cluster.until(victim, "reports its status", () => true)).toMatchObject({
@@ -36,7 +37,7 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
   const { id } = await cluster.leader();
   const other = cluster.running(cluster.others(victim, id)[0] as number);
   other.signal("SIGSTOP");
-  await load.progress(100);
+  await load.progress(byDepth(30, 100));
   other.signal("SIGCONT");
   expect(cluster.running(victim).pid).toBe(pid);
 }
@@ -49,7 +50,7 @@ async function fillAll({ cluster, load }: Scene, disk: SmallDisk): Promise<void>
   );
   for (const id of cluster.ids) disk.fill(cluster, id);
   const { lastIndex } = await cluster.until(1, "reports its status", () => true);
-  await load.progress(200);
+  await load.progress(byDepth(100, 200));
   for (const id of cluster.ids) {
     await client.snapshot(id);
     await cluster.until(id, "has saved a snapshot", (group) => group.disk!.snapshotIndex > lastIndex);
@@ -58,7 +59,7 @@ async function fillAll({ cluster, load }: Scene, disk: SmallDisk): Promise<void>
 }
 
 // While space is short, each node decides for itself whether its snapshot holds the history.
-const settings = { maxRaftState: 20_000, maxHistoryBytes: 0 };
+const settings = { maxRaftState: MAX_RAFT_STATE, maxHistoryBytes: 0 };
 
 for (const disk of smallDisks()) {
   const { name, starterFor } = disk;

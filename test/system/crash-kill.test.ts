@@ -5,8 +5,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 
 import type { EngineName } from "../../server/config/settings.js";
-import { crashTest, type Scene } from "../harness/process/crash-story.js";
-import { cases } from "../harness/runner/depth.js";
+import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
+import { byDepth, cases } from "../harness/runner/depth.js";
 
 // SIGKILL ends a process between any two instructions, but its writes stay in the page cache, so these tests would pass
 // without a single sync. The tests in test/storage cover power loss, on a simulated disk that loses, tears and reorders
@@ -20,8 +20,6 @@ const SCHEDULES: Readonly<Record<EngineName, Readonly<Record<Kind, number>>>> = 
   paxos: { leader: 3, follower: 2, all: 2 },
 };
 
-/** With this log limit each node takes several snapshots, and restarts from one. */
-const MAX_RAFT_STATE = 20_000;
 /** A node restarts immediately, or after a delay of up to this long. */
 const MAX_PAUSE_MS = 600;
 /** A process is killed again within this time after its start, so that the kill may interrupt its recovery. */
@@ -66,7 +64,7 @@ crashTest(
     const kinds = schedule.flatMap(([kind, count]) => Array<Kind>(cases(count)).fill(kind));
     while (kinds.length > 0) {
       const [kind] = kinds.splice(random.int(0, kinds.length - 1), 1) as [Kind];
-      await load.progress(random.int(20, 200));
+      await load.progress(random.int(20, byDepth(80, 200)));
       await killAndStart(scene, await victimsOf(kind, scene));
     }
   },

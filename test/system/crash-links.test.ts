@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Random } from "../../runtime/index.js";
-import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
 
 const TIMEOUT_MS = 300;
 /** Longer than the longest election timeout, so that a fault has time to take full effect. */
@@ -66,7 +66,7 @@ function shuffled<T>(items: readonly T[], random: Random): T[] {
 
 crashTest(
   "links are cut in both directions and in one, delayed, slowed down and reset: service continues",
-  { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: 20_000 } },
+  { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: MAX_RAFT_STATE } },
   async (scene) => {
     for (const fault of shuffled(faultsOf(scene), scene.random)) await fault();
   },
@@ -76,7 +76,7 @@ crashTest(
 // short timeout here: it soon calls for an election, and nothing else can explain a new term.
 crashTest(
   "a follower that is cut off does not depose the leader, even when it returns",
-  { settings: { timeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: 20_000 } },
+  { settings: { timeout: STEADY_TIMEOUT_MS, heartbeatInterval: TIMEOUT_MS / 5, maxRaftState: MAX_RAFT_STATE } },
   async ({ cluster, links, load }) => {
     const leader = await cluster.leader();
     const [follower, other] = cluster.others(leader.id) as [number, number];

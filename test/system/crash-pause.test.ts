@@ -7,7 +7,7 @@ import { beforeEach, expect } from "vitest";
 import type { EngineName } from "../../server/config/settings.js";
 import { transportLimits } from "../../transport/limits.js";
 import { needs } from "../harness/platform.js";
-import { crashTest, type Scene } from "../harness/process/crash-story.js";
+import { crashTest, MAX_RAFT_STATE, type Scene } from "../harness/process/crash-story.js";
 
 beforeEach(() => needs("signals"));
 
@@ -81,7 +81,7 @@ const PAUSES: Readonly<Record<EngineName, readonly Pause[]>> = {
 
 crashTest(
   "a leader stopped with SIGSTOP steps down when it continues, and answers no read with old values",
-  { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: 20_000 } },
+  { limitMs: 150_000, settings: { timeout: TIMEOUT_MS, maxRaftState: MAX_RAFT_STATE } },
   async (scene) => {
     for (const { pauseMs, isCutOff } of PAUSES[scene.engine]) await pauseLeader(scene, pauseMs, isCutOff);
     await pauseFollowers(scene);

@@ -10,19 +10,20 @@ import { SeededRandom } from "../../runtime/index.js";
 import type { Orders, Use } from "../harness/process/holder.js";
 import { addresses } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const SCRIPT = fileURLToPath(new URL("../harness/process/holder.js", import.meta.url)).replace(ROOT, `${ROOT}build/`);
 
-const PROCESSES = 10;
-const HOLDERS = 100 * PROCESSES;
+const PROCESSES = byDepth(3, 10);
+const HOLDERS = byDepth(40, 100) * PROCESSES;
 const LOCKS = 20;
 /** A process keeps its locks even if a busy machine stalls it for this long. */
 const TTL_MS = 3000;
 const PERIOD_MS = 1000;
 /** Each round kills the leader, a process that holds a lock, and a process that is running the job. */
-const WAVES = 2;
+const WAVES = byDepth(1, 2);
 const LIMIT_MS = 100_000;
 
 /** The resource that all holders use. It checks fencing tokens and has no clock. */
@@ -97,7 +98,7 @@ function answer(child: ChildProcess, id: number, isAllowed: boolean): void {
 }
 
 test(
-  `${HOLDERS} holders in ${PROCESSES} processes, while leaders and holders are killed`,
+  "many holders in several processes, while leaders and holders are killed",
   { timeout: LIMIT_MS + 20_000 },
   async () => {
     execFileSync(process.execPath, ["scripts/build.mjs", "build", "test/harness/process/holder.ts"], {

@@ -9,11 +9,12 @@ import { addresses } from "../harness/process/nodes.js";
 import { Operator, STEP_MS } from "../harness/process/operator.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
 import { SteadyClient } from "../harness/process/steady-client.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until, within } from "../harness/waiting.js";
 
 const MACHINES = 9;
 /** With this log limit, new nodes catch up from a snapshot. */
-const MAX_RAFT_STATE = 4000;
+const MAX_RAFT_STATE = byDepth(1200, 4000);
 const LIMIT_MS = 300_000;
 
 async function expectRemoved(node: Program): Promise<void> {
@@ -74,7 +75,7 @@ async function changeEveryMachine(cluster: ProcessCluster, client: SteadyClient)
   await client.finish(other);
 }
 
-/** The full story starts over thirty processes for each engine. This one starts four. */
+/** The full story starts over twenty nodes for each engine. This one starts two. */
 async function changeOneMachine(cluster: ProcessCluster, client: SteadyClient): Promise<void> {
   const operator = new Operator(cluster, client);
   await Promise.all([client.start(), operator.prepare(2)]);

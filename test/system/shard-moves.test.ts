@@ -10,6 +10,7 @@ import { shardOf } from "../../shards/index.js";
 import { kvraft } from "../harness/process/command-line.js";
 import { addresses } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until, within } from "../harness/waiting.js";
 
 const SHARDS = 4;
@@ -20,7 +21,7 @@ const BALLAST = { keys: 16, bytes: 64 << 10 };
 const IN_FLIGHT = 4;
 /** Each watch event carries the whole value, so the appends move on to a new key after this many. */
 const APPENDS_PER_KEY = 20;
-const PAUSE_MS = 20;
+const PAUSE_MS = byDepth(200, 20);
 const STEP_MS = 60_000;
 const LIMIT_MS = 300_000;
 

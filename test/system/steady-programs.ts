@@ -7,10 +7,11 @@ import { onTestFinished } from "vitest";
 
 import { connect, type ClientOptions } from "../../server/index.js";
 import type { EtcdClient, EtcdStream } from "../harness/process/etcd-client.js";
+import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
 
 const WAIT_MS = 60_000;
-const PAUSE_MS = 20;
+const PAUSE_MS = byDepth(80, 20);
 const LOCK_TTL_S = 20;
 
 abstract class SteadyProgram {

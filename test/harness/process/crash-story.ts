@@ -3,7 +3,7 @@ import { join, relative } from "node:path";
 
 import { expect, onTestFinished, test } from "vitest";
 
-import { SEED } from "../runner/depth.js";
+import { byDepth, SEED } from "../runner/depth.js";
 import { Links } from "./links.js";
 import { forkRandom, type Random, SeededRandom } from "../../../runtime/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../../server/config/settings.js";
@@ -16,6 +16,9 @@ import { RecordedLoad } from "./recorded-load.js";
 const CLIENTS = 5;
 /** The time reserved before the test's timeout for reporting what went wrong. */
 const REPORT_MS = 30_000;
+
+/** A log limit with which each node takes several snapshots under the load of a story. */
+export const MAX_RAFT_STATE = byDepth(4000, 20_000);
 
 export interface Scene {
   readonly engine: EngineName;

@@ -2,12 +2,19 @@ import assert from "node:assert/strict";
 
 import type { MemberOverview } from "../../../server/index.js";
 import { Exit } from "../../../tools/cli/outside.js";
+import type { Json, Program } from "../../../tools/launcher/index.js";
 import { track, until, within } from "../waiting.js";
+import { kvraft, type Outcome } from "./command-line.js";
 import type { ProcessCluster } from "./process-cluster.js";
-import { Program } from "./processes.js";
 import type { SteadyClient } from "./steady-client.js";
 
 export const STEP_MS = 60_000;
+
+const eventsIn = (out: string): Json[] =>
+  out
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line) as Json);
 
 /** Runs the commands of an operator, and checks after each change that the client still makes progress. */
 export class Operator {
@@ -78,25 +85,26 @@ export class Operator {
   async #change(args: readonly string[], voters: number[], fault?: Fault): Promise<void> {
     const command = await until(STEP_MS, `member ${args.join(" ")} is accepted`, () => this.#request(args));
     await fault?.();
-    assert.equal(await within(STEP_MS, `member ${args.join(" ")} ends`, command.ended), Exit.ok, command.errors);
+    const { code, out, err } = await within(STEP_MS, `member ${args.join(" ")} ends`, command.ended);
+    assert.equal(code, Exit.ok, out + err);
     const members = voters
       .toSorted((a, b) => a - b)
       .map((id) => ({ id, address: this.#cluster.addressOf(id), role: "voter" }));
-    assert.deepEqual((await command.event(({ isDone }) => isDone === true))["members"], members);
+    assert.deepEqual(eventsIn(out).find(({ isDone }) => isDone === true)?.["members"], members);
     this.voters = voters;
     await this.#client.progress();
   }
 
   /** Resolves to the command once its change is accepted, or to undefined if a stall has made living nodes look dead. */
-  async #request(args: readonly string[]): Promise<Program | undefined> {
+  async #request(args: readonly string[]): Promise<{ ended: Promise<Outcome> } | undefined> {
     const cluster = this.#cluster;
     const { generation } = cluster;
     const seeds = this.voters.map((id) => cluster.addressOf(id)).join(",");
-    const command = new Program(["member", ...args, "--nodes", seeds, "--timeout", String(STEP_MS)]);
-    const end = track(command.ended);
+    const ended = kvraft(["member", ...args, "--nodes", seeds, "--timeout", String(STEP_MS), "--json"]);
+    const end = track(ended);
     await until(STEP_MS, `member ${args.join(" ")} is answered`, () => cluster.generation > generation || end.settled);
-    if (end.value !== Exit.refused) return command;
-    assert.match(JSON.stringify(await command.event(() => true)), /NO_MAJORITY|NODE_UNREACHABLE/);
+    if (end.value?.code !== Exit.refused) return { ended };
+    assert.match(JSON.stringify(eventsIn(end.value.out)[0]), /NO_MAJORITY|NODE_UNREACHABLE/);
     return undefined;
   }
 }

@@ -9,6 +9,7 @@ import {
   type HistoryToken,
   type HistoryValue,
 } from "../../../sim/index.js";
+import { byDepth } from "../runner/depth.js";
 import { until } from "../waiting.js";
 
 /** A generous upper bound that no operation should reach, whatever happens to the servers. */
@@ -17,6 +18,8 @@ const TIMEOUT_MS = 30_000;
 const HASTY_PART = 0.2;
 const HASTY_MS = 150;
 const MAX_PAUSE_MS = 20;
+/** The clients slow down while the test waits for something other than them, such as an election or the start of a node. */
+const MAX_BACKGROUND_PAUSE_MS = byDepth(200, MAX_PAUSE_MS);
 const KEYS = ["x", "y"];
 
 const logOf = (who: number): string => `log ${who}`;
@@ -43,6 +46,8 @@ export class RecordedLoad {
   #fail: (error: Error) => void = () => {};
   #isOver = false;
   #processes = 0;
+  /** The number of acknowledged operations that `progress` waits for. */
+  #goal = 0;
 
   constructor(connect: () => KvClient, random: Random) {
     this.#connect = connect;
@@ -63,7 +68,7 @@ export class RecordedLoad {
 
   /** Resolves once `count` more operations have succeeded: the cluster works. */
   async progress(count = 20, limitMs = TIMEOUT_MS): Promise<void> {
-    const goal = this.acknowledged + count;
+    const goal = (this.#goal = this.acknowledged + count);
     await until(limitMs, `${count} more acknowledged operations`, () => this.acknowledged >= goal);
   }
 
@@ -185,7 +190,7 @@ export class RecordedLoad {
       } else {
         await this.#append(client, process, kind < 0.9 ? logOf(who) : SHARED_LOG, `[${value}]`, timeoutMs);
       }
-      await sleep(random.int(0, MAX_PAUSE_MS));
+      await sleep(random.int(0, this.acknowledged < this.#goal ? MAX_PAUSE_MS : MAX_BACKGROUND_PAUSE_MS));
     }
   }
 

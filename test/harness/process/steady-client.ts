@@ -5,13 +5,14 @@ import { onTestFinished } from "vitest";
 
 import type { Lock } from "../../../kvraft/index.js";
 import { connect, type ClientSettings, type KvClient } from "../../../server/index.js";
+import { byDepth } from "../runner/depth.js";
 import { until } from "../waiting.js";
 
 export const PREFIX = "journal/";
 export const LOCK = "steady";
 /** Each watch event carries the whole value, so the appends move on to a new key after this many. */
 const APPENDS_PER_KEY = 20;
-const APPEND_PAUSE_MS = 25;
+const APPEND_PAUSE_MS = byDepth(80, 25);
 /** The lock outlasts a restart of all nodes on a machine that stalls for seconds. */
 const TTL_MS = 60_000;
 const PROGRESS_MS = 60_000;
