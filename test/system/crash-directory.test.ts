@@ -6,7 +6,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "vitest";
 
 import { crashTest, type Scene } from "../harness/process/crash-story.js";
-import { byDepth } from "../harness/runner/depth.js";
 import { within } from "../harness/waiting.js";
 
 const TIMEOUT_MS = 300;
@@ -15,7 +14,7 @@ const END_MS = 15_000;
 const NO_DELAY_MS = 50;
 
 async function startLate({ cluster, load }: Scene): Promise<void> {
-  await load.progress(byDepth(100, 200));
+  await load.progress(200);
   expect(load.quickestQuarterMs).toBeLessThan(NO_DELAY_MS);
   expect(await cluster.statusOf(3)).toBeUndefined();
   const { id: leader } = await cluster.leader();
