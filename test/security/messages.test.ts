@@ -8,7 +8,7 @@ import { connect } from "../../server/index.js";
 import { FrameKind } from "../../transport/frames.js";
 import { PROTOCOL_VERSION } from "../../transport/handshake.js";
 import { TestNodes } from "../harness/process/nodes.js";
-import { LogBook, speak, until, World } from "../transport/world.js";
+import { LogBook, runtime, speak, until, World } from "../transport/world.js";
 
 const SECRET = "0123456789abcdef-secret";
 const PASSWORD = "correct horse battery staple";
@@ -78,7 +78,8 @@ test("an unauthenticated peer cannot freeze a node", async () => {
     await until(() => warningsIn(log).length === 3, "each node logs why it hung up");
     for (const line of warningsIn(log)) expect(line).toContain("a hello cannot be decoded");
   }
-  await using client = connect({ nodes: nodes.addresses, secret: SECRET });
+  // The client shares the nodes' clock, so that a stall of this process does not use up its timeout.
+  await using client = connect({ nodes: nodes.addresses, secret: SECRET, runtime });
   await client.clerk.put("k", "v", { timeoutMs: 5000 });
 });
 
