@@ -12,6 +12,8 @@ import { findProgram, program } from "./programs.js";
 /** The deadline of every wait. It only ends tests that hang, so it leaves room for a machine that is overloaded. */
 export const DEADLINE_MS = 180_000;
 const POLL_MS = 250;
+/** Most of the programs are written in Go and run briefly, so fewer garbage collections save much of their CPU time. */
+const GO_HEAP_GROWTH_PERCENT = "400";
 
 export interface ChildOptions {
   /** The name in error messages. Default: the name of the program. */
@@ -47,7 +49,8 @@ export class Child extends LaunchedChild {
     const inherited = Object.entries(process.env).filter(
       ([key]) => !/^(ETCD|KVRAFT|PATRONI|PG|KUBE)|_proxy$/i.test(key),
     );
-    super(command, rest, { name, cwd, input, env: { ...Object.fromEntries(inherited), ...env }, hasGroup: true });
+    const variables = { ...Object.fromEntries(inherited), GOGC: GO_HEAP_GROWTH_PERCENT, ...env };
+    super(command, rest, { name, cwd, input, env: variables, hasGroup: true });
     adopt(this);
   }
 

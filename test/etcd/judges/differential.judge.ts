@@ -1,15 +1,16 @@
 // Differential testing: a real etcd and three kvraft nodes get the same calls over the JSON gateway, and must give the same answers.
-// `LAB_SEED` chooses other calls.
+// `TEST_SEED` chooses other calls.
 import { deepStrictEqual, doesNotMatch } from "node:assert";
 import { Agent, request, type IncomingMessage } from "node:http";
 import { createInterface } from "node:readline";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
+import { byDepth, SEED } from "../../harness/runner/depth.js";
 import { RandomCalls, ZERO, type Body, type Request } from "./differential-calls.js";
 import { Cluster, startEtcd } from "./harness.js";
 
-const CALLS = 1500;
+const CALLS = byDepth(500, 1500);
 /** kvraft's calls move to its next node after this many. */
 const CALLS_PER_NODE = 25;
 const IGNORED = new Set(["cluster_id", "member_id", "raft_term"]);
@@ -155,10 +156,9 @@ async function compareLocks(pair: Pair): Promise<void> {
 
 describe("kvraft and a real etcd", () => {
   test.for([
-    ["raft", 1],
-    ["paxos", 2],
-  ] as const)("give the same answers to random calls, on %s", async ([engine, defaultSeed]) => {
-    const seed = Number(process.env["LAB_SEED"] ?? defaultSeed);
+    ["raft", SEED],
+    ["paxos", SEED + 1],
+  ] as const)("give the same answers to random calls, on %s", async ([engine, seed]) => {
     const [etcd, cluster] = await Promise.all([startEtcd(), Cluster.start({ engine })]);
     const pair = new Pair(etcd.url);
     const calls = new RandomCalls(seed);
@@ -167,7 +167,7 @@ describe("kvraft and a real etcd", () => {
     let compacted = 2;
     let refused = 0;
     for (let i = 0; i < CALLS; i++) {
-      const where = `call ${i} of LAB_SEED=${seed}:`;
+      const where = `call ${i} of TEST_SEED=${SEED}:`;
       if (i % CALLS_PER_NODE === 0) {
         pair.kvraftUrl = cluster.urls[(i / CALLS_PER_NODE) % cluster.urls.length] as string;
         // A linearizable read brings this node up to date for the serializable ones that follow.

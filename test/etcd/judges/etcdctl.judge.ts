@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, test } from "vitest";
 
 import { connect, type KvClient } from "../../../server/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { Child, Cluster, eventually, program, run } from "./harness.js";
 
 const ETCDCTL = program("etcdctl");
@@ -33,10 +34,17 @@ afterAll(async () => {
 });
 
 describe.concurrent("etcdctl", () => {
-  // Its verdict depends on the speed of the machine, so only errors count. It always takes a minute.
+  // Its verdict depends on the speed of the machine, so only errors count. It writes 150 keys a second for a minute, or until SIGINT.
   test("check perf has no failed request", async ({ expect }) => {
     const check = spawnEtcdctl("check", "perf");
-    await check.ended;
+    const enough = byDepth(600, Infinity);
+    const written = { key: btoa("/etcdctl-check-perf/"), range_end: btoa("/etcdctl-check-perf0"), count_only: true };
+    await eventually("the check has written enough, or has ended", async () => {
+      return (
+        !check.isRunning || Number((await cluster.call<{ count?: string }>(1, "kv/range", written)).count) >= enough
+      );
+    });
+    await check.kill("SIGINT");
     expect(check.stdout, check.stderr).toMatch(/Throughput.* \d+ writes\/s/);
     expect(check.stdout).not.toMatch(/error/i);
     expect(await etcdctl("get", "--prefix", "/etcdctl-check-perf/")).toBe("");

@@ -1,13 +1,16 @@
 // Runs the integration tests of etcd's Go client against kvraft. They are copied from Debian's package into a temporary
 // GOPATH, in which go/integration takes the place of the package that starts etcd's servers. Each test runs
 // in a process of its own, and starts its own nodes.
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 
 import { beforeAll, expect, test } from "vitest";
 
+import { ROOT } from "../../harness/documents.js";
+import { bundledNodeIn, bundleNode } from "../../harness/process/bundled-node.js";
 import { freePorts } from "../../harness/process/nodes.js";
 import { PROGRAM } from "../../harness/process/processes.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { etcdSources, goVariables, program } from "./programs.js";
 
@@ -27,11 +30,7 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
 /** The number of tests that etcd 3.5.16 has beside those. */
 const EXPECTED_TESTS = 123;
 
-/**
- * These tests race against the wall clock: a lease of a few seconds must not expire, or a call must finish during a sleep.
- * The two that contend with a delete cancel a put, and assume that it cannot take effect afterwards.
- * A stall of the machine fails them on etcd too, so they get more attempts. All other tests get one.
- */
+/** These tests race against the wall clock, often with a lease of a few seconds, so their nodes elect a leader quickly. */
 const RACING = new Set([
   "TestKVPutStoppedServerAndClose",
   "TestLeaseDeleteRangeContendDel",
@@ -52,7 +51,6 @@ const RACING = new Set([
   "TestWatchCancelOnServer",
   "TestWatchEventType",
 ]);
-const RETRIES = 3;
 
 /** These tests skip themselves if they lose a race of their own. */
 const MAY_SKIP = new Set(["TestLeaseRenewLostQuorum", "TestWatchResumeInitRev"]);
@@ -76,7 +74,8 @@ const names = found.filter((name) => !(name in LEFT_OUT));
 /**
  * Adapts a test file. All files join one package, the shim replaces the imports that would compile etcd's whole
  * server, and each timeout whose only effect is to fail the test is extended. Two tests end with a check of etcd's count of requests
- * by client version. kvraft has no such metric, so they return before it.
+ * by client version. kvraft has no such metric, so they return before it. The two tests that contend with a delete cancel their last put,
+ * and assume that it cannot take effect afterwards. No server promises that, so here they wait for it.
  */
 function adapt(source: string): string {
   return source
@@ -86,13 +85,21 @@ function adapt(source: string): string {
       `$1 "${SHIM}"`,
     )
     .replace(/^.*Metric\(\s*"etcd_server_client_requests_total"/gm, "return; $&")
-    .replace(/(?<=case <-time\.After\()(.*)(?=\):\n\s*t\.(?:Fatal|Error))/g, "integration.Generous($1)");
+    .replace("putkv.Put(ctx, key,", "putkv.Put(context.TODO(), key,")
+    .replace(
+      /(?<=case <-time\.After\()(.*)(?=\):\n(?:\s*(?:cancel\(\)|<-\w+)\n)*\s*t\.(?:Fatal|Error))/g,
+      "integration.Generous($1)",
+    );
 }
 
 const directory = scratchDirectory();
 const binary = join(directory, "client.test");
+const bundle = join(directory, "bundle");
+const script = byDepth(bundledNodeIn(bundle), PROGRAM);
 
 beforeAll(async () => {
+  symlinkSync(join(ROOT, "node_modules"), join(directory, "node_modules"));
+  await bundleNode(PROGRAM, bundle);
   cpSync(new URL("go/integration", import.meta.url), join(directory, "src", SHIM), { recursive: true });
   const tests = join(directory, "src/tests");
   mkdirSync(tests);
@@ -108,10 +115,10 @@ test("etcd's sources have the expected tests", () => {
 });
 
 for (const name of names.toSorted((a, b) => Number(b === SLOWEST) - Number(a === SLOWEST))) {
-  test.concurrent(name, { retry: RACING.has(name) ? RETRIES : 0 }, async () => {
+  test.concurrent(name, async () => {
     const electionTimeout = RACING.has(name) ? "400ms" : "1s";
     const env = {
-      JUDGE_COMMAND: JSON.stringify([process.execPath, PROGRAM, "serve", `--election-timeout=${electionTimeout}`]),
+      JUDGE_COMMAND: JSON.stringify([process.execPath, script, "serve", `--election-timeout=${electionTimeout}`]),
       JUDGE_PORTS: (await freePorts(9)).join(" "),
       JUDGE_DIRECTORY: directory,
     };
@@ -122,9 +129,6 @@ for (const name of names.toSorted((a, b) => Number(b === SLOWEST) - Number(a ===
     const how = await child.ended;
     const verdict = new RegExp(`^--- (\\w+): ${name} `, "m").exec(child.stdout)?.[1];
     if (how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)))) return;
-    const report = `${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`;
-    // vitest does not show the error of an attempt if a later one passes.
-    if (RACING.has(name)) console.warn(report);
-    throw new Error(report);
+    throw new Error(`${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`);
   });
 }

@@ -1,14 +1,17 @@
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
 import { Agent, request } from "node:https";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 
 import { freePorts } from "../../harness/process/nodes.js";
 import { Child, run, scratchDirectory } from "./children.js";
 import { program } from "./programs.js";
 
 export const NAMESPACE = "trial";
-const CREATES_IN_FLIGHT = 16;
+const REQUESTS_IN_FLIGHT = 16;
+const METHODS = { get: "GET", create: "POST", replace: "PUT", delete: "DELETE" } as const;
 
 /** A kube-apiserver on loopback, and a kubectl that is configured for it alone. */
 export class ApiServer {
@@ -16,6 +19,7 @@ export class ApiServer {
   readonly #directory = scratchDirectory();
   readonly #env = { KUBECONFIG: this.#path("config"), KUBECACHEDIR: this.#path("cache"), KUBERC: "off" };
   readonly #token = randomUUID();
+  readonly #agent = new Agent({ keepAlive: true, maxSockets: REQUESTS_IN_FLIGHT });
   #process: Child | undefined;
   #url = "";
 
@@ -42,18 +46,16 @@ export class ApiServer {
       "--service-cluster-ip-range=10.0.0.0/24",
       ...flags,
     ]);
-    // Each kubectl takes a tenth of a second of CPU time, so it does not poll while the server is still loading.
-    const server = this.#process;
-    await server.until("kube-apiserver listens", () => server.stderr.includes("Serving securely"));
     await this.ready();
   }
 
   async ready(): Promise<void> {
-    await this.#process?.until("kube-apiserver is ready", () => this.kubectl(["get", "--raw=/readyz"]));
+    await this.#process?.until("kube-apiserver is ready", () => this.#send("GET", "/readyz"));
   }
 
   async stop(): Promise<void> {
     await this.#process?.kill();
+    this.#agent.destroy();
   }
 
   /** Runs kubectl with `input` as JSON on its standard input, and returns its output. */
@@ -66,26 +68,28 @@ export class ApiServer {
     return new Child(this.#programs.kubectl, args, { env: this.#env });
   }
 
-  /** Sends one request to a path of the API, and returns the parsed response. */
-  async raw<T>(verb: "get" | "create" | "replace" | "delete", path: string, body?: object): Promise<T> {
-    const input = body === undefined ? [] : ["-f", "-", "--validate=false"];
-    return JSON.parse(await this.kubectl([verb, `--raw=${path}`, ...input], body)) as T;
+  /** Sends one request to a path of the API, and returns the parsed response. An error names its reason as kubectl does. */
+  async raw<T>(verb: keyof typeof METHODS, path: string, body?: object): Promise<T> {
+    return JSON.parse(await this.#send(METHODS[verb], path, body)) as T;
   }
 
-  /** Creates many objects without kubectl, which limits its rate of requests. */
+  /** Creates many objects concurrently. */
   async createAll(path: string, objects: readonly object[]): Promise<void> {
+    await Promise.all(objects.map((object) => this.raw("create", path, object)));
+  }
+
+  /** This bypasses kubectl, which limits its rate of requests, and takes a tenth of a second of CPU time to start. */
+  async #send(method: string, path: string, body?: object): Promise<string> {
     const ca = readFileSync(this.#path("certs/apiserver.crt"));
-    const agent = new Agent({ ca, keepAlive: true, maxSockets: CREATES_IN_FLIGHT });
     const headers = { authorization: `Bearer ${this.#token}`, "content-type": "application/json" };
-    const create = (object: object) =>
-      new Promise<void>((resolve, reject) => {
-        const sent = request(this.#url + path, { method: "POST", agent, headers }, (response) => {
-          if (response.resume().statusCode === 201) resolve();
-          else reject(new Error(`POST ${path}: status ${response.statusCode}`));
-        });
-        sent.on("error", reject).end(JSON.stringify(object));
-      });
-    await Promise.all(objects.map(create)).finally(() => agent.destroy());
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      const sent = request(this.#url + path, { method, ca, agent: this.#agent, headers }, resolve);
+      sent.on("error", reject).end(JSON.stringify(body));
+    });
+    const answer = await text(response);
+    if (response.statusCode === (method === "POST" ? 201 : 200)) return answer;
+    const reason = /"reason": ?"(\w+)"/.exec(answer)?.[1];
+    throw new Error(`${method} ${path}: status ${response.statusCode} (${reason}): ${answer}`);
   }
 
   #path(name: string): string {

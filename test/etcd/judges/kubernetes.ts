@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { eventually, type Child, type Engine } from "./harness.js";
 import { ApiServer, NAMESPACE } from "./kube-apiserver.js";
 import { CertificateCluster } from "./secured.js";
@@ -28,7 +29,7 @@ const USER = "kube-apiserver-etcd-client";
 const PREFIXES = new RegExp(`user add ${USER} --read (\\S+) --write \\1`)
   .exec(readText("docs/use/etcd.md"))![1]
   .split(",");
-const KILLS = 3;
+const KILLS = byDepth(1, 3);
 const UPDATE_PAUSE_MS = 400;
 
 const configMap = (name: string, n: string | number, resourceVersion?: string): object => ({

@@ -7,6 +7,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 
 import { readText } from "../../harness/documents.js";
 import { freePorts } from "../../harness/process/nodes.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { Authority } from "../../transport/certificates.js";
 import { Child, program, run, scratchDirectory } from "./harness.js";
 import { ApiServer, NAMESPACE } from "./kube-apiserver.js";
@@ -20,6 +21,9 @@ program("etcdutl");
 const PORTS = ["2379", "2380", "2381", "2383", "7001", "7002", "7003"];
 const MAPS = `/api/v1/namespaces/${NAMESPACE}/configmaps`;
 const EVENTS = `/api/v1/namespaces/${NAMESPACE}/events`;
+/** The numbers of objects that are created before the first move, and between the two. */
+const FIRST_OBJECTS = byDepth(200, 2000);
+const LATER_OBJECTS = byDepth(30, 300);
 const EVENT_COUNT = 20;
 /** The events must outlive the time from their creation to the snapshot, which is about a second. */
 const EVENT_TTL = "12s";
@@ -119,8 +123,8 @@ beforeAll(async () => {
 });
 
 describe.each([
-  { name: "kvraft", move: moveToKvraft, added: 2000, total: 2000 },
-  { name: "etcd", move: moveToEtcd, added: 300, total: 2300 },
+  { name: "kvraft", move: moveToKvraft, added: FIRST_OBJECTS, total: FIRST_OBJECTS },
+  { name: "etcd", move: moveToEtcd, added: LATER_OBJECTS, total: FIRST_OBJECTS + LATER_OBJECTS },
 ])("after the move to $name", ({ name, move, added, total }) => {
   let objects: object[];
   let lastSeen: string;

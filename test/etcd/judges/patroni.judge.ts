@@ -8,13 +8,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { freePorts } from "../../harness/process/nodes.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { Child, eventually, run, scratchDirectory } from "./harness.js";
 import { program, pythonWith } from "./programs.js";
 import { PasswordCluster } from "./secured.js";
 
 /** Patroni demotes a primary that cannot reach the store for `retry_timeout`, so that must cover a slow election. */
 const TIMING = { ttl: 45, loop_wait: 2, retry_timeout: 21 };
-const KILLS = 3;
+const KILLS = byDepth(1, 3);
 
 const programs = { patroni: program("patroni"), postgres: program("postgres"), psql: program("psql") };
 pythonWith("etcd");

@@ -67,8 +67,11 @@ export function etcdSources(): string {
   return directory;
 }
 
+/** Unoptimized code compiles much faster. `.ci/install-judges` fills Go's build cache with the same flags. */
+const GOFLAGS = "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w";
+
 /** Returns the variables that make Go compile against etcd's sources, offline and without a C compiler. */
 export function goVariables(...gopathsBefore: readonly string[]): Record<string, string> {
   const gopaths = [...gopathsBefore, debianGopath()];
-  return { GO111MODULE: "off", GOFLAGS: "", CGO_ENABLED: "0", GOPATH: gopaths.join(delimiter) };
+  return { GO111MODULE: "off", GOFLAGS, CGO_ENABLED: "0", GOPATH: gopaths.join(delimiter) };
 }

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 
 import { connect, type KvClient } from "../../../server/index.js";
 import { PROGRAM } from "../../harness/process/processes.js";
+import { byDepth } from "../../harness/runner/depth.js";
 import { gateway } from "./gateway.js";
 import { Child, Cluster, program, run, scratchDirectory, startEtcd } from "./harness.js";
 
@@ -61,7 +62,9 @@ test("etcd restores a store whose last revision is a delete, and `kvraft backup`
   const { clerk } = client;
   // These fill more leaves than one branch holds.
   await Promise.all(Array.from({ length: 300 }, (_, i) => clerk.put(`large/${i}`, String(i).padEnd(30_000))));
-  await Promise.all(Array.from({ length: 2000 }, (_, i) => clerk.put(`small/${i}`, i % 2 === 0 ? "" : "é")));
+  await Promise.all(
+    Array.from({ length: byDepth(300, 2000) }, (_, i) => clerk.put(`small/${i}`, i % 2 === 0 ? "" : "é")),
+  );
   await clerk.put("", "no key of etcd's");
   await clerk.put("huge", new Uint8Array(1_000_000).fill(0xff));
   for (const ID of LEASES) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 )
 
 const (
@@ -27,6 +29,12 @@ func Generous(time.Duration) time.Duration { return RequestWaitTimeout }
 // The tests use these two to shorten etcd's interval of ten minutes. That of kvraft is short enough already.
 func GetProgressReportInterval() time.Duration { return 0 }
 func SetProgressReportInterval(time.Duration)  {}
+
+// A node takes longer to restart than etcd's members, which run inside the test. By then gRPC's default backoff has grown to seconds.
+var reconnectQuickly = grpc.WithConnectParams(grpc.ConnectParams{
+	Backoff:           backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: 200 * time.Millisecond},
+	MinConnectTimeout: RequestWaitTimeout,
+})
 
 type ClusterConfig struct {
 	Size                        int
@@ -81,6 +89,7 @@ func NewClusterV3(t testing.TB, config *ClusterConfig) *ClusterV3 {
 		member.WaitOK(t)
 		client, err := clientv3.New(clientv3.Config{
 			Endpoints:          []string{member.GRPCURL()},
+			DialOptions:        []grpc.DialOption{reconnectQuickly},
 			MaxCallSendMsgSize: config.ClientMaxCallSendMsgSize,
 			MaxCallRecvMsgSize: config.ClientMaxCallRecvMsgSize,
 		})
