@@ -29,7 +29,8 @@ test.each(ENGINE_NAMES)("nodes of 0.1.0 are backed up from a directory only (%s)
 /** Runs that build's `kvraft backup`, checks the format of the file, and returns its path. */
 async function backUp(build: Build, cluster: MixedCluster, format: number): Promise<string> {
   const file = join(scratch(), "kv.backup");
-  expect(await build.run("backup", file, "--config", cluster.configOf(1))).toMatchObject({ exit: 0 });
+  const flags = ["--config", cluster.configOf(1), "--timeout", String(LIMIT.timeoutMs)];
+  expect(await build.run("backup", file, ...flags)).toMatchObject({ exit: 0 });
   // The format follows the magic number.
   expect(readFileSync(file).readUInt32BE(8)).toBe(format);
   return file;

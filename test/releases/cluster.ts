@@ -6,7 +6,7 @@ import { addresses, freePorts } from "../harness/process/nodes.js";
 import { ProcessCluster } from "../harness/process/process-cluster.js";
 import { byDepth } from "../harness/runner/depth.js";
 import { until } from "../harness/waiting.js";
-import type { Build } from "./build.js";
+import { Build, FORMAT_1 } from "./build.js";
 
 /** Only a failing test waits this long. */
 export const WAIT_MS = 40_000;
@@ -65,7 +65,9 @@ export class MixedCluster extends ProcessCluster {
   /** Returns a client of that build, which is closed after the test. */
   clientOf(build: Build, options: Partial<ClientOptions> = {}): KvClient {
     const secret = this.#secret === undefined ? {} : { secret: this.#secret };
-    const client = build.connect({ nodes: this.nodes, ...secret, ...options });
+    // By default a client gives up on its first connection after a few seconds. The first release waits for ever, and has no such option.
+    const patience = build.directory === Build.of(FORMAT_1).directory ? {} : { connectTimeoutMs: WAIT_MS };
+    const client = build.connect({ nodes: this.nodes, ...secret, ...patience, ...options });
     this.#clients.push(client);
     return client;
   }

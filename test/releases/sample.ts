@@ -64,7 +64,7 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
     LIMIT,
   );
   await clerk.put(key("ttl"), "stays", HOUR);
-  await writePages(clerk, key);
+  await writePages(clerk, prefix, key);
   const live = await clerk.lease(leaseIn(prefix));
   const released = await clerk.lease(leaseIn(prefix));
   await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
@@ -83,8 +83,12 @@ export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample>
  * From cluster version 4 on, a snapshot holds short entries and their TTLs in pages of 16 KiB, and long ones beside the pages.
  * This fills several pages, leaves a hole in one, and writes keys and values on both sides of the limits of a short entry.
  */
-async function writePages(clerk: Clerk, key: (name: string) => string): Promise<void> {
-  const puts = Array.from({ length: 20 }, (_, i) => ["put", key(`paged/${i}`), String(i).padEnd(1000, ".")] as const);
+async function writePages(clerk: Clerk, prefix: string, key: (name: string) => string): Promise<void> {
+  // The sample's lists cover these keys, so they need not be read by name.
+  const puts = Array.from(
+    { length: 20 },
+    (_, i) => ["put", `${prefix}paged/${i}`, String(i).padEnd(1000, ".")] as const,
+  );
   await clerk.compare([], puts, [], LIMIT);
   await Promise.all([
     clerk.delete(key("paged/7"), LIMIT),
