@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
-import { ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
+import { checkPlan, ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { cases, seedsOf } from "../../harness/runner/depth.js";
@@ -45,5 +45,12 @@ test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, an
     );
     expect(violation).toBeNull();
     expect([...refused].toSorted()).toEqual([0, 1]);
+  }
+});
+
+test("a plan for full nodes survives a JSON round trip", () => {
+  for (const seed of [1, 2, 3, 4, 5, 6]) {
+    const plan = planOf(seed, { engine: "raft", nodes: true });
+    expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   }
 });

@@ -35,8 +35,10 @@ export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
   if (!nodes) return drawn;
   // A whole node serves etcd's API only on real sockets.
   const plan = drawn.etcdLoad === undefined ? drawn : generatePlan(seed, engine, "general");
-  const { bytesPerMs = Infinity } = plan.disk;
-  const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
+  const { bytesPerMs } = plan.disk;
+  // An unlimited bandwidth stays unset, because JSON has no Infinity.
+  const disk =
+    bytesPerMs === undefined ? plan.disk : { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.
   const onNodes = withClocks({
     ...plan,
