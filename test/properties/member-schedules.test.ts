@@ -1,22 +1,18 @@
 import { expect, test } from "vitest";
 
 import {
+  EntryType,
   type Member,
   type MemberList,
   MembersBusyError,
-  type Message,
   type ReplicaConfig,
-  type ReplicaCore,
-  type RequestMessage,
 } from "../../consensus/index.js";
 import { InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
-import type { EngineCluster } from "../harness/core/engine-cluster.js";
 import { beginChange, MemberCluster, PaxosMemberCluster } from "../harness/core/member-cluster.js";
-import { Schedule } from "../harness/core/schedule.js";
-import type { SteppedState } from "../harness/core/stepped-engine.js";
-import { cases, SEED } from "../harness/runner/depth.js";
+import { Schedule, startOf } from "../harness/core/schedule.js";
+import { type AnyCluster as Cluster, HALF_CHANGED } from "../harness/core/starts.js";
+import { byDepth, cases, SEED } from "../harness/runner/depth.js";
 
-type Cluster = EngineCluster<RequestMessage, Message, ReplicaCore<RequestMessage, Message, SteppedState>>;
 type MakeCluster = (size: number, first: number, config: Partial<ReplicaConfig>, seed: number) => unknown;
 
 const ENGINES: readonly (readonly [string, MakeCluster])[] = [
@@ -87,33 +83,60 @@ function addEverybody(cluster: Cluster): void {
   throw new Error("the members cannot be changed after 20 s without faults");
 }
 
+/** Runs schedules with changes of members, and counts those in which the voters changed and those with a checked outage. */
+function runWithChanges(make: MakeCluster, firstSeed: number, usual: number) {
+  const seeds = Number(process.env["FUZZ_SEEDS"] ?? usual);
+  let voterChanges = 0;
+  let outages = 0;
+  for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
+    const random = new SeededRandom(seed).fork("members");
+    try {
+      const schedule = new Schedule(
+        seed,
+        (servers, { config, founders = random.int(1, servers) }) => make(servers, founders, config, seed) as Cluster,
+        startOf(seed, [HALF_CHANGED]),
+      );
+      const { cluster } = schedule;
+      const changes = addChanges(cluster, random);
+      const first = String(cluster.core(0).state.members.ids);
+      schedule.run();
+      changes.stop();
+      addEverybody(cluster);
+      schedule.settle();
+      if (String(cluster.core(0).state.members.ids) !== first) voterChanges++;
+      outages += schedule.tally.outages;
+    } catch (error) {
+      (error as Error).message += ` (seed ${seed})`;
+      throw error;
+    }
+  }
+  return { seeds, voterChanges, outages };
+}
+
 test.each(ENGINES)(
   "%s: random schedules of faults with changes of members",
   (_, make) => {
-    const seeds = Number(process.env["FUZZ_SEEDS"] ?? cases(100));
-    let voterChanges = 0;
-    for (let seed = SEED; seed < SEED + seeds; seed++) {
-      const random = new SeededRandom(seed).fork("members");
-      const schedule = new Schedule(
-        seed,
-        (servers, { config }) => make(servers, random.int(1, servers), config, seed) as Cluster,
-      );
-      const { cluster } = schedule;
-      try {
-        const changes = addChanges(cluster, random);
-        const first = String(cluster.core(0).state.members.ids);
-        schedule.run();
-        changes.stop();
-        addEverybody(cluster);
-        schedule.settle();
-        if (String(cluster.core(0).state.members.ids) !== first) voterChanges++;
-      } catch (error) {
-        (error as Error).message += ` (seed ${seed})`;
-        throw error;
-      }
-    }
+    // The seeds are fixed, because a few others could miss the averages below by chance.
+    const { seeds, voterChanges, outages } = runWithChanges(make, 1, cases(100));
     // The schedules must change the voters often, or they could find nothing.
     expect(voterChanges).toBeGreaterThan(seeds / 5);
+    expect(outages).toBeGreaterThan(seeds / 5);
   },
   600_000,
 );
+
+test.each(ENGINES)(
+  "%s: random schedules of new seeds with changes of members",
+  { tags: "slow", timeout: 600_000 },
+  (_, make) => {
+    runWithChanges(make, SEED + 100, byDepth(30, 100));
+  },
+);
+
+test.each(ENGINES)("%s: the half-done change of members is stored but not committed", (_, make) => {
+  const cluster = make(HALF_CHANGED.servers, HALF_CHANGED.founders, {}, 1) as Cluster;
+  HALF_CHANGED.reach(cluster, new SeededRandom(1));
+  const { log } = cluster.core(0).state;
+  expect(log.entryAt(log.lastIndex).type).toBe(EntryType.members);
+  expect(log.lastIndex).toBe(cluster.oracle.maxCommitted + 1);
+});

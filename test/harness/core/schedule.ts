@@ -1,18 +1,20 @@
-import type { Message, ReplicaConfig, ReplicaCore, RequestMessage } from "../../../consensus/core/index.js";
+import type { MemberList, Message, ReplicaConfig, RequestMessage } from "../../../consensus/core/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
 import { bytes } from "./core-messages.js";
 import type { Packet } from "./core-packets.js";
-import type { EngineCluster } from "./engine-cluster.js";
-import type { SteppedState } from "./stepped-engine.js";
+import type { AnyCluster, Start } from "./starts.js";
 
 // FUZZ_SEED=n replays one schedule, FUZZ_SEEDS=n runs this many.
 const only = process.env["FUZZ_SEED"];
 const STEPS = 500;
+/** With one server down, the others must commit within this time. It allows for dozens of split votes. */
+const OUTAGE_MS = 30_000;
+const LOOK_MS = 250;
 
-type MakeCluster<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>> = (
+export type MakeCluster = (
   size: number,
-  options: { readonly seed: number; readonly config: Partial<ReplicaConfig> },
-) => EngineCluster<Q, A, C>;
+  options: { readonly seed: number; readonly config: Partial<ReplicaConfig>; readonly founders: number | undefined },
+) => AnyCluster;
 
 /** What a run went through, to see that the schedules reach what they are there for. */
 export interface Tally {
@@ -21,6 +23,20 @@ export interface Tally {
   reads: number;
   restores: number;
   crashes: number;
+  /** How often the cluster committed with one server down. */
+  outages: number;
+}
+
+const newTally = (): Tally => ({ commits: 0, terms: 0, reads: 0, restores: 0, crashes: 0, outages: 0 });
+
+/** Returns the starting state of a seed: each of `starts` in turn for odd seeds, and none for even ones. */
+export function startOf(seed: number, starts: readonly Start[]): Start | undefined {
+  return seed % 2 === 0 ? undefined : starts[((seed - 1) / 2) % starts.length];
+}
+
+function hasMajorityWithout({ members }: MemberList, down: number): boolean {
+  const voters = members.filter(({ isVoter }) => isVoter);
+  return voters.length > 2 || voters.every(({ id }) => id !== down);
 }
 
 function randomConfig(random: SeededRandom): Partial<ReplicaConfig> {
@@ -88,27 +104,88 @@ type Action =
   | "cut"
   | "heal";
 
-/** One random schedule of actions on a cluster, whose oracle checks every step. */
-export class Schedule<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>> {
-  readonly cluster: EngineCluster<Q, A, C>;
-  readonly tally: Tally = { commits: 0, terms: 0, reads: 0, restores: 0, crashes: 0 };
+/**
+ * One random schedule of actions on a cluster, whose oracle checks every step. Two more checks look ahead: after each action, no
+ * possible election may lose a committed entry, and after a random one, the cluster must commit with one server down.
+ */
+export class Schedule {
+  readonly cluster: AnyCluster;
+  readonly tally = newTally();
   readonly #random: SeededRandom;
   readonly #size: number;
   readonly #actions: Action[];
+  readonly #start: Start | undefined;
   #proposals = 0;
   /** Packets that the network keeps, to deliver them again much later. */
-  #stale: Packet<Q | A>[] = [];
+  #stale: Packet<RequestMessage | Message>[] = [];
 
-  constructor(seed: number, make: MakeCluster<Q, A, C>) {
+  /** Without a `start`, the disks are empty. */
+  constructor(seed: number, make: MakeCluster, start?: Start) {
     this.#random = new SeededRandom(seed);
-    this.#size = [1, 2, 3, 3, 3, 5, 5, 4][this.#random.int(0, 7)]!;
-    this.cluster = make(this.#size, { seed, config: randomConfig(this.#random) });
+    this.#start = start;
+    this.#size = start?.servers ?? [1, 2, 3, 3, 3, 5, 5, 4][this.#random.int(0, 7)]!;
+    this.cluster = make(this.#size, { seed, config: randomConfig(this.#random), founders: start?.founders });
+    start?.reach(this.cluster, this.#random.fork("start"));
     this.#actions = randomWeights(this.#random).flatMap(([action, weight]) => new Array<Action>(weight).fill(action));
   }
 
   run(): void {
-    if (this.#random.int(0, 3) > 0) this.cluster.run(2000);
-    for (let step = 0; step < STEPS; step++) this.#act(this.#pick(this.#actions));
+    if (this.#start === undefined && this.#random.int(0, 3) > 0) this.cluster.run(2000);
+    const outageAt = this.#random.int(0, STEPS - 1);
+    for (let step = 0; step < STEPS; step++) {
+      if (step === outageAt && this.#size >= 3) this.#commitWithout(this.#random.int(0, this.#size - 1));
+      this.#act(this.#pick(this.#actions));
+      this.cluster.oracle.checkPossibleElections();
+    }
+  }
+
+  /** Ends all faults, except that one server is down. The others must then commit a new entry if they are a majority. */
+  #commitWithout(down: number): void {
+    const { cluster } = this;
+    const others = cluster.all.filter((n) => n !== down);
+    if (!cluster.isUp(down)) cluster.restart(down);
+    // While the members change, servers differ in their lists, and any of them may be the one that counts.
+    const listAt = (n: number): MemberList => cluster.core(n).state.members.list;
+    const own = listAt(down);
+    const isMajority = (): boolean => [own, ...others.map(listAt)].every((list) => hasMajorityWithout(list, down));
+    cluster.crash(down, this.#random.int(0, cluster.heldWrites(down).length));
+    this.#endFaults(others);
+    for (const end = cluster.now + OUTAGE_MS; isMajority();) {
+      if (this.#commits()) {
+        this.tally.outages++;
+        break;
+      }
+      if (cluster.now >= end) throw new Error(`nothing is committed in ${OUTAGE_MS} ms with only server ${down} down`);
+    }
+    cluster.restart(down);
+  }
+
+  /** Proposes an entry if there is a leader, runs without faults for a moment, and returns whether the entry is committed. */
+  #commits(): boolean {
+    const { cluster } = this;
+    const leader = cluster.leader();
+    if (leader === null) {
+      cluster.run(LOOK_MS);
+      return false;
+    }
+    const { state } = cluster.core(leader);
+    const { term } = state;
+    let index = 0;
+    cluster.act(leader, (core) => {
+      index = core.propose(cluster.now, [bytes(`${++this.#proposals}`)]);
+      core.flush(cluster.now);
+    });
+    cluster.run(LOOK_MS);
+    return index > 0 && state.term === term && state.commitIndex >= index;
+  }
+
+  #endFaults(servers: readonly number[]): void {
+    const { cluster } = this;
+    cluster.heal();
+    for (const n of servers) {
+      if (!cluster.isUp(n)) cluster.restart(n);
+      cluster.releaseDisk(n);
+    }
   }
 
   #pick<T>(items: readonly T[]): T {
@@ -210,11 +287,7 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
   /** Ends all faults. A leader must then be elected, and all servers must converge. */
   settle(): void {
     const { cluster } = this;
-    cluster.heal();
-    for (const n of cluster.all) {
-      if (!cluster.isUp(n)) cluster.restart(n);
-      cluster.releaseDisk(n);
-    }
+    this.#endFaults(cluster.all);
     cluster.run(8000);
     const leader = cluster.leader();
     if (leader === null) throw new Error("no leader after 8 s without faults");
@@ -245,22 +318,24 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
 }
 
 /** Runs this many schedules, unless the environment overrides that. Returns their coverage, or null for a single one. */
-export function runSchedules<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>>(
+export function runSchedules(
   usual: number,
   firstSeed: number,
-  make: MakeCluster<Q, A, C>,
+  make: MakeCluster,
+  starts: readonly Start[],
 ): { readonly total: Tally; readonly seeds: number } | null {
   const seeds = only === undefined ? Number(process.env["FUZZ_SEEDS"] ?? usual) : 1;
-  const total: Tally = { commits: 0, terms: 0, reads: 0, restores: 0, crashes: 0 };
+  const total = newTally();
   const first = Number(only ?? firstSeed);
   for (let seed = first; seed < first + seeds; seed++) {
+    const start = startOf(seed, starts);
     try {
-      const schedule = new Schedule(seed, make);
+      const schedule = new Schedule(seed, make, start);
       schedule.run();
       schedule.settle();
       for (const name of Object.keys(total) as (keyof Tally)[]) total[name] += schedule.tally[name];
     } catch (error) {
-      (error as Error).message += ` (replay with FUZZ_SEED=${seed})`;
+      (error as Error).message += ` (from ${start?.name ?? "empty disks"}; replay with FUZZ_SEED=${seed})`;
       throw error;
     }
   }

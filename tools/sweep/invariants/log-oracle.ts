@@ -47,6 +47,12 @@ export abstract class LogOracle implements ClusterObserver {
   /** Returns the committed content of an index, or undefined if it is not committed. */
   protected abstract committedAt(index: number): CommittedEntry | undefined;
 
+  /**
+   * Checks that no election that the disks allow now could lose a committed entry, whether or not it ever takes place.
+   * It examines every disk, so no event triggers it; the cores' random schedules call it after each step.
+   */
+  abstract checkPossibleElections(): void;
+
   protected disk(server: number): DurableState {
     return this.disks[this.members.slot(server)] as DurableState;
   }

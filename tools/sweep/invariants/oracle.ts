@@ -44,6 +44,11 @@ const SLOTS = 64;
 
 const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, role: "follower", state: null });
 
+function isUpToDate(candidate: DurableState, voter: DurableState): boolean {
+  const lead = (candidate.termAt(candidate.lastIndex) ?? 0) - (voter.termAt(voter.lastIndex) ?? 0);
+  return lead > 0 || (lead === 0 && Math.max(0, candidate.lastIndex) >= voter.lastIndex);
+}
+
 /**
  * Checks Raft's safety properties after each event: figure 3 of the paper, and that votes, acknowledgements and commits are
  * backed by durable state. It judges by what is on each disk, including those of servers that are down. The invariants follow
@@ -276,6 +281,26 @@ export class Oracle extends LogOracle {
     while (index > 0 && (this.committed[index - 1] as Committed).inTerm >= term) index--;
     if (index > log.lastIncludedIndex && log.termAt(index) !== (this.committed[index - 1] as Committed).term) {
       this.fail("leaderCompleteness", `leader ${server} of term ${term} lacks the committed entry ${index}`);
+    }
+  }
+
+  /** A server that lacks a committed entry must not be as up to date (§5.4.1) as a majority of the voters that its disk names. */
+  override checkPossibleElections(): void {
+    const index = this.maxCommitted;
+    const last = this.committed[index - 1];
+    if (last === undefined) return;
+    for (const server of this.#boots.keys()) {
+      const own = this.disk(server);
+      if (own.holds(index, last.term)) continue;
+      const change = this.#changes.findLast(
+        (each) => each.term === (each.index < own.base ? this.committed[each.index - 1]?.term : own.termAt(each.index)),
+      );
+      const members = change?.list ?? this.members.firstOf(server);
+      if (!members.members.some(({ id, isVoter }) => id === server && isVoter)) continue;
+      let votes = 0;
+      for (const [slot, other] of this.disks.entries()) if (isUpToDate(own, other)) votes |= 1 << slot;
+      if (!this.members.isQuorum(members, votes)) continue;
+      this.fail("leaderCompleteness", `server ${server} could win an election without the committed entry ${index}`);
     }
   }
 

@@ -205,6 +205,20 @@ export class PaxosOracle extends LogOracle {
     }
   }
 
+  /** Any server may win a ballot, so each majority must include a disk from which phase 1 would learn each chosen value. */
+  override checkPossibleElections(): void {
+    for (let instance = 1; instance < this.chosen.length; instance++) {
+      const chosen = this.chosen[instance];
+      if (chosen === undefined) continue;
+      let unaware = 0;
+      for (const [slot, disk] of this.disks.entries()) {
+        if (instance > disk.base && (disk.termAt(instance) ?? 0) < chosen.ballot) unaware |= 1 << slot;
+      }
+      if (!this.members.isQuorum(this.members.committedAt(instance - 1), unaware)) continue;
+      this.fail("chosenProposed", `a server could win an election without the value chosen in instance ${instance}`);
+    }
+  }
+
   #hasVoted(server: number, instance: number, ballot: number): boolean {
     const voters = this.#proposals[instance]?.get(ballot)?.voters ?? 0;
     return (voters & this.members.bit(server)) !== 0;
