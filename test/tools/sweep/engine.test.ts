@@ -13,6 +13,7 @@ import {
   runPlan,
   runSeed,
 } from "../../../tools/sweep/index.js";
+import { byDepth } from "../../harness/runner/depth.js";
 
 describe("sweep engine", () => {
   test("plans vary: all cluster sizes, fault classes and loads occur, and are off in about half of the seeds", () => {
@@ -82,7 +83,7 @@ describe("sweep engine", () => {
   });
 
   test("observing a run does not change it", async () => {
-    for (const seed of SEEDS.slice(0, 5)) {
+    for (const seed of SEEDS.slice(0, byDepth(1, 5))) {
       const watched = recorder();
       const outcome = await runSeed(seed, { observers: [watched] });
       expect(await runSeed(seed)).toEqual(outcome);
@@ -154,7 +155,7 @@ describe("sweep engine", () => {
   });
 });
 
-const SEEDS = Array.from({ length: 12 }, (_, i) => 300 + i);
+const SEEDS = Array.from({ length: byDepth(3, 12) }, (_, i) => 300 + i);
 
 /** Keeps what can be compared of every event. */
 function recorder(): ClusterObserver & { readonly events: string[] } {

@@ -2,26 +2,32 @@ import { describe, expect, test } from "vitest";
 
 import { replayCommand } from "../../../tools/cli/sweep/format.js";
 import { ENGINE_NAMES, ENGINES, FAULT_KINDS, generatePlan, runPlan } from "../../../tools/sweep/index.js";
-import { cases, seedsOf } from "../../harness/runner/depth.js";
+import { byDepth, seedsOf } from "../../harness/runner/depth.js";
 
 describe("sweep seeds", () => {
+  test.each(ENGINE_NAMES)("%s: the first few violate no invariant", async (engine) => {
+    for (const seed of seedsOf(3)) {
+      const plan = generatePlan(seed, engine);
+      expect((await runPlan(plan)).violation, `replay: ${replayCommand(plan)}`).toBeNull();
+    }
+  });
+
   test.each(ENGINE_NAMES)(
     "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
+    { tags: "slow" },
     async (engine) => {
       const reached = new Set<string>();
-      for (const seed of seedsOf(cases(120))) {
+      for (const seed of seedsOf(byDepth(30, 120))) {
         const plan = generatePlan(seed, engine);
         const { violation, coverage } = await runPlan(plan);
         expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
         for (const mark of Object.keys(coverage)) reached.add(mark);
       }
-      // Rare states need all the seeds.
-      if (cases(120) < 120) return;
       for (const kind of FAULT_KINDS) {
         if (kind !== "hook") expect(reached).toContain(`fault.${kind}`);
       }
       const missing = Object.keys(ENGINES[engine].marks).filter((mark) => !reached.has(mark));
-      expect(missing.length, `never reached: ${missing.join(", ")}`).toBeLessThanOrEqual(5);
+      expect(missing.length, `never reached: ${missing.join(", ")}`).toBeLessThanOrEqual(byDepth(15, 5));
     },
   );
 });

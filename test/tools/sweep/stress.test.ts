@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { ENGINE_NAMES } from "../../../server/config/settings.js";
 import { type EngineName, generatePlan, type Plan, runPlan } from "../../../tools/sweep/index.js";
 import type { Operation } from "../../../tools/sweep/plan/load.js";
+import { byDepth } from "../../harness/runner/depth.js";
 
 // What bytes, distance and missing files do to a cluster.
 
@@ -30,6 +31,13 @@ function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
   const { bytesPerMs: _, ...links } = network;
   const { livenessMs, eventsPerSecond } = limits;
   return { ...plan, network: links, clients, limits: { livenessMs, eventsPerSecond } };
+}
+
+/** Returns a plan of the scenario "busy". Its clients write for a third of the time in a shallow run. */
+function busy(seed: number, engine: EngineName): Plan {
+  const plan = generatePlan(seed, engine, "busy");
+  const chaosMs = byDepth(Math.ceil(plan.chaosMs / 3), plan.chaosMs);
+  return { ...plan, chaosMs, clients: plan.clients.map((client) => ({ ...client, untilMs: chaosMs })) };
 }
 
 describe.each(ENGINE_NAMES)("%s", (engine) => {
@@ -59,11 +67,11 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
   });
 
   test.each([1, 2, 3, 4])("more writes than links or disks can carry: seed %i", async (seed) => {
-    expect((await runPlan(generatePlan(seed, engine, "busy"))).violation).toBeNull();
+    expect((await runPlan(busy(seed, engine))).violation).toBeNull();
   });
 
   test("a few large values on fast links cause no election, and acknowledged writes reach half the bandwidth", async () => {
-    const plan = generatePlan(34, engine, "busy");
+    const plan = busy(34, engine);
     expect(plan.clients[0]?.operations[0]?.bytes).toBe(4 * KB * KB);
     expect(plan.limits).toMatchObject({ elections: 0, leastBytesPerMs: 50 * MBIT });
     expect((await runPlan(plan)).violation).toBeNull();
